@@ -19,6 +19,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// What is waited for where keys expire.
 const EXPIRED: &str = "they expired";
 
+/// Of a PING in the replication stream; every write is longer.
+const PING_BYTES: i64 = 14;
+
 type Fields = BTreeMap<String, String>;
 
 /// What a test does with servers, real or not.
@@ -329,6 +332,9 @@ impl Notes {
         let Some(offset) = offset else {
             return "none".to_owned();
         };
+        // Redis pings in the first round of its replication timer, whatever the period. After a load that took a moment that
+        // round comes up to a second after the start, when a replica may be there.
+        let offset = if offset == PING_BYTES { 0 } else { offset };
         if (-1..=1).contains(&offset) {
             return offset.to_string();
         }
