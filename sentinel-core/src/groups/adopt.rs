@@ -104,7 +104,6 @@ impl GroupSoft {
         *self = Self {
             instances: before.instances,
             attention: before.attention,
-            listed: before.listed,
             foreign: before.foreign,
             work: before.work,
             ..Self::default()
@@ -118,6 +117,8 @@ impl GroupSoft {
             self.odown_since = before.odown_since;
             self.odown_at = before.odown_at;
             self.first_down = before.first_down;
+            // Its monitor goes on, and tells only what changes; the new log may not have them yet.
+            self.listed = before.listed;
         }
     }
 
