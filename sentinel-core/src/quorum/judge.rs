@@ -171,9 +171,9 @@ fn judge(
     let plausible = crash_is_plausible(&replicas, MonoTime(now.0.saturating_sub(FRESH_REPORT_MS)));
     let count = tally(&soft.opinions, subject, plausible, now);
     soft.agreeing = count.agreeing;
-    if soft.first_down.is_none() && soft.opinions.values().any(|(o, _)| o.down) {
-        soft.first_down = Some(wall);
-    }
+    // A suspicion that passed is not where the next failover began.
+    let is_suspected = soft.opinions.values().any(|(o, _)| o.down);
+    soft.first_down = is_suspected.then(|| soft.first_down.unwrap_or(wall));
     soft.reached_since = count.reached.then(|| soft.reached_since.unwrap_or(now));
     let mine = me.is_none_or(|me| soft.opinions.get(&me).is_some_and(|(o, _)| o.down));
     let outvoted = soft
