@@ -114,14 +114,9 @@ async fn step_down(
     settings: &LinkSettings,
     itself: &HostPort,
 ) -> Answer {
-    let mut pipe = redis::pipe();
-    pipe.cmd(settings.name("MULTI"));
-    pipe.cmd(settings.name("INFO")).arg("replication");
-    pipe.cmd(settings.name("SLAVEOF"))
-        .arg(&itself.host)
-        .arg(itself.port);
-    pipe.cmd(settings.name("EXEC"));
-    let replies = send(commands, &pipe).await?;
+    let order = ["SLAVEOF", &itself.host, &itself.port.to_string()];
+    let mut replies = send(commands, &transaction(settings, &[&RECEIPT, &order])).await?;
+    let role = replies.pop();
     let Some(Value::Array(results)) = replies.last() else {
         let error = first_error_text(&replies).unwrap_or_else(|| "EXEC was not answered".to_owned());
         return Ok(OperationResult::Refused(error));
@@ -131,10 +126,7 @@ async fn step_down(
     }
     let before = results.first().and_then(reply::text);
     let before = before.map(|text| Box::new(InstanceReport::parse(text)));
-    Ok(match read_role(commands, settings).await? {
-        OperationResult::Done { role, .. } => OperationResult::Done { role, report: before },
-        other => other,
-    })
+    after(commands, settings, role.as_ref(), before).await
 }
 
 async fn read_all(commands: &mut MultiplexedConnection, settings: &LinkSettings) -> Answer {
