@@ -254,6 +254,14 @@ impl<'a> Room<'a> {
         }))
     }
 
+    /// The best of the servers in reach that hold more than the master came back with.
+    pub(crate) fn better_than_master(&self) -> Option<&'a HostPort> {
+        let m = &self.group.address;
+        let better = self.others(m).filter(|y| self.holds_more(self.server(m), m, y));
+        let better: Vec<&HostPort> = better.collect();
+        better.iter().copied().min_by_key(|y| self.rank(y, &better).1)
+    }
+
     fn is_complete(&self, m: &HostPort, server: &Server<'_>) -> bool {
         let own = self.record(m).and_then(|r| r.position.as_ref());
         let reachable = self.others(m).all(|y| {

@@ -8,6 +8,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::attempt::Attempt;
 use super::coordinated::Handover;
 use super::inquire::may_choose;
+use super::park::skip_revocation;
 use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
 use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
@@ -107,6 +108,7 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
+        skip_revocation(soft, scene, plan, replica);
         let facts = soft.instances.get(replica);
         let facts = facts.filter(|facts| !soft.work.may_be_other(plan, facts));
         let Some(attempt) = soft.work.attempt.as_mut() else {

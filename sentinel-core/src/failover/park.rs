@@ -1,12 +1,14 @@
 //! The orders that make a returned master read-only, and let it serve again (`data-park`); those that keep who is held from copying
 //! one that comes back with less; and the one to a master that says that it is a replica, where nobody is to take its place.
 
+use super::revoke::Revoke;
 use super::types::Operation;
 use super::work::{Scene, wake_at};
 use crate::data::Return;
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::{InstanceFacts, ReplicationLink};
 use crate::lineage::Kinship;
+use crate::replicated::{Plan, PlanCause};
 use crate::time::MonoTime;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -53,6 +55,20 @@ impl GroupsCore {
                 let itself = replica.clone();
                 self.execute(scene, &replica, Operation::Park { itself }, effects);
             }
+        }
+    }
+}
+
+/// An operator names the server for whose sake the master is parked. That master takes no writes, and nobody streams from it: their
+/// offsets would never become equal, and the way back would let it serve.
+pub(super) fn skip_revocation(soft: &mut GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) {
+    let master = soft.instances.get(&plan.old_address);
+    let is_parked =
+        master.is_some_and(|m| scene.group.lineage.parked.as_ref() == Some(&m.run_id) && m.follows_itself());
+    let is_named = matches!(plan.cause, PlanCause::Named { .. });
+    if is_parked && is_named && scene.room(soft).better_than_master() == Some(replica) {
+        if let Some(attempt) = soft.work.attempt.as_mut() {
+            attempt.revoke = Revoke::Blind;
         }
     }
 }
