@@ -289,13 +289,10 @@ fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
     let server = &cluster.servers[index];
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/redis-boot-role.conf");
     let unit = std::fs::read_to_string(path).context("the shipped unit")?;
-    let command = unit
+    let commands = unit
         .lines()
-        .find_map(|line| line.strip_prefix("ExecStart=/bin/sh -c '"));
-    let mut command = command
-        .and_then(|line| line.strip_suffix('\''))
-        .context("no command")?
-        .to_owned();
+        .filter_map(|line| line.split_once("=/bin/sh -c '")?.1.strip_suffix('\''));
+    let mut command = commands.collect::<Vec<_>>().join(" && ");
     let file = server.config_path();
     for (shipped, here) in [
         ("$$", "$".to_owned()),
@@ -309,6 +306,10 @@ fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
             ),
         ),
         ("/var/lib/redis", file.with_file_name("").display().to_string()),
+        (
+            "/run/redis/role",
+            file.with_file_name("role").display().to_string(),
+        ),
         ("/usr/bin/redis-server", redis::program()?.display().to_string()),
         ("/etc/redis/redis.conf", file.display().to_string()),
         ("--supervised systemd", String::new()),
