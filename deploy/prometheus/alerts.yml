@@ -72,3 +72,26 @@ groups:
         annotations:
           summary: "The sentinel {{ $labels.instance }} gets too little CPU"
           description: "It was stopped for more than 2 s again and again (TILT), and judges nothing meanwhile."
+
+      - alert: RedisServerLeftAlone
+        expr: max by (master, server, reason) (sentinel_server_held) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.server }} of {{ $labels.master }} waits for your decision: {{ $labels.reason }}"
+          description: "'sentinel-node why {{ $labels.master }}' names the commands."
+
+      - alert: RedisSeveralMasters
+        expr: max by (master) (sentinel_masters_observed) > 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Several servers of {{ $labels.master }} take writes"
+          description: "'sentinel-node topology {{ $labels.master }}' shows them, 'why' says why one is not made a replica."
+
+      - alert: SentinelLogUnwritable
+        expr: sentinel_raft_storage_failed == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The sentinel {{ $labels.instance }} cannot write its log, and no longer votes"
+          description: "Free or repair the disk of its 'dir', and restart it."

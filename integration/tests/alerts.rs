@@ -8,10 +8,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::data::write;
 use integration::harness::http::{get, get_json};
 use integration::harness::ports::Port;
 use integration::harness::process::{Process, find_program};
 use integration::harness::scenario::is_here;
+use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use serde_json::Value;
@@ -105,11 +107,6 @@ fn rules_and_dashboard_speak_of_what_there_is() {
         let _prometheus = Process::spawn("prometheus", &program, &args, folder.path(), &log)?;
         let port = port.number();
 
-        wait_for("every panel has data", PATIENCE, || {
-            let empty = empty_panels(port)?;
-            ensure!(empty.is_empty(), "no data: {empty:#?}");
-            Ok(())
-        })?;
         let (_, metrics) = get(cluster.node(0)?.admin_port(), "/metrics")?;
         let rules = shipped("alerts.yml")?;
         let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -120,10 +117,17 @@ fn rules_and_dashboard_speak_of_what_there_is() {
             );
         }
         wait_for("a healthy deployment is silent", PATIENCE, || {
+            let scraped = encoded("count(count_over_time(sentinel_masters[1m]) > 2) == 3");
+            let scraped = get_json(port, &format!("/api/v1/query?query={scraped}"))?;
+            ensure!(scraped["data"]["result"][0].is_object(), "not scraped yet");
             let alerts = firing(port)?;
             ensure!(alerts.is_empty(), "{alerts:?}");
             Ok(())
         })?;
+
+        after_a_failover_every_panel_has_data(cluster, port)?;
+        is_by_convention(cluster, folder.path())?;
+        a_master_by_hand_is_noticed(cluster, port)?;
 
         let master = cluster.master_port()?;
         for server in cluster
@@ -150,4 +154,53 @@ fn expect_alert(port: u16, name: &str) -> Result<()> {
         println!("{name} fires: {alerts:?}");
         Ok(())
     })
+}
+
+fn after_a_failover_every_panel_has_data(cluster: &mut Cluster, port: u16) -> Result<()> {
+    let old = cluster.master_port()?;
+    ensure!(
+        cluster
+            .node(0)?
+            .command(&["SENTINEL", "FAILOVER", GROUP])?
+            .is_ok()
+    );
+    cluster.wait_new_master(old, PATIENCE)?;
+    cluster.wait_ready()?;
+    wait_for("every panel has data", PATIENCE, || {
+        let empty = empty_panels(port)?;
+        ensure!(empty.is_empty(), "no data: {empty:#?}");
+        Ok(())
+    })?;
+    expect_alert(port, "RedisMasterFailedOver")
+}
+
+/// Names, units and help, as Prometheus's own tool wants them.
+fn is_by_convention(cluster: &Cluster, folder: &Path) -> Result<()> {
+    let (_, page) = get(cluster.node(0)?.admin_port(), "/metrics")?;
+    let counted = format!("sentinel_failovers_total{{master=\"{GROUP}\",outcome=\"done\"}} 1");
+    ensure!(page.contains(&counted), "{page}");
+    let path = folder.join("page");
+    std::fs::write(&path, page)?;
+    let mut tool = std::process::Command::new(find_program("promtool").context("promtool")?);
+    let said = tool
+        .args(["check", "metrics"])
+        .stdin(std::fs::File::open(path)?)
+        .output()?;
+    ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
+    Ok(())
+}
+
+fn a_master_by_hand_is_noticed(cluster: &mut Cluster, port: u16) -> Result<()> {
+    cluster.recorded()?;
+    let replica = cluster.ports_but(cluster.master_port()?)[0];
+    ensure!(
+        cluster
+            .server_at(replica)?
+            .client()?
+            .command(&["REPLICAOF", "NO", "ONE"])?
+            .is_ok()
+    );
+    write(cluster, replica, "own", 100)?;
+    expect_alert(port, "RedisSeveralMasters")?;
+    expect_alert(port, "RedisServerLeftAlone")
 }

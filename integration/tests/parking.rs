@@ -82,6 +82,44 @@ fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
     Ok((old, best))
 }
 
+/// Or the replica with the later snapshot, and then the master.
+fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
+    // Its file says whom it follows, as after any failover.
+    for server in &cluster.servers {
+        ensure!(server.client()?.command(&["CONFIG", "REWRITE"])?.is_ok());
+    }
+    let (old, best) = power_loss(cluster, KEYS)?;
+    cluster.server_at_mut(best)?.restart()?;
+    wait_for("it does not look for the master", PATIENCE, || {
+        let info = cluster.server_at(best)?.info("replication")?;
+        let follows = info.get("master_port").context("it is a master")?;
+        ensure!(*follows == best.to_string(), "it follows {follows}");
+        Ok(())
+    })?;
+    cluster.server_at_mut(old)?.restart()?;
+    Ok((old, best))
+}
+
+/// Says the command with which the remedy for a parked master ends, once that has these words.
+fn do_as_why_says(cluster: &Cluster, words: &str) -> Result<()> {
+    let remedy = wait_for("why says what to do", PATIENCE, || {
+        let why = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+        let remark = &why["remarks"][0];
+        let remedy = remark["remedy"].as_str().unwrap_or_default();
+        ensure!(
+            remark["reason"] == "data-parked" && remedy.contains(words) && why["state"] != "healthy",
+            "{why}"
+        );
+        Ok(remedy.to_owned())
+    })?;
+    let (_, command) = remedy.rsplit_once(": ").context("no command")?;
+    let reply = cluster
+        .node(0)?
+        .command(&command.split(' ').collect::<Vec<_>>())?;
+    ensure!(reply.is_ok(), "{command}: {reply}");
+    Ok(())
+}
+
 fn refuses_writes(cluster: &Cluster, port: u16) -> Result<bool> {
     let reply = cluster
         .server_at(port)?
@@ -111,19 +149,7 @@ fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
 fn a_replica_that_came_back_first_is_not_wiped_either() {
     let name = "a_replica_that_came_back_first_is_not_wiped_either";
     scenario(name, parking(10_000), |cluster| {
-        // Its file says whom it follows, as after any failover.
-        for server in &cluster.servers {
-            ensure!(server.client()?.command(&["CONFIG", "REWRITE"])?.is_ok());
-        }
-        let (old, best) = power_loss(cluster, KEYS)?;
-        cluster.server_at_mut(best)?.restart()?;
-        wait_for("it does not look for the master", PATIENCE, || {
-            let info = cluster.server_at(best)?.info("replication")?;
-            let follows = info.get("master_port").context("it is a master")?;
-            ensure!(*follows == best.to_string(), "it follows {follows}");
-            Ok(())
-        })?;
-        cluster.server_at_mut(old)?.restart()?;
+        let (old, best) = replica_is_back_first(cluster)?;
         ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
         ensure!(keys(cluster, best)? == 2 * KEYS, "the better copy is gone");
         holds(cluster, old, 2 * KEYS)
@@ -161,12 +187,21 @@ fn an_operator_lets_it_serve_and_its_name_is_not_removed_before() {
         let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
         let error = reply.error().context("it was removed")?.to_owned();
         ensure!(error.contains("data-park no"), "{error}");
-        let words = ["SENTINEL", "SET", GROUP, "data-park", "no"];
-        let reply = cluster.node(0)?.command(&words)?;
-        ensure!(reply.is_ok(), "{reply}");
+        do_as_why_says(cluster, "data-park no")?;
         wait_for("it serves again", PATIENCE, || {
             ensure!(!refuses_writes(cluster, old)?, "it is read-only");
             Ok(())
         })
+    });
+}
+
+#[test]
+fn beside_better_data_an_operator_is_told_to_go_on_with_that() {
+    let name = "beside_better_data_an_operator_is_told_to_go_on_with_that";
+    scenario(name, parking(600_000), |cluster| {
+        let (old, best) = replica_is_back_first(cluster)?;
+        do_as_why_says(cluster, "FAILOVER")?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        holds(cluster, old, 2 * KEYS)
     });
 }

@@ -34,7 +34,8 @@ impl GroupEngine {
         if let Err(why) = limits::check(&command) {
             return Proposal::No(why);
         }
-        let until = now() + deadline;
+        let began = now();
+        let until = began + deadline;
         let mut hint = None;
         loop {
             if let Some(failed) = self.observer.status().failed {
@@ -51,6 +52,7 @@ impl GroupEngine {
             match proposed {
                 Proposed::Applied { index, outcome } => {
                     self.wait_applied(index, until).await;
+                    metrics::histogram!("sentinel_raft_commit_seconds").record(now() - began);
                     return match outcome {
                         Outcome::Done => Proposal::Yes { index },
                         Outcome::Rejected(why) => Proposal::No(why),

@@ -18,6 +18,7 @@ use openraft::storage::IOFlushed;
 use redb::{Database, Durability, TableDefinition};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::clock::now;
 use crate::types::TypeConfig;
 
 /// Entries: index to record.
@@ -165,7 +166,9 @@ fn write(db: &Database, group: &[Op]) -> Result<(), redb::Error> {
             }
         }
     }
+    let began = now();
     transaction.commit()?;
+    metrics::histogram!("sentinel_raft_fsync_seconds").record(now() - began);
     Ok(())
 }
 

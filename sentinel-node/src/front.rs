@@ -14,6 +14,7 @@ use crate::actors::why::WhyPort;
 use crate::admin;
 use crate::config::{Config, os_text};
 use crate::net::outgoing::Outgoing;
+use crate::peers::SightPort;
 use crate::server::{self, Bound, Context};
 use crate::tls::Tls;
 
@@ -92,7 +93,7 @@ impl Listeners {
         context: &Arc<Context>,
         config: &Config,
         recorded: Option<PrometheusHandle>,
-        why: WhyPort,
+        (why, sight): (WhyPort, SightPort),
         outgoing: Outgoing,
     ) {
         server::serve(context, self.clients);
@@ -101,6 +102,7 @@ impl Listeners {
             access: Arc::new(admin::Access::new(&config.admin)),
             recorded,
             why,
+            sight,
             surveyor: Arc::new(admin::Surveyor::new(outgoing)),
         };
         match self.admin {

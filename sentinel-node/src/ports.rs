@@ -23,6 +23,7 @@ use crate::members::Inputs;
 use crate::names::Resolver;
 use crate::net::hello::{HelloHeard, HelloNews, HelloSink};
 use crate::pubsub::Hub;
+use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::write::backing::Backing;
@@ -182,7 +183,7 @@ pub fn simulate(quorum: Recipient<ToQuorum>) -> SimulatePort {
             })
             .collect();
         if quorum.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Quorum.was_full();
         }
     })
 }
@@ -193,7 +194,7 @@ pub fn heard(quorum: Recipient<ToQuorum>) -> HeardPort {
     Arc::new(move |hello| {
         let input = GroupsInput::Hello(hello.master_name.clone(), hello);
         if quorum.try_send(ToQuorum(input)).is_err() {
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Quorum.was_full();
         }
     })
 }
@@ -212,7 +213,7 @@ pub fn hellos(quorum: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
         };
         let input = GroupsInput::Hello(master, hello);
         if quorum.try_send(ToQuorum(input)).is_err() {
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Quorum.was_full();
         }
     })
 }

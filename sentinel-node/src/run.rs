@@ -10,7 +10,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use raft_store::{Applied, DataDir, DirOptions, LocalFacts, RaftHandle, RaftSettings};
 use sentinel_core::membership::Own;
 use sentinel_core::replicated::{Author, Signature, State};
@@ -30,8 +29,8 @@ use crate::net::outgoing::Outgoing;
 use crate::peers::{KeyPair, PeerSecret, PeerSettings, PeerTiming, Peers};
 use crate::ports;
 use crate::pubsub::Hub;
-use crate::read::freshness;
 use crate::read::view::NodeView;
+use crate::read::{counted, freshness};
 use crate::rewriting::Source;
 use crate::scripts::Scripts;
 use crate::server::{ClientThread, Context, Settings};
@@ -122,8 +121,8 @@ async fn serve(config: Config, settings: Settings, clients: &Handle) -> anyhow::
     let shared = (&clock, &stop);
     let shown = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, &config, shown, gateway, &peers, shared, clients);
-    let explain = actors.explain(&context.view);
-    listeners.serve(&context, &config, recorder(), explain, for_checks);
+    let asked = (actors.explain(&context.view), peers.sight_port());
+    listeners.serve(&context, &config, counted::install(), asked, for_checks);
     say_ready();
     let lines = Source::new(config, raft.clone(), context, facts);
     let seeding = tokio::spawn(seed(lines, requests, clock)).abort_handle();
@@ -320,11 +319,6 @@ fn bound(config: &Config) -> Vec<IpAddr> {
     let ips = config.bind.iter().map(|bind| bind.host.parse::<IpAddr>().ok());
     let specific = ips.map(|ip| ip.filter(|ip| !ip.is_unspecified()));
     specific.collect::<Option<_>>().unwrap_or_default()
-}
-
-/// Metrics of the process; a second process in one (tests) goes without.
-fn recorder() -> Option<PrometheusHandle> {
-    PrometheusBuilder::new().install_recorder().ok()
 }
 
 /// What client connections share, and what they ask of the file's writer.

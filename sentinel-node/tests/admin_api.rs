@@ -9,6 +9,8 @@
 
 #[path = "admin_api/changes.rs"]
 mod changes;
+#[path = "admin_api/every_route.rs"]
+mod every_route;
 mod server_support;
 #[path = "admin_api/servers.rs"]
 mod servers;
@@ -48,24 +50,32 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         obstacle: Some(Obstacle::NoReplica),
         until_ms: None,
         forecast: Forecast::default(),
+        remarks: Vec::new(),
     }]
 }
 
 async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
+    serve_as_if_on(server, token, "127.0.0.1").await
+}
+
+/// With the rules for that `admin-bind`, on loopback all the same.
+async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> SocketAddr {
+    let tokens = [
+        AdminToken::of("grafana", config::Role::Reader, "look"),
+        AdminToken::of("anna", config::Role::Operator, "steer"),
+    ];
     let listener = admin::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let admin = Admin {
         context: Arc::clone(&server.context),
         access: Arc::new(Access::new(&AdminConfig {
             port: None,
-            bind: address.ip(),
+            bind: bind.parse().unwrap(),
             token: token.map(str::to_owned),
-            tokens: token
-                .map(|_| AdminToken::of("grafana", config::Role::Reader, "look"))
-                .into_iter()
-                .collect(),
+            tokens: token.map(|_| tokens.to_vec()).unwrap_or_default(),
         })),
         why: Arc::new(|asked| Box::pin(async move { Some(explained(asked.as_ref())) })),
+        sight: Arc::new(|_| Box::pin(async { Default::default() })),
         surveyor: Arc::new(Surveyor::new(Outgoing::new(None, None))),
         recorded: None,
     };

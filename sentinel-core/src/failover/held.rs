@@ -1,12 +1,13 @@
 //! Saying which servers are left alone for what they hold: `+data-held`, and `-data-held` when that is over.
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, WallTime};
 
-use super::reconf::Need;
+use super::reconf::{Need, needs};
 use super::work::{Scene, wake_at};
 use crate::data::AttachRow;
 use crate::groups::{GroupSoft, GroupsEffect};
+use crate::replicated::Group;
 use crate::time::MonoTime;
 
 /// What is held for this long is said.
@@ -18,6 +19,33 @@ pub(super) struct Held {
     row: AttachRow,
     since: MonoTime,
     is_said: bool,
+}
+
+/// The servers that are not made replicas because of what they hold, as this node sees them now.
+pub(crate) fn left_alone(
+    soft: &GroupSoft,
+    group: &Group,
+    now: MonoTime,
+    wall: WallTime,
+) -> impl Iterator<Item = (HostPort, AttachRow)> {
+    let scene = Scene {
+        name: &group.name,
+        group,
+        now,
+        wall,
+    };
+    needs(soft, &scene)
+        .into_iter()
+        .filter_map(|(server, need)| match need {
+            Need::Held(row) => Some((server, row)),
+            Need::Foreign => Some((server, AttachRow::Foreign)),
+            Need::Nothing
+            | Need::Patience
+            | Need::Demotion
+            | Need::Correction
+            | Need::Unknown
+            | Need::Loading => None,
+        })
 }
 
 /// Says of each server that begins or ceases to be left alone for what it holds.

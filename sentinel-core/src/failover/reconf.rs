@@ -92,7 +92,7 @@ pub(super) fn need_by_report(report: &Report, master: &HostPort) -> Need {
 }
 
 /// What each replica of the group needs, and may be given.
-fn needs(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<(HostPort, Need)> {
+pub(super) fn needs(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<(HostPort, Need)> {
     let master = &scene.group.address;
     let replicas = scene.group.replicas.keys();
     let wanted = replicas.map(|r| (r.clone(), need(soft, r, master, scene.now)));

@@ -137,7 +137,7 @@ impl GroupsCore {
                 self.identify(me);
                 Touched::None
             }
-            GroupsInput::State(state) => self.take_state(state, now, effects),
+            GroupsInput::State(state) => self.take_state(state, (now, wall), effects),
             GroupsInput::Raft {
                 raft_leader,
                 has_majority,
@@ -155,14 +155,7 @@ impl GroupsCore {
                 self.heard(&name, &hello, effects);
                 Touched::None
             }
-            GroupsInput::Instance(name, facts) => {
-                let soft = self.groups.get_mut(&name);
-                match soft.is_some_and(|soft| soft.take_facts(*facts)) {
-                    true => Touched::One(name),
-                    // Nothing new of a group for which nothing is done: its turn comes.
-                    false => Touched::None,
-                }
-            }
+            GroupsInput::Instance(name, facts) => self.take_instance(name, *facts, (now, wall)),
             GroupsInput::InstanceGone(name, address) => {
                 self.tell(name, |soft| soft.forget_instance(&address))
             }
@@ -195,8 +188,44 @@ impl GroupsCore {
         }
     }
 
-    fn take_state(&mut self, state: Arc<State>, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> Touched {
+    fn take_instance(
+        &mut self,
+        name: MasterName,
+        facts: InstanceFacts,
+        (now, wall): (MonoTime, WallTime),
+    ) -> Touched {
+        let Some(soft) = self.groups.get_mut(&name) else {
+            return Touched::None;
+        };
+        let is_master = || {
+            self.state
+                .groups
+                .get(&name)
+                .is_some_and(|g| g.address == facts.address)
+        };
+        if soft.chronicle.awaits_write(now) && is_master() {
+            soft.chronicle.look_for_write(&facts, wall);
+        }
+        match soft.take_facts(facts) {
+            true => Touched::One(name),
+            // Nothing new of a group for which nothing is done: its turn comes.
+            false => Touched::None,
+        }
+    }
+
+    fn take_state(
+        &mut self,
+        state: Arc<State>,
+        (now, wall): (MonoTime, WallTime),
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Touched {
         let touched = self.adopt(state, now);
+        for name in &touched {
+            if let Some((soft, group)) = self.groups.get_mut(name).zip(self.state.groups.get(name)) {
+                soft.chronicle
+                    .follow(group, soft.instances.get(&group.address), (now, wall));
+            }
+        }
         // What sentinels said about a former master is gone.
         effects.extend(touched.iter().cloned().map(GroupsEffect::Changed));
         Touched::Some(touched.into_iter().collect())

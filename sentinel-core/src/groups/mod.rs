@@ -19,12 +19,14 @@ mod adopt;
 mod agenda;
 pub(crate) mod attention;
 pub(crate) mod choice;
+mod chronicle;
 mod core;
 pub(crate) mod proposing;
 mod tilt;
 mod types;
 
 pub use self::core::GroupsCore;
+pub use chronicle::Chronicle;
 pub use proposing::Proposer;
 pub use tilt::TiltTimes;
 pub use types::{Executing, GroupSoft, GroupsEffect, GroupsInput, Times};

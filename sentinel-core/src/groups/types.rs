@@ -8,6 +8,7 @@ use sentinel_proto::hello::Hello;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 
+use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
 use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish, Work};
@@ -186,6 +187,8 @@ pub struct GroupSoft {
 
     /// What this node does for the group.
     pub(crate) work: Work,
+    /// What it saw of the failovers.
+    pub chronicle: Chronicle,
 }
 
 impl GroupSoft {

@@ -1,11 +1,12 @@
 //! What would spoil a failover although all is well now: found before it happens.
 //!
 //! ```text
-//! answers of the servers (a survey), the log  ->  judge  ->  findings: what, why it matters, what to do
+//! answers of the servers (a survey) and of the sentinels, the log  ->  judge  ->  findings: what, why it matters, what to do
 //! ```
 //!
 //! Invariants: a finding names its remedy, and never a password; a deployment without a fault has no finding.
 
+mod sentinels;
 mod servers;
 mod whole;
 
@@ -17,6 +18,8 @@ use std::collections::BTreeMap;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use crate::replicated::{Group, State};
+
+pub use sentinels::Observer;
 
 /// How a server answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,13 +113,21 @@ impl Finding {
 
 /// Judges one group by what its servers said. What is the matter with a server on which somebody works is no fault.
 #[must_use]
-pub fn preflight(state: &State, group: &Group, servers: &[Surveyed], now: WallTime) -> Vec<Finding> {
+pub fn preflight(
+    state: &State,
+    group: &Group,
+    servers: &[Surveyed],
+    observers: &[Observer],
+    now: WallTime,
+) -> Vec<Finding> {
+    let in_service = |server: &&Surveyed| group.downtime(&server.address, now).is_none();
+    let serving: Vec<&Surveyed> = servers.iter().filter(in_service).collect();
     let mut findings = whole::findings(state, group, servers);
     findings.extend(
-        servers
+        serving
             .iter()
-            .filter(|server| group.downtime(&server.address, now).is_none())
             .flat_map(|server| servers::findings(group, server, servers)),
     );
+    findings.extend(sentinels::findings(observers, &serving, now));
     findings
 }

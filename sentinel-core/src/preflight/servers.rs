@@ -6,7 +6,7 @@ use crate::replicated::Group;
 /// A replica that restarts is back within this time; what was written meanwhile has to be in the backlog.
 const RESTART_S: u64 = 60;
 /// Ages of evidence and the two minutes that tell servers apart (`crate::data`) stand this.
-const CLOCK_OFF_MS: u64 = 10_000;
+pub(super) const CLOCK_OFF_MS: u64 = 10_000;
 
 /// Looks for one fault, among all servers.
 type Check = fn(&Group, &Surveyed, &[Surveyed]) -> Option<Finding>;

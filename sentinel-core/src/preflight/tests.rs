@@ -52,7 +52,7 @@ fn found(change: impl FnOnce(&mut World)) -> Vec<&'static str> {
     };
     change(&mut world);
     let group = world.state.groups.get(&name()).unwrap();
-    let findings = preflight(&world.state, group, &world.servers, WallTime(1));
+    let findings = preflight(&world.state, group, &world.servers, &[], WallTime(1));
     for finding in &findings {
         assert!(
             !finding.remedy.is_empty() && !finding.what.is_empty(),
@@ -158,4 +158,16 @@ fn too_few_servers_and_machines_are_found() {
             .collect();
     });
     assert_eq!(one_host, ["data-on-one-host"]);
+}
+
+#[test]
+fn a_sentinel_beside_the_master_is_a_fault_only_where_it_is_needed() {
+    for (odown_quorum, is_fault) in [(2, false), (3, true)] {
+        let found = found(|world| {
+            world.group().address = HostPort::new("10.0.0.1", 6379);
+            world.group().options.odown_quorum = odown_quorum;
+            world.state.members.values_mut().next().unwrap().address = HostPort::new("10.0.0.1", 26379);
+        });
+        assert_eq!(found.contains(&"sentinels-beside-master"), is_fault, "{found:?}");
+    }
 }

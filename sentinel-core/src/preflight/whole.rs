@@ -17,6 +17,7 @@ pub(super) fn findings(state: &State, group: &Group, servers: &[Surveyed]) -> Ve
         quorum_out_of_reach(state, group),
         no_failure_tolerated(state, group),
         majority_on_one_host(state, group),
+        watchers_beside_master(state, group),
         data_on_one_host(group),
         address_of_this_machine(group),
         other_versions(group, servers),
@@ -114,13 +115,37 @@ fn majority_on_one_host(state: &State, group: &Group) -> Option<Finding> {
     let count = state.members.len();
     let hosts = by_host(state.members.values().map(|member| &member.address));
     let (host, on_it) = hosts.into_iter().max_by_key(|(_, count)| *count)?;
-    (count > 1 && on_it > count / 2).then(|| {
+    (on_it > 1 && count.saturating_sub(on_it) <= count / 2).then(|| {
         Finding::new(
             "sentinels-on-one-host",
             &group.name,
             format!("{on_it} of {count} sentinels run on {host}"),
             "when that machine fails the rest is no majority, and nothing is failed over",
             "spread them over three machines, or zones",
+        )
+    })
+}
+
+/// A sentinel beside each data server is usual, and no fault as long as the others are enough.
+fn watchers_beside_master(state: &State, group: &Group) -> Option<Finding> {
+    let watchers = || {
+        state
+            .watchers(&group.name)
+            .filter_map(|node| state.members.get(&node))
+    };
+    let host = group.address.host.as_str();
+    let beside = *by_host(watchers().map(|member| &member.address)).get(host)?;
+    let left = watchers().count().saturating_sub(beside);
+    let needed = usize::try_from(group.options.odown_quorum).ok()?;
+    (left < needed).then(|| {
+        Finding::new(
+            "sentinels-beside-master",
+            &group.name,
+            format!(
+                "without {host}, where the master runs, {left} sentinels are left, and {needed} have to agree"
+            ),
+            "when that machine fails the master is not failed over",
+            "run more sentinels on other machines, or set a smaller quorum",
         )
     })
 }

@@ -13,6 +13,7 @@ impl Stage {
     pub fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
+            Self::Parked => "parked",
             Self::Suspect => "suspect",
             Self::Down => "down",
             Self::FailingOver => "failing-over",
@@ -164,6 +165,7 @@ impl Explanation {
         let Self { master, address, .. } = self;
         let state = match self.stage {
             Stage::Healthy => format!("{master} ({address}) is healthy."),
+            Stage::Parked => format!("{master} ({address}) is parked: it takes no writes."),
             Stage::Suspect => format!(
                 "{master} ({address}) does not answer {} of the sentinels; {} must agree.",
                 self.agreeing.max(1),

@@ -28,6 +28,7 @@ mod lineage;
 mod open;
 mod opinion;
 mod parking;
+mod remark;
 mod why;
 
 pub use advice::refusal_text;
@@ -36,6 +37,7 @@ pub use hold::Hold;
 pub(crate) use holding::HeldClock;
 pub(crate) use open::{is_just_back, witness};
 pub(crate) use opinion::show;
+pub use remark::Remark;
 pub use why::{Explanation, Forecast, Obstacle, Stage};
 
 #[cfg(test)]

@@ -16,11 +16,12 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use super::Hold;
 use super::open::{self, Council, REPORT_PATIENCE_MS};
+use super::remark::{Remark, remarks};
 use crate::groups::GroupSoft;
 use crate::groups::GroupsCore;
 use crate::groups::choice::Occasion;
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::replicated::{Group, Phase, Refusal};
+use crate::replicated::{Group, Phase, Refusal, Step};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
 use crate::watching::{counts, watches_here};
@@ -30,6 +31,8 @@ use crate::watching::{counts, watches_here};
 pub enum Stage {
     /// Nobody complains.
     Healthy,
+    /// It answers, and takes no writes (`data-park`).
+    Parked,
     /// Some sentinels find it down, but too few.
     Suspect,
     /// Objectively down.
@@ -67,6 +70,8 @@ pub struct Forecast {
     pub refused: Vec<Refusal>,
     /// After how many milliseconds the sentinels notice a master that hangs or is cut off.
     pub notice_ms: u64,
+    /// Milliseconds from there to the new address, as in this master's last failover; `None` = it has had none.
+    pub switch_ms: Option<u64>,
 }
 
 /// See the module's description.
@@ -88,6 +93,8 @@ pub struct Explanation {
     pub until_ms: Option<u64>,
     /// What would happen.
     pub forecast: Forecast,
+    /// What else waits for an operator.
+    pub remarks: Vec<Remark>,
 }
 
 impl Explanation {
@@ -108,10 +115,11 @@ impl GroupsCore {
             (Some(plan), _) if !matches!(plan.phase, Phase::Switched { .. }) => Stage::FailingOver,
             (_, Some(_)) => Stage::Down,
             _ if soft.opinions.values().any(|(o, _)| o.down) => Stage::Suspect,
+            _ if group.lineage.parked.is_some() => Stage::Parked,
             _ => Stage::Healthy,
         };
         let subject = match stage {
-            Stage::Healthy | Stage::Suspect => &died(group, soft, now),
+            Stage::Healthy | Stage::Parked | Stage::Suspect => &died(group, soft, now),
             Stage::Down | Stage::FailingOver => soft,
         };
         let rules = match stage {
@@ -130,6 +138,7 @@ impl GroupsCore {
             forecast: forecast(group, subject, now, wall),
             obstacle: rules,
             until_ms,
+            remarks: remarks(group, soft, now, wall),
         })
     }
 
@@ -243,7 +252,7 @@ fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
             facts.silent_since = facts.silent_since.or(Some(now));
             facts.sdown_since = facts.sdown_since.or(Some(now));
         } else {
-            look_again(facts, &stream, now);
+            look_again(facts, &group.address, &stream, now);
         }
     }
     soft
@@ -284,15 +293,17 @@ impl Stream {
 const TOLD_MS: u64 = 20_000;
 
 /// Who answers now would answer then: replicas of a suspect master are asked ten times a second.
-fn look_again(facts: &mut InstanceFacts, stream: &Stream, now: MonoTime) {
+fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now: MonoTime) {
     let is_there = facts.is_reachable(now, open::RECENT_REPORT_MS);
     let Some(report) = facts.report.as_mut().filter(|_| is_there) else {
         return;
     };
     if report.link == ReplicationLink::Up {
         report.offset = stream.reached(report);
-        report.link = ReplicationLink::Down;
-        report.link_down_ms = Some(0);
+        if report.follows.as_ref() == Some(master) {
+            report.link = ReplicationLink::Down;
+            report.link_down_ms = Some(0);
+        }
     }
     // Of a replica whose master is well that is told every 10 s; who never tells it would not then, either.
     if now.ms_since(report.offset_at) <= TOLD_MS {
@@ -315,5 +326,8 @@ fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> F
         target: selection.chosen,
         refused: selection.refused,
         notice_ms: group.options.down_after_ms,
+        switch_ms: room
+            .last_switch()
+            .and_then(|plan| Some(plan.at(Step::Switched)?.ms_since(plan.at(Step::Opened)?))),
     }
 }

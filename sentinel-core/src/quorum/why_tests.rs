@@ -231,3 +231,16 @@ fn every_standstill_has_a_name_and_a_remedy() {
     let named: BTreeSet<&str> = all.map(|why| Obstacle::Held(Hold::NotSettled(why)).name()).into();
     assert_eq!(named.len(), all.len());
 }
+
+#[test]
+fn a_suspicion_that_passed_is_not_where_the_next_failover_begins() {
+    let mut world = World::new();
+    world.hear(2, |_| {});
+    world.hear(2, |opinion| opinion.down = false);
+    world.pass(500);
+    world.hear(2, |_| {});
+    assert_eq!(
+        world.core.groups()[&name()].first_down,
+        Some(WallTime(world.now.0))
+    );
+}

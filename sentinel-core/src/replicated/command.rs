@@ -420,7 +420,9 @@ pub enum Rejection {
     #[error("the group of sentinels was dissolved")]
     Dissolved,
     /// The master would stay read-only for ever.
-    #[error("the master is parked (data-park): SENTINEL SET <name> data-park no first")]
+    #[error(
+        "the master is parked: SENTINEL SET <name> data-park no first, or fail over to a server that holds more"
+    )]
     Parked,
     /// More than the log takes: see [`super::limits`].
     #[error("{0}")]

@@ -221,8 +221,14 @@ impl Plan {
     /// How far a wall clock is from when it was opened, by its proposer's, in milliseconds.
     #[must_use]
     pub fn age_ms(&self, wall: WallTime) -> u64 {
-        let opened = self.timeline.iter().find(|(step, _)| *step == Step::Opened);
-        opened.map_or(u64::MAX, |(_, at)| wall.0.abs_diff(at.0))
+        self.at(Step::Opened).map_or(u64::MAX, |at| wall.0.abs_diff(at.0))
+    }
+
+    /// When a step was first taken; `None` = it was not.
+    #[must_use]
+    pub fn at(&self, wanted: Step) -> Option<WallTime> {
+        let found = self.timeline.iter().find(|(step, _)| *step == wanted);
+        found.map(|(_, at)| *at)
     }
 }
 

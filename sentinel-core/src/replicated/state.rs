@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sentinel_proto::peer::LOG_VERSION;
+use sentinel_proto::peer::SIGNATURES_SINCE;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -114,7 +114,7 @@ impl State {
     /// not read them.
     #[must_use]
     pub fn takes_signatures(&self) -> bool {
-        self.is_lone() || self.understood >= LOG_VERSION
+        self.is_lone() || self.understood >= SIGNATURES_SINCE
     }
 
     /// Whether an order may be given, or a failover opened, for this name: the one permission to act.

@@ -39,6 +39,7 @@ use tokio::runtime;
 use tokio::sync::mpsc;
 
 use super::messages::{EventSink, StateApplied, ToQuorum};
+use crate::read::counted;
 use crate::read::view::NodeView;
 use crate::scripts::{ReconfigSink, client_reconfigs};
 
@@ -205,6 +206,9 @@ impl Gateway {
         }
         self.call_scripts(&entry, me);
         say_dissolved(&entry.changes);
+        if !entry.replayed {
+            counted::applied(&entry.changes);
+        }
         let changed = entry.state.groups_changed_since(&self.published);
         let changed = changed.map(|group| group.name.clone()).collect();
         self.published = Arc::clone(&entry.state);

@@ -23,6 +23,7 @@ use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::net::link::LinkHandle;
 use crate::net::probe::{Probe, ProbeRequest};
+use crate::read::counted::Mailbox;
 use crate::read::view::{InstanceView, LastAnswer, NodeView, ReportedRole};
 
 /// Messages that may wait.
@@ -238,7 +239,7 @@ impl Monitor {
         }
         self.unsent = told.is_err() || listed.is_err();
         if self.unsent {
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Quorum.was_full();
         }
     }
 }

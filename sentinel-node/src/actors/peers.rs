@@ -12,7 +12,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Context, Handler, Message, Recipient};
 use sentinel_core::groups::GroupsInput;
@@ -24,6 +23,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::messages::{EventSink, ToQuorum};
 use crate::peers::{LineIs, Met, PeerPorts};
+use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 use sentinel_core::events;
 
@@ -55,7 +55,6 @@ enum News {
 pub struct PeerBridge {
     news: mpsc::Sender<News>,
     changes: watch::Sender<u64>,
-    dropped: AtomicU64,
 }
 
 /// The other end, for [`PeersActor::start_with`].
@@ -71,11 +70,7 @@ impl PeerBridge {
     pub fn new() -> (Arc<Self>, PeerNews) {
         let (news, news_rx) = mpsc::channel(NEWS);
         let (changes, changes_rx) = watch::channel(0);
-        let bridge = Self {
-            news,
-            changes,
-            dropped: AtomicU64::new(0),
-        };
+        let bridge = Self { news, changes };
         (
             Arc::new(bridge),
             PeerNews {
@@ -83,12 +78,6 @@ impl PeerBridge {
                 changes: changes_rx,
             },
         )
-    }
-
-    /// Frames of opinions dropped because the actors did not keep up.
-    #[must_use]
-    pub fn dropped(&self) -> u64 {
-        self.dropped.load(Ordering::Relaxed)
     }
 }
 
@@ -110,7 +99,7 @@ impl PeerPorts for PeerBridge {
 
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
         if self.news.try_send(News::Opinions(from, opinions)).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
+            Mailbox::Peers.was_full();
         }
     }
 
@@ -121,7 +110,7 @@ impl PeerPorts for PeerBridge {
     fn sdown(&self, myid: &SentinelId, address: &HostPort, down: bool) {
         let member = Member::unproven(myid.clone(), address.clone());
         if self.news.try_send(News::Sdown(member, down)).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
+            Mailbox::Peers.was_full();
         }
     }
 }
@@ -191,7 +180,7 @@ impl Handler<News> for PeersActor {
 
 fn count_if_full(full: bool) {
     if full {
-        metrics::counter!("sentinel_mailbox_full").increment(1);
+        Mailbox::Quorum.was_full();
     }
 }
 

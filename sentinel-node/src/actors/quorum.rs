@@ -28,6 +28,7 @@ use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
 use crate::net::link::LinkHandle;
+use crate::read::counted::{self, Mailbox};
 use crate::read::view::{GroupView, InstanceKey, NodeView};
 
 /// Messages that may wait.
@@ -191,7 +192,7 @@ impl Quorum {
 
     fn tell_supervisor(&self, message: ToSupervisor) {
         if self.ports.supervisor.try_send(message).is_err() {
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Supervisor.was_full();
         }
     }
 
@@ -235,7 +236,12 @@ impl Quorum {
                 hold: soft.hold.as_ref().map(ToString::to_string),
                 executing: soft.executing(),
                 opinions: soft.opinions.clone(),
+                chronicle: soft.chronicle.clone(),
             });
+            let is_new = || known.get(name).is_none_or(|cell| cell.load().hold != view.hold);
+            if let Some(hold) = soft.hold.as_ref().filter(|_| is_new()) {
+                counted::held(name, hold);
+            }
             match known.get(name) {
                 Some(cell) => cell.store(view),
                 None => new.push((name.clone(), Arc::new(ArcSwap::new(view)))),

@@ -32,6 +32,7 @@ use crate::net::hello::{HelloPort, HelloSink};
 use crate::net::hello_link::{Failed, HelloLink};
 use crate::net::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 use crate::net::outgoing::Outgoing;
+use crate::read::counted::Mailbox;
 use crate::read::view::{InstanceKey, InstanceView, NodeView};
 
 /// Messages that may wait.
@@ -272,7 +273,7 @@ impl Supervisor {
                     .as_ref()
                     .map(|me| me.try_send(ToSupervisor::Hearing(name.clone())));
                 if matches!(sent, Some(Err(_))) {
-                    metrics::counter!("sentinel_mailbox_full").increment(1);
+                    Mailbox::Supervisor.was_full();
                 }
             }),
         }
@@ -336,7 +337,7 @@ impl Supervisor {
                 link: Some(link.clone()),
             };
             if links.try_send(change).is_err() {
-                metrics::counter!("sentinel_mailbox_full").increment(1);
+                Mailbox::Quorum.was_full();
             }
             Monitor::new(core, clock, (link, probe), ports, cell)
         });
@@ -374,7 +375,7 @@ impl Supervisor {
             self.parts.links.try_send(change).is_ok(),
         ];
         if sent.contains(&false) {
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Quorum.was_full();
         }
     }
 }

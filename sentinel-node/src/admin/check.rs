@@ -7,8 +7,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use futures::future::join_all;
-use sentinel_core::preflight::preflight;
+use sentinel_core::preflight::{Observer, preflight};
 use sentinel_core::replicated::Group;
+use sentinel_proto::peer::Targets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -96,6 +97,7 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
     let context = &admin.context;
     let state = context.view.state.load_full();
     let mut findings = Vec::new();
+    let reached = (admin.sight)(Targets::Sentinels).await;
     for group in groups {
         let servers = std::iter::once(&group.address).chain(group.replicas.keys());
         let each = servers.map(|address| {
@@ -103,8 +105,15 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
             let settings = LinkSettings::new(address.clone(), &group.options, myid, &turn.0.outgoing);
             async move { survey(&settings, || context.clock.wall()).await }
         });
-        let surveyed = join_all(each).await;
-        let found = preflight(&state, group, &surveyed, context.clock.wall());
+        let sights = (admin.sight)(Targets::Servers(group.name.clone()));
+        let (surveyed, mut sights) = tokio::join!(join_all(each), sights);
+        let observers = state.members.iter().map(|(node, member)| Observer {
+            address: member.address.clone(),
+            servers: sights.remove(node),
+            sentinels: reached.get(node).cloned(),
+        });
+        let observers: Vec<Observer> = observers.collect();
+        let found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
         findings.extend(found.into_iter().map(|finding| Finding {
             master: group.name.to_string(),
             code: finding.code.to_owned(),

@@ -1,59 +1,82 @@
 //! Prometheus text: what the snapshots and counters say, then whatever was recorded through `metrics`.
 
-use std::fmt::Write as _;
+mod exporter;
+mod failovers;
+mod page;
+mod process;
+mod servers;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use sentinel_core::membership::{MembersShown, NameShown, Role};
 use sentinel_core::quorum::Explanation;
 use sentinel_core::time::WallTime;
 
+use self::page::Page;
 use crate::log;
 use crate::server::Context;
 use crate::server::info;
 use crate::server::instances::Reader;
 
-/// Text under construction.
-struct Page(String);
-
-impl Page {
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
-        // Writing to a String cannot fail, here and below.
-        let _ = writeln!(
-            self.0,
-            "# HELP sentinel_{name} {help}\n# TYPE sentinel_{name} {kind}"
-        );
-    }
-
-    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: u64) {
-        let labels: Vec<String> = labels
-            .iter()
-            .map(|(key, text)| format!("{key}=\"{}\"", escape(text)))
-            .collect();
-        let labels = if labels.is_empty() {
-            String::new()
-        } else {
-            format!("{{{}}}", labels.join(","))
-        };
-        let _ = writeln!(self.0, "sentinel_{name}{labels} {value}");
-    }
-
-    fn single(&mut self, name: &str, kind: &str, help: &str, value: u64) {
-        self.family(name, kind, help);
-        self.sample(name, &[], value);
-    }
-}
-
-fn escape(text: &str) -> String {
-    text.replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace('\n', "\\n")
-}
-
 /// The page without recorded metrics.
 pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanation]) -> String {
-    let mut page = Page(String::new());
+    let mut page = Page::new();
+    node(&mut page, context, reader);
+    raft(&mut page, &context.control.raft_status());
+    members(&mut page, &reader.view.members.load());
+    clients(&mut page, context);
+    masters(&mut page, reader);
+    downtimes(&mut page, reader, context.clock.wall());
+    servers::write(&mut page, reader);
+    failovers::write(&mut page, reader, explained);
+    exporter::write(page.under("redis_sentinel"), reader);
+    process::write(page.under("process"));
+    page.text()
+}
+
+fn get(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
+}
+
+/// From the fields of SENTINEL RAFT STATUS.
+fn raft(page: &mut Page, status: &[(&str, String)]) {
+    let field = |name: &str| {
+        status
+            .iter()
+            .find(|(key, _)| *key == name)
+            .map_or("", |(_, value)| value.as_str())
+    };
+    let number = |name: &str| field(name).parse().unwrap_or(0);
+    for (name, help, value) in [
+        ("raft_term", "Rises with each election.", number("term")),
+        (
+            "raft_is_leader",
+            "This node is the raft_leader.",
+            u64::from(field("role") == "leader"),
+        ),
+        (
+            "raft_has_leader",
+            "It knows of one.",
+            u64::from(!field("leader").is_empty()),
+        ),
+        ("raft_last_index", "Last stored log entry.", number("last-log")),
+        (
+            "raft_committed_index",
+            "Last committed log entry.",
+            number("committed"),
+        ),
+        (
+            "raft_storage_failed",
+            "The log cannot be written.",
+            u64::from(!field("failed").is_empty()),
+        ),
+    ] {
+        page.single(name, "gauge", help, value);
+    }
+}
+
+fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
     let flag = |value: bool| u64::from(value);
-    let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let tilt = context.view.tilt_since.load(Ordering::Relaxed) != 0;
     page.single(
         "has_majority",
@@ -69,20 +92,20 @@ pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanat
         flag(context.view.is_overloaded.load(Ordering::Relaxed)),
     );
     page.single(
-        "lag_milliseconds",
+        "scheduling_lag_seconds",
         "gauge",
         "How late timers ran in the last second, on average.",
-        get(&context.view.lag_ms),
+        page::seconds(get(&context.view.lag_ms)),
     );
     page.single(
         "applied_index",
-        "counter",
+        "gauge",
         "Last applied log entry.",
         reader.state.last_applied,
     );
     page.single(
         "current_epoch",
-        "counter",
+        "gauge",
         "Highest failover or config epoch.",
         reader.state.current_epoch,
     );
@@ -105,12 +128,6 @@ pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanat
         "Members that are not subjectively down, this one included.",
         count(reader.usable_members()),
     );
-    members(&mut page, &reader.view.members.load());
-    clients(&mut page, context, &get);
-    masters(&mut page, reader);
-    downtimes(&mut page, reader, context.clock.wall());
-    failovers(&mut page, explained);
-    page.0
 }
 
 /// Whoever is down there is expected to be.
@@ -131,27 +148,6 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
             let labels = [("master", group.name.as_str()), ("instance", &server.to_string())];
             page.sample("instance_downtime", &labels, 1);
         }
-    }
-}
-
-fn failovers(page: &mut Page, explained: &[Explanation]) {
-    page.family(
-        "master_can_failover",
-        "gauge",
-        "The group would get a new master if this one died now; 0 with the reason of /v1/why.",
-    );
-    for explained in explained {
-        let reason = explained.obstacle.as_ref().map_or("", |obstacle| obstacle.name());
-        let labels = [("master", explained.master.as_str()), ("reason", reason)];
-        // A label that comes and goes makes a new series: without a reason there is none.
-        let labels = labels
-            .get(..if reason.is_empty() { 1 } else { 2 })
-            .unwrap_or_default();
-        page.sample(
-            "master_can_failover",
-            labels,
-            u64::from(explained.can_fail_over()),
-        );
     }
 }
 
@@ -194,7 +190,7 @@ fn members(page: &mut Page, shown: &MembersShown) {
     );
 }
 
-fn clients(page: &mut Page, context: &Context, get: &dyn Fn(&AtomicU64) -> u64) {
+fn clients(page: &mut Page, context: &Context) {
     let counters = &context.counters;
     let hub = context.hub.counters();
     let connected = u64::from(counters.connected.load(Ordering::Relaxed));

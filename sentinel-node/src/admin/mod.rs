@@ -6,6 +6,7 @@
 //! | `GET /v1/masters`, `/v1/masters/{name}` | masters; instances, opinions, plan and history of one |
 //! | `GET /v1/raft`, `/v1/events?limit=&after=`, `/v1/events/stream` | the fields of SENTINEL RAFT STATUS; events (`events.rs`) |
 //! | `GET /v1/why`, `/v1/masters/{name}/why` | what holds a failover back, what would happen if the master died now |
+//! | `GET /v1/masters/{name}/sight` | each server as each sentinel sees it (`sight.rs`) |
 //! | `GET /v1/check`, `/v1/masters/{name}/check` | what would spoil a failover (`check.rs`) |
 //! | `GET /v1/audit?limit=&after=`, `/v1/masters/{name}/history` | who changed what (`audit.rs`) |
 //! | `GET /v1/members` | the fields of SENTINEL RAFT MEMBERS |
@@ -42,6 +43,7 @@ mod roles;
 mod rollback;
 mod routes;
 pub mod servers;
+mod sight;
 mod snapshot;
 pub mod why;
 

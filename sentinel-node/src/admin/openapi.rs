@@ -13,6 +13,7 @@ use super::model::{
 };
 use super::routes::Admin;
 use super::servers::{Boot, Drain};
+use super::sight::Observer;
 use super::why::Why;
 
 /// Who may ask.
@@ -128,6 +129,12 @@ const ROUTES: &[Route] = &[
         "The same of one master",
         &[],
         one::<Why>,
+    ),
+    read(
+        "/v1/masters/{name}/sight",
+        "Each of its servers as each sentinel sees it",
+        &[],
+        list::<Observer>,
     ),
     read("/v1/check", "What would spoil a failover", &[], list::<Finding>),
     read(

@@ -1,12 +1,23 @@
 //! Plans of the replicated state as JSON.
 
+use sentinel_core::groups::Chronicle;
 use sentinel_core::replicated::{ClosedPlan, Phase, Plan, PlanCause, State};
 
 use super::model;
 
 /// An open or finished plan.
-pub(super) fn plan(plan: &Plan, state: &State) -> model::Plan {
-    let started = plan.timeline.iter().map(|(_, at)| *at).min();
+pub(super) fn plan(plan: &Plan, state: &State, seen: &Chronicle) -> model::Plan {
+    let mut steps: Vec<_> = plan
+        .timeline
+        .iter()
+        .map(|(step, at)| (step.name(), *at))
+        .collect();
+    // Not sorted: the order of the log is right, whatever the clocks of its proposers say.
+    for (name, at) in seen.steps(plan.failover_epoch) {
+        let before = steps.iter().take_while(|(_, other)| *other <= at).count();
+        steps.insert(before, (name, at));
+    }
+    let started = steps.iter().map(|(_, at)| *at).min();
     let (cause, agreeing) = match &plan.cause {
         PlanCause::ObjectivelyDown { agreeing, .. } => ("odown", Some(*agreeing)),
         PlanCause::Forced => ("forced", None),
@@ -44,11 +55,10 @@ pub(super) fn plan(plan: &Plan, state: &State) -> model::Plan {
             .collect(),
         failed: plan.failed.iter().map(ToString::to_string).collect(),
         started_at: started.map(|at| at.0),
-        timeline: plan
-            .timeline
+        timeline: steps
             .iter()
             .map(|(step, at)| model::Step {
-                step: step.name().to_owned(),
+                step: (*step).to_owned(),
                 offset_ms: started.map_or(0, |started| at.ms_since(started)),
             })
             .collect(),
@@ -56,9 +66,9 @@ pub(super) fn plan(plan: &Plan, state: &State) -> model::Plan {
 }
 
 /// A finished plan.
-pub(super) fn closed(closed: &ClosedPlan, state: &State) -> model::ClosedPlan {
+pub(super) fn closed(closed: &ClosedPlan, state: &State, seen: &Chronicle) -> model::ClosedPlan {
     model::ClosedPlan {
-        plan: plan(&closed.plan, state),
+        plan: plan(&closed.plan, state, seen),
         outcome: closed.outcome.name().to_owned(),
         loss_bound_bytes: closed.loss_bound_bytes,
     }

@@ -18,6 +18,7 @@ use serde::Deserialize;
 
 use crate::actors::why::WhyPort;
 use crate::config::Role;
+use crate::peers::SightPort;
 use crate::server::Context;
 use crate::write::control::ControlError;
 
@@ -27,7 +28,7 @@ use super::failure::Failure;
 use super::model::Removal;
 use super::{
     apply, audit, console, events, health, members, metrics, openapi, orders, roles, rollback, servers,
-    snapshot, why,
+    sight, snapshot, why,
 };
 
 /// Of a request.
@@ -42,6 +43,8 @@ pub struct Admin {
     pub access: Arc<Access>,
     /// Explains masters.
     pub why: WhyPort,
+    /// Asks the sentinels.
+    pub sight: SightPort,
     /// Asks the servers.
     pub surveyor: Arc<Surveyor>,
     /// Metrics recorded through the `metrics` crate, if a recorder is installed.
@@ -55,6 +58,7 @@ pub(super) fn router(admin: Admin) -> Router {
         .route("/v1/masters", get(masters))
         .route("/v1/masters/{name}", get(master))
         .route("/v1/masters/{name}/why", get(why::one))
+        .route("/v1/masters/{name}/sight", get(sight::matrix))
         .route("/v1/masters/{name}/failover", post(orders::failover))
         .route("/v1/masters/{name}/accept-loss", post(orders::give_up))
         .route("/v1/masters/{name}/reset", post(reset))
@@ -212,7 +216,6 @@ async fn prometheus(State(admin): State<Admin>) -> Response {
     let explained = (admin.why)(None).await.unwrap_or_default();
     let mut page = metrics::page(&admin.context, &snapshot::reader(&admin.context), &explained);
     if let Some(recorded) = &admin.recorded {
-        recorded.run_upkeep();
         page.push_str(&recorded.render());
     }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response()

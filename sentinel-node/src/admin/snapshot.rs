@@ -167,9 +167,10 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
     let options = &group.options;
     let shown = reader.view.members.load();
     let shown = shown.names.iter().find(|shown| shown.name == group.name);
+    let soft = reader.group_view(group).unwrap_or_default();
     Some(model::Master {
         summary: summary(reader, group, &line, shown, now),
-        hold: reader.group_view(group).and_then(|soft| soft.hold.clone()),
+        hold: soft.hold.clone(),
         options: model::Options {
             odown_quorum: options.odown_quorum,
             down_after_ms: options.down_after_ms,
@@ -190,12 +191,15 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
             held_ms: group.lineage.held_ms,
             parked: group.lineage.parked.clone(),
         },
-        plan: group.plan.as_ref().map(|open| plan::plan(open, &reader.state)),
+        plan: group
+            .plan
+            .as_ref()
+            .map(|open| plan::plan(open, &reader.state, &soft.chronicle)),
         history: group
             .history
             .iter()
             .rev()
-            .map(|closed| plan::closed(closed, &reader.state))
+            .map(|closed| plan::closed(closed, &reader.state, &soft.chronicle))
             .collect(),
     })
 }

@@ -21,7 +21,7 @@ pub struct Why {
     pub master: String,
     /// Committed address.
     pub address: String,
-    /// `healthy`, `suspect` (too few sentinels find it down), `down` or `failing-over`.
+    /// `healthy`, `parked` (read-only), `suspect` (too few sentinels find it down), `down` or `failing-over`.
     pub state: String,
     /// In words.
     pub summary: String,
@@ -37,6 +37,22 @@ pub struct Why {
     pub odown_quorum: u32,
     /// What each sentinel sees.
     pub opinions: Vec<model::Opinion>,
+    /// What else waits for an operator.
+    #[serde(default)]
+    pub remarks: Vec<Remark>,
+}
+
+/// A parked master, or a server that is left alone until somebody decides.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Remark {
+    /// `data-parked`, `data-held` or `foreign-instance`.
+    pub reason: String,
+    /// Its address.
+    pub server: String,
+    /// What is the case.
+    pub text: String,
+    /// What to do.
+    pub remedy: String,
 }
 
 /// What is in the way.
@@ -61,6 +77,8 @@ pub struct Forecast {
     pub loss_bytes: Option<u64>,
     /// A master that hangs is noticed after so many milliseconds.
     pub notice_ms: u64,
+    /// From there to the new address, as in this master's last failover; null = it has had none.
+    pub switch_ms: Option<u64>,
     /// The others.
     pub refused: Vec<Refusal>,
 }
@@ -83,6 +101,12 @@ const OVERLOADED: &str =
 
 fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
     let forecast = &explained.forecast;
+    let remarks = explained.remarks.iter().map(|remark| Remark {
+        reason: remark.name().to_owned(),
+        server: remark.server.to_string(),
+        text: remark.text(),
+        remedy: remark.remedy(&explained.master),
+    });
     Why {
         master: explained.master.to_string(),
         address: explained.address.to_string(),
@@ -99,6 +123,7 @@ fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
             target: forecast.target.as_ref().map(ToString::to_string),
             loss_bytes: forecast.loss_bytes,
             notice_ms: forecast.notice_ms,
+            switch_ms: forecast.switch_ms,
             refused: forecast
                 .refused
                 .iter()
@@ -112,6 +137,7 @@ fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
         agreeing: explained.agreeing,
         odown_quorum: explained.odown_quorum,
         opinions,
+        remarks: remarks.collect(),
     }
 }
 

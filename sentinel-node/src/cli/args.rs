@@ -246,6 +246,9 @@ pub struct EventsArgs {
     /// Admin address of the sentinel, host:port
     #[arg(long, default_value = ADMIN)]
     pub admin: String,
+    /// Prints one line of JSON for each
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `history`.
@@ -261,6 +264,9 @@ pub struct HistoryArgs {
     /// Admin address of the sentinel, host:port
     #[arg(long, default_value = ADMIN)]
     pub admin: String,
+    /// Prints their JSON, the latest first
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `pause`.
@@ -348,7 +354,7 @@ Usage: sentinel-node /path/to/sentinel.conf [--name value ...] [-]
        sentinel-node status [--watch] [--json] [--admin host:port]
        sentinel-node check [master] [--json] [--admin host:port]
        sentinel-node top [--token token] [--admin host:port]
-       sentinel-node topology [master] [--admin host:port]
+       sentinel-node topology [master] [--json] [--admin host:port]
        sentinel-node why [master] [--json] [--admin host:port]
        sentinel-node failover <master> [--to host:port [--accept-loss] | --coordinated] [--dry-run] [--token token] [--admin host:port]
        sentinel-node switchover [master] [--to host:port] [--yes] [--token token] [--admin host:port]
@@ -361,10 +367,10 @@ Usage: sentinel-node /path/to/sentinel.conf [--name value ...] [-]
        sentinel-node apply <file> [--dry-run] [--token token] [--admin host:port]
        sentinel-node rollback <master> <index> [--dry-run] [--token token] [--admin host:port]
        sentinel-node set <master> <option=value> ... [--token token] [--admin host:port]
-       sentinel-node events [--follow] [--after index] [--limit count] [--admin host:port]
+       sentinel-node events [--follow] [--after index] [--limit count] [--json] [--admin host:port]
        sentinel-node audit [master] [--after index] [--limit count] [--json] [--admin host:port]
-       sentinel-node history <master> [--admin host:port]
-       sentinel-node timeline <master> [--admin host:port]
+       sentinel-node history <master> [--json] [--admin host:port]
+       sentinel-node timeline <master> [--json] [--admin host:port]
        sentinel-node members [--json] [--admin host:port]
        sentinel-node found [--token token] [--admin host:port]
        sentinel-node remove <myid> [--dry-run] [--token token] [--admin host:port]

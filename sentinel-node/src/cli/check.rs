@@ -8,9 +8,9 @@ use sentinel_proto::MasterName;
 use crate::admin::check::Finding;
 
 use super::args::ADMIN;
-use super::http;
+use super::each::of_each;
 use super::members::failed;
-use super::status::{encoded, print};
+use super::status::{json, print};
 
 /// Arguments of `check`.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
@@ -33,16 +33,12 @@ pub struct CheckArgs {
 /// The exit status is 0 when nothing was found, 2 when something was, 1 when the sentinel cannot be asked.
 #[must_use]
 pub fn check(args: &CheckArgs) -> ExitCode {
-    let path = match &args.master {
-        Some(name) => format!("/v1/masters/{}/check", encoded(name.as_str())),
-        None => "/v1/check".to_owned(),
-    };
-    let findings: Vec<Finding> = match http::get(&args.admin, &path) {
-        Ok(findings) => findings,
+    let findings = match of_each::<Vec<Finding>>(&args.admin, args.master.as_ref(), "/check") {
+        Ok(findings) => findings.concat(),
         Err(text) => return failed(&text),
     };
     print(&match args.json {
-        true => serde_json::to_string_pretty(&findings).unwrap_or_default() + "\n",
+        true => json(&findings),
         false => page(&findings),
     });
     ExitCode::from(if findings.is_empty() { 0 } else { 2 })

@@ -9,7 +9,7 @@ use super::args::{EventsArgs, HistoryArgs};
 use super::http;
 use super::members::failed;
 use super::render::finished;
-use super::status::{encoded, pause, print};
+use super::status::{encoded, json, pause, print};
 
 const PERIOD: Duration = Duration::from_millis(500);
 
@@ -20,6 +20,7 @@ pub fn events(args: &EventsArgs) -> ExitCode {
         Some(after) => format!("/v1/events?after={after}&limit={}", args.limit),
         None => format!("/v1/events?limit={}", args.limit),
     };
+    let line = if args.json { json_line } else { line };
     let mut is_away = false;
     loop {
         match http::get::<Vec<Event>>(&args.admin, &path) {
@@ -47,6 +48,10 @@ pub fn events(args: &EventsArgs) -> ExitCode {
     }
 }
 
+fn json_line(event: &Event) -> String {
+    serde_json::to_string(event).unwrap_or_default() + "\n"
+}
+
 fn line(event: &Event) -> String {
     let (index, at) = (event.index, local(event.at));
     format!("{index} {at} {} {}\n", event.name, event.payload)
@@ -71,6 +76,10 @@ pub(super) fn local(ms: u64) -> String {
 pub fn history(args: &HistoryArgs) -> ExitCode {
     let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
     match http::get::<Master>(&args.admin, &path) {
+        Ok(master) if args.json => {
+            print(&json(&master.history));
+            ExitCode::SUCCESS
+        }
         Ok(master) if master.history.is_empty() => {
             print(&format!(
                 "{} has not been failed over since it is monitored.\n",

@@ -9,6 +9,7 @@ use crate::admin::model::{ClosedPlan, Health, Master, Plan, Prediction};
 
 use super::args::{AcceptLossArgs, FailoverArgs, PauseArgs};
 use super::members::{change, failed, look, said};
+use super::progress::waiting;
 use super::render::last_plan;
 use super::status::{encoded, pause, print};
 
@@ -76,6 +77,7 @@ pub(super) fn begin(args: &FailoverArgs, mut seen: impl FnMut(&Plan)) -> Result<
     let last = |master: &Master| master.history.first().map(|closed| closed.plan.failover_epoch);
     let path = path(&args.master);
     let before = last(&look(&args.change, &path)?);
+    let progress = waiting("failing over");
     change::<Health>(&args.change, &order(args, false))?;
     Ok(within(|| {
         // It may be busy for a moment: what counts is the next answer.
@@ -87,7 +89,7 @@ pub(super) fn begin(args: &FailoverArgs, mut seen: impl FnMut(&Plan)) -> Result<
             .map(|closed| &closed.plan)
             .or(master.plan.as_ref())
         {
-            seen(plan);
+            progress.suspend(|| seen(plan));
         }
         closed
     }))

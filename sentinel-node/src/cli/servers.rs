@@ -12,6 +12,7 @@ use crate::admin::servers::{Boot, Drain};
 use super::args::{ADMIN, ChangeArgs};
 use super::http;
 use super::members::{change, failed};
+use super::progress::waiting;
 use super::status::{encoded, pause, print};
 
 const PERIOD_MS: u64 = 200;
@@ -68,13 +69,14 @@ pub fn drain(args: &DrainArgs) -> ExitCode {
     let server = encoded(&args.server.to_string());
     let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
     let mut told = String::new();
+    let progress = waiting("draining");
     for _ in 0..=args.timeout.saturating_mul(PERIODS_PER_S) {
         let drain: Drain = match change(&args.change, &path) {
             Ok(drain) => drain,
-            Err(text) => return failed(&text),
+            Err(text) => return progress.suspend(|| failed(&text)),
         };
         if drain.text != told {
-            print(&format!("{}: {}\n", args.server, drain.text));
+            progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
             told.clone_from(&drain.text);
         }
         match (drain.may_stop, drain.state.as_str()) {
@@ -104,11 +106,12 @@ pub fn boot_role(args: &BootRoleArgs) -> ExitCode {
     }
     let mut told = String::new();
     let mut waited_ms: u64 = 0;
+    let progress = waiting("waiting for a role");
     loop {
         let asked = http::get::<Boot>(&args.admin, &format!("{path}&waited={waited_ms}"));
         let (reason, status) = match asked {
             Ok(Boot { line: Some(line), .. }) => {
-                print(&format!("{line}\n"));
+                progress.suspend(|| print(&format!("{line}\n")));
                 return ExitCode::SUCCESS;
             }
             Ok(boot) => (boot.reason.unwrap_or_default(), 2),
@@ -116,7 +119,7 @@ pub fn boot_role(args: &BootRoleArgs) -> ExitCode {
         };
         // What is printed is for the server.
         if reason != told {
-            eprintln!("{reason}");
+            progress.suspend(|| eprintln!("{reason}"));
         }
         if !args.wait {
             return ExitCode::from(status);

@@ -78,6 +78,11 @@ fn page(args: &StatusArgs) -> Result<(String, bool), String> {
     Ok((render::page(&status, &masters), healthy))
 }
 
+/// What `--json` prints.
+pub(super) fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
+}
+
 /// Percent-encoding of a name in a path.
 pub(super) fn encoded(name: &str) -> String {
     let mut out = String::new();

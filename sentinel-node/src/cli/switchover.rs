@@ -15,6 +15,7 @@ use crate::admin::model::{ClosedPlan, Master, MasterSummary, Prediction};
 use super::args::{ChangeArgs, FailoverArgs};
 use super::failover::{begin, order, path, within};
 use super::members::{change, failed, look};
+use super::progress::waiting;
 use super::status::print;
 use super::topology::{is_whole, tree};
 
@@ -87,23 +88,18 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
             return Err("nothing was changed".to_owned());
         }
     }
-    let mut told = 0;
+    let mut told = Vec::new();
     let ended = begin(&wanted, |plan| {
-        for step in plan.timeline.iter().skip(told) {
+        for step in plan.timeline.iter().filter(|step| !told.contains(*step)) {
             print(&format!("  {} +{} ms\n", step.step, step.offset_ms));
         }
-        told = told.max(plan.timeline.len());
+        told.clone_from(&plan.timeline);
     })?;
     let Some(closed) = ended else {
         print("It goes on: 'sentinel-node why' says what holds it up.\n");
         return Ok(ExitCode::from(2));
     };
-    // The servers that were well before are to be so again.
-    let was_whole = is_whole(&before);
-    let after = within(|| {
-        let after: Master = look(&args.change, &path(&master)).ok()?;
-        (!was_whole || is_whole(&after)).then_some(after)
-    });
+    let after = whole_again(&args.change, &master, is_whole(&before));
     let is_whole = after.is_some();
     let after = after.map_or_else(|| look(&args.change, &path(&master)), Ok)?;
     print(&format!("\n{}", tree(&after)));
@@ -116,6 +112,15 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
         print(&format!("\nNote: {remark}.\n"));
     }
     Ok(ExitCode::from(if remarks.is_empty() { 0 } else { 3 }))
+}
+
+/// The servers that were well before are to be so again; `None` = they are not in time.
+fn whole_again(args: &ChangeArgs, master: &MasterName, was_whole: bool) -> Option<Master> {
+    let _progress = waiting("waiting for all servers to follow");
+    within(|| {
+        let after: Master = look(args, &path(master)).ok()?;
+        (!was_whole || is_whole(&after)).then_some(after)
+    })
 }
 
 fn remarks(closed: &ClosedPlan, is_whole: bool) -> Vec<String> {

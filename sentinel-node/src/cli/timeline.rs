@@ -12,7 +12,7 @@ use super::events::local;
 use super::http;
 use super::members::failed;
 use super::render::{bytes, duration, row, table};
-use super::status::{encoded, print};
+use super::status::{encoded, json, print};
 
 /// Arguments of `timeline`.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
@@ -27,6 +27,9 @@ pub struct TimelineArgs {
     /// Admin address of the sentinel, host:port
     #[arg(long, default_value = ADMIN)]
     pub admin: String,
+    /// Prints its JSON instead of words; null = there was none
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The exit status is 1 when the sentinel cannot be asked.
@@ -38,6 +41,8 @@ pub fn timeline(args: &TimelineArgs) -> ExitCode {
         Err(text) => return failed(&text),
     };
     let text = match (&master.plan, master.history.first()) {
+        (Some(plan), _) if args.json => json(plan),
+        (None, last) if args.json => json(&last),
         (Some(plan), _) => told(plan, None),
         (None, Some(closed)) => told(&closed.plan, Some(closed)),
         (None, None) => format!(
@@ -91,6 +96,7 @@ fn cause(name: &str) -> &str {
 /// The console says the same.
 fn words(step: &str) -> &str {
     match step {
+        "first-miss" => "this sentinel hears of it no more",
         "first-down" => "a sentinel finds it down",
         "odown" => "enough sentinels agree",
         "opened" => "the failover is committed",
@@ -100,6 +106,8 @@ fn words(step: &str) -> &str {
         "promoted" => "the replica is a master",
         "switched" => "clients are told the new address",
         "closed" => "the other servers follow it",
+        "first-write" => "the new master is seen to take writes",
+        "loss-counted" => "what was lost is recorded",
         other => other,
     }
 }

@@ -6,14 +6,14 @@ use std::process::ExitCode;
 use clap::Parser;
 use sentinel_proto::MasterName;
 
-use crate::admin::model::{Downtime, Instance, Master, MasterSummary};
+use crate::admin::model::{Downtime, Instance, Master};
 
 use super::args::ADMIN;
 use super::downtime::line;
-use super::http;
+use super::each::of_each;
 use super::members::failed;
 use super::render::{bytes, duration};
-use super::status::{encoded, print};
+use super::status::{json, print};
 
 /// Arguments of `topology`.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
@@ -25,27 +25,21 @@ pub struct TopologyArgs {
     /// Admin address of the sentinel, host:port
     #[arg(long, default_value = ADMIN)]
     pub admin: String,
+    /// Prints the JSON of each master instead of trees
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Prints the trees. The exit status is 0 when every server is up and follows its master, 2 when one does not, 1 when the
 /// sentinel cannot be asked.
 #[must_use]
 pub fn topology(args: &TopologyArgs) -> ExitCode {
-    let names = match &args.master {
-        Some(name) => Ok(vec![name.to_string()]),
-        None => http::get::<Vec<MasterSummary>>(&args.admin, "/v1/masters")
-            .map(|all| all.into_iter().map(|master| master.name).collect()),
-    };
-    let masters = names.and_then(|names| {
-        let each = names.iter().map(|name| {
-            let path = format!("/v1/masters/{}", encoded(name));
-            http::get::<Master>(&args.admin, &path)
-        });
-        each.collect::<Result<Vec<_>, _>>()
-    });
-    match masters {
+    match of_each::<Master>(&args.admin, args.master.as_ref(), "") {
         Ok(masters) => {
-            print(&masters.iter().map(tree).collect::<Vec<_>>().join("\n"));
+            print(&match args.json {
+                true => json(&masters),
+                false => masters.iter().map(tree).collect::<Vec<_>>().join("\n"),
+            });
             ExitCode::from(if masters.iter().all(is_whole) { 0 } else { 2 })
         }
         Err(text) => failed(&text),

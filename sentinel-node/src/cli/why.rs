@@ -49,7 +49,7 @@ fn page(all: &[Why]) -> String {
         return "No master is monitored: SENTINEL MONITOR adds one.\n".to_owned();
     }
     let mut sorted: Vec<&Why> = all.iter().collect();
-    sorted.sort_by_key(|why| (why.can_fail_over, why.state == "healthy"));
+    sorted.sort_by_key(|why| (why.can_fail_over, why.state == "healthy", why.remarks.is_empty()));
     sorted.into_iter().map(paragraph).collect::<Vec<_>>().join("\n")
 }
 
@@ -58,6 +58,21 @@ fn paragraph(why: &Why) -> String {
     // Writing to a String cannot fail, here and below.
     if let Some(obstacle) = &why.obstacle {
         let _ = writeln!(text, "  what to do: {}", obstacle.remedy);
+    }
+    for remark in &why.remarks {
+        let _ = writeln!(text, "  {}\n    what to do: {}", remark.text, remark.remedy);
+    }
+    if why.state == "healthy" && why.can_fail_over {
+        let last = why
+            .forecast
+            .switch_ms
+            .map(|ms| format!("; the last failover took another {}", duration(ms)));
+        let notice = duration(why.forecast.notice_ms);
+        let _ = writeln!(
+            text,
+            "  a hang is noticed after {notice}{}",
+            last.unwrap_or_default()
+        );
     }
     if why.state != "healthy" {
         for opinion in &why.opinions {
@@ -95,11 +110,13 @@ mod tests {
                 target: Some("h:2".to_owned()),
                 loss_bytes: Some(0),
                 notice_ms: 1,
+                switch_ms: Some(9),
                 refused: Vec::new(),
             },
             agreeing: 0,
             odown_quorum: 2,
             opinions: Vec::new(),
+            remarks: Vec::new(),
         }
     }
 
@@ -134,7 +151,7 @@ mod tests {
         assert_eq!(
             page(&[healthy("a"), ill]),
             "ill is down.\n  what to do: add one\n  sentinel 01234567 says down: refused for 2 s, told 40 ms ago\n  \
-             not h:3: it is down: start it\n\na is healthy.\n"
+             not h:3: it is down: start it\n\na is healthy.\n  a hang is noticed after 1 ms; the last failover took another 9 ms\n"
         );
         assert!(page(&[]).contains("SENTINEL MONITOR"));
     }

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::net::hello::{HelloNews, PublishResult};
 use crate::peers::{self, PeerPorts};
+use crate::read::counted::Mailbox;
 
 /// Inputs waiting; a group has a few dozen members that say little.
 const QUEUE: usize = 4096;
@@ -63,7 +64,7 @@ impl Inputs {
     pub(super) fn tell(&self, news: News) {
         if self.queue.try_send(news).is_err() {
             self.overflowed.store(true, Ordering::Release);
-            metrics::counter!("sentinel_mailbox_full").increment(1);
+            Mailbox::Members.was_full();
         }
     }
 
@@ -74,7 +75,7 @@ impl Inputs {
     /// What was heard or published on a server. What does not fit is lost: it is repeated each second.
     pub fn hello(&self, news: &HelloNews) {
         if self.queue.capacity() <= NOT_FOR_HELLOS {
-            metrics::counter!("sentinel_hellos_dropped").increment(1);
+            metrics::counter!("sentinel_hellos_dropped_total").increment(1);
             return;
         }
         let input = match news {

@@ -27,6 +27,7 @@ use super::{facts, roll};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
 use crate::peers::{OwnAddress, Peers, Roll, own_address, own_address_change};
+use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 
 /// Deadline of a change of the membership: a newcomer may have a slow disk.
@@ -357,7 +358,7 @@ impl Task {
                     allow_master,
                 };
                 if self.parts.supervisor.try_send(message).is_err() {
-                    metrics::counter!("sentinel_mailbox_full").increment(1);
+                    Mailbox::Supervisor.was_full();
                 }
             }
             Effect::Say(statement) => self.say(statement),

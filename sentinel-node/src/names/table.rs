@@ -161,7 +161,7 @@ impl Table {
             return;
         }
         if self.asked.len() >= MAX_NAMES && !self.asked.contains_key(&host) {
-            metrics::counter!("sentinel_names_refused").increment(1);
+            metrics::counter!("sentinel_names_refused_total").increment(1);
             return;
         }
         // Until it ends it is as old as never looked up: whoever asks now waits for this one.

@@ -19,9 +19,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt as _;
 use raft_store::transport::TransportError;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement};
+use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement, Targets};
 use sentinel_proto::{HostPort, MasterName, NodeId, PublicKey};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, ReadHalf, split};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -34,6 +35,7 @@ use super::handshake::{Ended, Greeted, greet, same_id, send};
 use super::keys::Role;
 use super::roster::{Note, Verdict};
 use super::service::{Said, Shared};
+use super::sight::look;
 use crate::net::stream::Stream;
 
 /// Requests handed to a connection and not yet written.
@@ -54,6 +56,8 @@ const STATEMENT_EVERY: Duration = Duration::from_millis(50);
 const NEWS: u64 = 20;
 /// One more after this long; until then the latest waits, and questions are dropped: they are repeated.
 const NEWS_EVERY_MS: u64 = 100;
+/// Answers the requests of who is not on the roll.
+const STRANGER: &str = "not in one group (yet)";
 /// Id of messages that expect no reply.
 pub(super) const ONE_WAY: u64 = 0;
 
@@ -111,6 +115,8 @@ pub(super) struct Link {
     pub(super) key: PublicKey,
     /// Which run of it.
     pub(super) boot: u64,
+    /// The `LOG_VERSION` of its build.
+    pub(super) version: u32,
     /// How it came to be.
     pub(super) via: Via,
     /// It presented a secret of the group, or a certificate.
@@ -224,7 +230,7 @@ pub(super) async fn run(
         Err(ended) => return ended,
     };
     drop(pass);
-    let (link, inbox) = Link::new(&shared, &greeted.hello, via, secret, local);
+    let (link, inbox) = Link::new(&shared, &greeted, via, secret, local);
     match ask_roster(&shared, &link, &greeted).await {
         Verdict::Welcome => {}
         Verdict::Duplicate => return Ended::Duplicate(link.key),
@@ -268,7 +274,7 @@ async fn ask_roster(shared: &Shared, link: &Arc<Link>, greeted: &Greeted) -> Ver
 impl Link {
     fn new(
         shared: &Shared,
-        hello: &PeerHello,
+        greeted: &Greeted,
         via: Via,
         secret: bool,
         local: Option<SocketAddr>,
@@ -276,8 +282,9 @@ impl Link {
         let (commands, inbox) = mpsc::channel(COMMANDS);
         let link = Self {
             id: shared.next_connection(),
-            key: hello.key,
-            boot: hello.boot,
+            key: greeted.hello.key,
+            boot: greeted.hello.boot,
+            version: greeted.statement.version,
             via,
             secret,
             local,
@@ -481,7 +488,8 @@ impl Core {
                 }
             }
             PeerBody::Raft(request) => self.serve_raft(id, request),
-            reply @ (PeerBody::RaftReply(_) | PeerBody::Refused(_)) => {
+            PeerBody::Look(targets) => self.serve_look(id, targets),
+            reply @ (PeerBody::RaftReply(_) | PeerBody::Sight(_) | PeerBody::Refused(_)) => {
                 if let Some(waiting) = self.pending.remove(&id) {
                     let _ = waiting.send(reply);
                 }
@@ -572,19 +580,34 @@ impl Core {
 
     fn serve_raft(&mut self, id: u64, request: Vec<u8>) {
         let (Some(raft), Some(from)) = (self.shared.raft.get(), self.speaker()) else {
-            let refusal = "not in one group (yet)".to_owned();
-            self.lanes.push(id, PeerBody::Refused(refusal));
+            self.lanes.push(id, PeerBody::Refused(STRANGER.to_owned()));
             return;
         };
+        self.answer(id, || raft.serve(from, request).map(PeerBody::RaftReply));
+    }
+
+    fn serve_look(&self, id: u64, targets: Targets) {
+        if self.speaker().is_none() {
+            self.lanes.push(id, PeerBody::Refused(STRANGER.to_owned()));
+            return;
+        }
+        let shared = Arc::clone(&self.shared);
+        self.answer(
+            id,
+            || async move { PeerBody::Sight(look(&shared, &targets).await) },
+        );
+    }
+
+    /// In a task of its own, unless too many are under way.
+    fn answer<F: Future<Output = PeerBody> + Send + 'static>(&self, id: u64, begin: impl FnOnce() -> F) {
         let Ok(permit) = Arc::clone(&self.serving).try_acquire_owned() else {
             let refusal = "too many requests under way".to_owned();
             self.lanes.push(id, PeerBody::Refused(refusal));
             return;
         };
-        let (answer, lanes) = (raft.serve(from, request), self.lanes.clone());
+        let (answer, lanes) = (begin(), self.lanes.clone());
         tokio::spawn(async move {
-            let reply = answer.await;
-            lanes.push(id, PeerBody::RaftReply(reply));
+            lanes.push(id, answer.await);
             drop(permit);
         });
     }

@@ -40,6 +40,7 @@ mod roll;
 mod roster;
 mod service;
 mod settings;
+mod sight;
 mod transport;
 
 pub use accept::PeerAcceptor;
@@ -50,6 +51,7 @@ pub use ports::{LineIs, Met, PeerPorts, RaftService};
 pub use roll::{Roll, RollEntry};
 pub use service::Peers;
 pub use settings::{PeerSecret, PeerSettings, PeerTiming};
+pub use sight::SightPort;
 pub use transport::PeerTransport;
 
 #[cfg(test)]

@@ -100,6 +100,11 @@ impl Shared {
         answers.or_else(|| links.iter().find(|l| l.is_open())).cloned()
     }
 
+    /// The same, to a node of the roll.
+    pub(super) fn route_to(&self, node: NodeId) -> Option<Arc<Link>> {
+        self.route(self.book.load().key(node)?)
+    }
+
     /// Makes the roster look at what changed. A full queue is emptied by its next turn, which looks as well.
     pub(super) fn look(&self) {
         let _ = self.notes.try_send(Note::Look);
@@ -248,9 +253,7 @@ impl Peers {
     /// Whether a node of the roll is connected and answers.
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
-        let book = self.shared.book.load();
-        let route = book.key(node).and_then(|key| self.shared.route(key));
-        route.is_some_and(|link| link.answers())
+        self.shared.route_to(node).is_some_and(|link| link.answers())
     }
 
     /// What `raft-store` calls peers with.

@@ -8,7 +8,6 @@ use raft_store::transport::{Transport, TransportError};
 use sentinel_proto::NodeId;
 use sentinel_proto::peer::PeerBody;
 
-use super::link::Link;
 use super::service::Shared;
 
 /// Sends requests to peers by node id; cheap to clone.
@@ -21,12 +20,6 @@ impl PeerTransport {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
     }
-
-    /// The connection to a node of the roll.
-    fn route(&self, target: NodeId) -> Option<Arc<Link>> {
-        let book = self.shared.book.load();
-        book.key(target).and_then(|key| self.shared.route(key))
-    }
 }
 
 impl Transport for PeerTransport {
@@ -36,7 +29,7 @@ impl Transport for PeerTransport {
         request: Vec<u8>,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Vec<u8>, TransportError>> {
-        let route = self.route(target);
+        let route = self.shared.route_to(target);
         Box::pin(async move {
             let link = route.ok_or(TransportError::Unreachable)?;
             match link.request(PeerBody::Raft(request), deadline).await? {
@@ -49,6 +42,6 @@ impl Transport for PeerTransport {
     }
 
     fn is_connected(&self, target: NodeId) -> bool {
-        self.route(target).is_some_and(|link| link.answers())
+        self.shared.route_to(target).is_some_and(|link| link.answers())
     }
 }

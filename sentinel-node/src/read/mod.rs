@@ -3,6 +3,7 @@
 //! A read asks no actor and waits for nothing. Nothing is decided here, and no decision rests on it: what a core has to know comes to
 //! it as an input.
 
+pub(crate) mod counted;
 pub mod freshness;
 pub mod tuning;
 pub mod view;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use sentinel_core::groups::Executing;
+use sentinel_core::groups::{Chronicle, Executing};
 pub use sentinel_core::instance::ReportedRole;
 use sentinel_core::membership::MembersShown;
 use sentinel_core::replicated::State;
@@ -273,6 +273,8 @@ pub struct GroupView {
     pub executing: Option<Executing>,
     /// Last opinion of each sentinel, this one included, with the time it arrived.
     pub opinions: BTreeMap<NodeId, (Opinion, MonoTime)>,
+    /// What this node saw of the failovers.
+    pub chronicle: Chronicle,
 }
 
 /// Another sentinel.

@@ -235,7 +235,7 @@ impl Event {
     pub fn data_parked(master: &InstanceRef, grace_ms: u64) -> Self {
         let rest = format!(
             "#servers that are away may hold more than it came back with: it is read-only until they are back, for at \
-             most {grace_ms} ms (data-grace). To let it serve now: SENTINEL SET {} data-park no",
+             most {grace_ms} ms (data-grace). To end it sooner: sentinel-node why {}",
             master.master_name()
         );
         Self::with(EventName::DataParked, master, &rest)

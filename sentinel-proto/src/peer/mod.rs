@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::evidence::EvidenceClass;
 use crate::types::{HostPort, MasterName, PublicKey};
 
+mod sight;
 mod statement;
 
+pub use sight::{SIGHT_SINCE, Seen, Sight, Targets};
 pub use statement::{
     GroupStatement, JoinAnswer, JoinRefusal, Left, LeftBecause, MetGroup, NameStatement, Statement,
 };
@@ -28,7 +30,11 @@ pub const PEER_VERSION: u32 = 2;
 /// |---|---|
 /// | 2 | the first builds |
 /// | 3 | signed changes and the audit; a state may have parts that its reader does not know |
-pub const LOG_VERSION: u32 = 3;
+/// | 4 | [`PeerBody::Look`]; the log is as before |
+pub const LOG_VERSION: u32 = 4;
+
+/// The [`LOG_VERSION`] with which signed changes came.
+pub const SIGNATURES_SINCE: u32 = 3;
 
 /// Largest frame accepted, in bytes. Checked before anything is allocated.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;
@@ -120,6 +126,10 @@ pub enum PeerBody {
     },
     /// Closes the connection with a reason that the other side logs.
     Goodbye(String),
+    /// A member asks what the other one sees.
+    Look(Targets),
+    /// The answer.
+    Sight(Sight),
 }
 
 /// A frame: `id` pairs a request with its reply, 0 for one-way messages.

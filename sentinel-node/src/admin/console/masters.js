@@ -17,6 +17,7 @@ export function judge(master, why) {
   if (why?.state === "failing-over") return bad(5, "failing over");
   if (why?.state === "suspect") return warn(4, "suspect");
   if (master.paused) return warn(1, "paused");
+  if (why?.remarks.length > 0) return warn(4, why.state === "parked" ? "parked" : "needs a decision");
   if (why?.obstacle?.reason === "downtime") return warn(1, "downtime");
   if (why && !why.can_fail_over) return warn(3, "no successor");
   if (master.replicas_attached + master.downtimes.length < master.replicas) return warn(2, "replica away");
@@ -60,6 +61,7 @@ function words(why, state, isOpen) {
   return [
     h("p", { class: "summary" }, why.summary),
     remedy && h("p", { class: "remedy" }, h("strong", null, "What to do: "), remedy),
+    why.remarks.map((remark) => h("p", { class: "remedy" }, `${remark.text}. `, h("strong", null, "What to do: "), remark.remedy)),
     why.obstacle?.reason === "no-good-replica" && h("ul", { class: "reasons" },
       why.forecast.refused.map(({ replica, text }) => h("li", null, h("span", { class: "address" }, replica), `: ${text}`))),
     isOpen && !remedy && state.text === "replica away" && h("p", { class: "remedy" },

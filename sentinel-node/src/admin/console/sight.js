@@ -25,16 +25,11 @@ function judgement(opinion, member) {
 function sentinel(member, master) {
   const opinion = master.opinions.find((one) => one.sentinel === member.myid);
   const [, ...replicas] = master.instances;
-  const own = () => replicas.map(server);
-  const promotable = opinion?.promotable_replicas;
-  const could = promotable === 0 ? "none" : replicas.length === 1 ? "it" : `${promotable} of ${replicas.length}`;
-  // Sentinels tell each other what they see of the master, and how many replicas they could promote.
-  const told = () => replicas.length > 0 && (opinion && member.connected
-    ? cell(promotable > 0 ? "good" : "warn", `could promote ${could}`, { colspan: replicas.length })
-    : cell("none", "–", { colspan: replicas.length }));
+  const told = master.sight.find((one) => one.sentinel === member.myid)?.servers ?? [];
+  const seen = replicas.map(({ address }) => told.find((one) => one.address === address));
   return h("tr", { "data-key": member.myid },
     h("th", { scope: "row" }, member.address, h("small", null, member.this ? "this sentinel" : "sentinel")),
-    judgement(opinion, member), member.this ? own() : told());
+    judgement(opinion, member), seen.map((one) => (one ? server(one) : cell("none", "–"))));
 }
 
 function replica(instance, master) {

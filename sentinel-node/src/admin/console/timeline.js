@@ -4,6 +4,7 @@ import { h, s } from "./dom.js";
 import { bytes, duration, moment } from "./words.js";
 
 const STEPS = {
+  "first-miss": "this sentinel hears of it no more",
   "first-down": "a sentinel finds it down",
   "odown": "enough sentinels agree",
   "opened": "the failover is committed",
@@ -13,7 +14,12 @@ const STEPS = {
   "promoted": "the replica is a master",
   "switched": "clients are told the new address",
   "closed": "the other servers follow it",
+  "first-write": "the new master is seen to take writes",
+  "loss-counted": "what was lost is recorded",
 };
+
+/** These may come much later, and would leave no room for the others. */
+const AFTERWARDS = ["first-write", "loss-counted"];
 
 const CAUSES = {
   odown: "the master was down",
@@ -26,7 +32,7 @@ function bar(from, to, whole, kind) {
   const percent = (ms) => `${(Math.min(ms / whole, 1) * 98).toFixed(2)}%`;
   return s("svg", { class: "bar", "aria-hidden": "true", height: "14", width: "100%" },
     s("line", { x1: "0", x2: "100%", y1: "7", y2: "7", class: "track" }),
-    s("rect", { x: percent(from), width: percent(to - from), y: "2", height: "10", class: kind }),
+    s("rect", { x: percent(from), width: percent(Math.max(Math.min(to, whole) - from, 0)), y: "2", height: "10", class: kind }),
     s("rect", { x: percent(to), width: "3", y: "0", height: "14", class: `${kind} end` }));
 }
 
@@ -48,10 +54,10 @@ function remarks(plan) {
 }
 
 function picture(plan) {
-  const whole = Math.max(...plan.timeline.map((step) => step.offset_ms), 1);
+  const whole = Math.max(...plan.timeline.filter(({ step }) => !AFTERWARDS.includes(step)).map((step) => step.offset_ms), 1);
   let before = 0;
   const rows = plan.timeline.map(({ step, offset_ms }) => {
-    const kind = ["switched", "closed"].includes(step) ? "done" : "doing";
+    const kind = ["switched", "closed", ...AFTERWARDS].includes(step) ? "done" : "doing";
     const row = h("li", null,
       h("span", { class: "step" }, STEPS[step] ?? step), bar(before, offset_ms, whole, kind),
       h("span", { class: "offset" }, `+${duration(offset_ms)}`));

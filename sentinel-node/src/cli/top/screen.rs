@@ -180,8 +180,8 @@ fn head_line(seen: &Seen) -> Line<'_> {
 
 fn color(why: &Why) -> Color {
     match (why.state.as_str(), why.can_fail_over) {
-        ("healthy", true) => Color::Green,
-        ("healthy", false) | ("suspect", _) => Color::Yellow,
+        ("healthy", true) if why.remarks.is_empty() => Color::Green,
+        ("healthy" | "suspect", _) => Color::Yellow,
         _ => Color::Red,
     }
 }
@@ -213,7 +213,11 @@ fn told_of(why: &Why) -> String {
         .obstacle
         .as_ref()
         .map(|obstacle| format!(" What to do: {}", obstacle.remedy));
-    format!("{}{}", why.summary, remedy.unwrap_or_default())
+    let remarks = why
+        .remarks
+        .iter()
+        .map(|r| format!(" {}. What to do: {}", r.text, r.remedy));
+    why.summary.clone() + &remedy.into_iter().chain(remarks).collect::<String>()
 }
 
 fn event_line(event: &Event) -> Line<'_> {

@@ -1,0 +1,157 @@
+//! Reasons that take more than one fault, and what waits for an operator beside a master that is well.
+
+use integration::harness::cli::cli;
+use integration::harness::data::{Stranger, remove_snapshot};
+use integration::harness::redis::Access;
+
+use super::*;
+
+fn follow(cluster: &Cluster, server: u16, master: u16) -> Result<()> {
+    order(cluster, server, &["REPLICAOF", "127.0.0.1", &master.to_string()])
+}
+
+/// All sentinels make this one remark, in `why` and as a metric; returns its remedy.
+fn expect_remark(cluster: &Cluster, server: u16, reason: &str) -> Result<String> {
+    let server = format!("127.0.0.1:{server}");
+    wait_for(&format!("{server}: {reason}"), PATIENCE, || {
+        for node in &cluster.nodes {
+            let (_, page) = integration::harness::http::get(node.admin_port(), "/metrics")?;
+            let sample = format!("server=\"{server}\",reason=\"{reason}\"}} 1");
+            ensure!(page.contains(&sample), "{}", why(cluster, node.index())?);
+        }
+        let remark = why(cluster, 0)?["remarks"][0].clone();
+        ensure!(
+            remark["reason"] == reason && remark["server"] == server,
+            "{remark}"
+        );
+        println!("{remark}");
+        Ok(remark["remedy"].as_str().context("no remedy")?.to_owned())
+    })
+}
+
+#[test]
+fn servers_that_are_left_alone_are_named_with_what_ends_that() {
+    scenario(
+        "rare::servers_that_are_left_alone_are_named_with_what_ends_that",
+        options(),
+        |cluster| {
+            let master = cluster.master_port()?;
+            let replica = cluster.ports_but(master)[0];
+            write(cluster, master, "group", 100)?;
+            holds(cluster, replica, 100)?;
+            cluster.recorded()?;
+            order(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+            write(cluster, replica, "own", 100)?;
+            let remedy = expect_remark(cluster, replica, "data-held")?;
+            ensure!(cli(cluster, 0, &["why"], "")?.text.contains(&remedy));
+            let (_, command) = remedy.rsplit_once("SENTINEL ").context("no command")?;
+            sentinel(cluster, &command.split(' ').collect::<Vec<_>>())?;
+            holds(cluster, replica, 100)?;
+
+            let dir = Stranger::prepare(cluster, "stranger", 50)?;
+            cluster.server_at_mut(replica)?.process()?.kill9()?;
+            let _stranger = Stranger::start(&dir, replica, None)?;
+            expect_remark(cluster, replica, "foreign-instance")?;
+            expect_refused(cluster, replica, "foreign-lineage")
+        },
+    );
+}
+
+#[test]
+fn a_replica_on_its_way_out_and_back_has_a_reason_at_each_step() {
+    scenario(
+        "rare::a_replica_on_its_way_out_and_back_has_a_reason_at_each_step",
+        options(),
+        |cluster| {
+            let master = cluster.master_port()?;
+            let replica = cluster.ports_but(master)[0];
+            write(cluster, master, "group", 100)?;
+            set(cluster, "down-after-milliseconds", "120000")?;
+            cluster.server_at_mut(replica)?.process()?.freeze()?;
+            expect_refused(cluster, replica, "stale-ping")?;
+            cluster.server_at_mut(replica)?.process()?.kill9()?;
+            expect_refused(cluster, replica, "disconnected")?;
+            // Its copy takes longer than the test.
+            order(
+                cluster,
+                master,
+                &["CONFIG", "SET", "rdb-key-save-delay", "900000"],
+            )?;
+            remove_snapshot(cluster, replica)?;
+            cluster.server_at_mut(replica)?.restart()?;
+            expect_refused(cluster, replica, "blank")?;
+            set(cluster, "data-grace", "0")?;
+            expect_refused(cluster, replica, "syncing")?;
+            sentinel(cluster, &["PAUSE", GROUP])?;
+            order(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+            expect_refused(cluster, replica, "not-a-replica")?;
+            // So that the child that makes the copy ends, too.
+            cluster.server_at_mut(master)?.process()?.terminate().map(drop)
+        },
+    );
+}
+
+#[test]
+fn beside_another_master_the_sentinel_that_is_away_is_waited_for() {
+    scenario(
+        "rare::beside_another_master_the_sentinel_that_is_away_is_waited_for",
+        options(),
+        |cluster| {
+            let replicas = cluster.ports_but(cluster.master_port()?);
+            kill_nodes(cluster, &[2])?;
+            order(cluster, replicas[0], &["REPLICAOF", "NO", "ONE"])?;
+            write(cluster, replicas[0], "own", 100)?;
+            follow(cluster, replicas[1], replicas[0])?;
+            let told = expect_reason(cluster, Some("another-master"))?;
+            ensure!(told["obstacle"]["until_ms"].is_u64(), "no end: {told}");
+            cluster.node_mut(2)?.start()?;
+            expect_reason(cluster, None).map(drop)
+        },
+    );
+}
+
+#[test]
+fn a_master_that_became_a_replica_is_said_to_serve_again() {
+    scenario(
+        "rare::a_master_that_became_a_replica_is_said_to_serve_again",
+        options(),
+        |cluster| {
+            let master = cluster.master_port()?;
+            order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
+            expect_reason(cluster, Some("no-good-replica"))?;
+            // Else it is over before anybody can ask.
+            order(cluster, master, &["ACL", "SETUSER", "default", "-slaveof"])?;
+            follow(cluster, master, cluster.ports_but(master)[0])?;
+            expect_reason(cluster, Some("serves-again"))?;
+            order(cluster, master, &["ACL", "SETUSER", "default", "+slaveof"])?;
+            wait_for("it serves", PATIENCE, || {
+                order(cluster, master, &["SET", "a", "b"])
+            })
+        },
+    );
+}
+
+#[test]
+fn of_two_groups_on_one_master_one_says_that_it_is_suspended() -> Result<()> {
+    let mut cluster = Cluster::start_servers(options())?;
+    let mut settings = options().settings;
+    settings.odown_quorum = 1;
+    settings.extra.push("sentinel alone yes".to_owned());
+    for index in [0, 1] {
+        cluster
+            .node(index)?
+            .write_config(cluster.servers[0].port(), &[], Access::Open, &settings)?;
+        cluster.node_mut(index)?.start()?;
+        expect_reason(&mut cluster, None)?;
+        kill_nodes(&mut cluster, &[index])?;
+    }
+    cluster.node_mut(0)?.start()?;
+    cluster.node_mut(1)?.start()?;
+    wait_for("one yields", PATIENCE, || {
+        let told = [why(&cluster, 0)?, why(&cluster, 1)?];
+        let mut reasons = told.each_ref().map(|why| why["obstacle"]["reason"].as_str());
+        reasons.sort_unstable();
+        ensure!(reasons == [None, Some("suspended")], "{told:?}");
+        Ok(())
+    })
+}

@@ -1,0 +1,183 @@
+//! Faults that show only from another sentinel: what it does not reach, its clock, its version.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::peer::{Seen, Sight};
+use sentinel_proto::types::{HostPort, WallTime};
+
+use super::servers::CLOCK_OFF_MS;
+use super::{Access, Finding, Surveyed};
+
+/// What a member said, this node included; `None` = it did not answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Observer {
+    /// What it announces.
+    pub address: HostPort,
+    /// The servers of the group, as it sees them.
+    pub servers: Option<Sight>,
+    /// The other members, as it reaches them.
+    pub sentinels: Option<Sight>,
+}
+
+/// `surveyed`: what the servers told this node; `now`: when the answers were there.
+pub(super) fn findings(observers: &[Observer], surveyed: &[&Surveyed], now: WallTime) -> Vec<Finding> {
+    // Who answers nobody has a finding of its own.
+    let serves = |seen: &&Seen| {
+        surveyed
+            .iter()
+            .any(|s| s.address == seen.address && s.access == Access::Open)
+    };
+    let runs = |seen: &&Seen| {
+        observers
+            .iter()
+            .any(|o| o.address == seen.address && o.servers.is_some())
+    };
+    let mut findings = Vec::new();
+    for observer in observers {
+        let from = &observer.address;
+        let Some(servers) = &observer.servers else {
+            findings.push(silent(from));
+            continue;
+        };
+        let missed = servers
+            .seen
+            .iter()
+            .filter(|seen| seen.sdown_ms.is_some() && is_missed(seen));
+        findings.extend(missed.filter(serves).map(|seen| server_missed(from, seen)));
+        let others = observer.sentinels.iter().flat_map(|sight| &sight.seen);
+        findings.extend(
+            others
+                .filter(is_missed)
+                .filter(runs)
+                .map(|seen| sentinel_missed(from, seen)),
+        );
+        findings.extend(other_clock(from, servers.at, now));
+    }
+    findings.extend(other_versions(observers));
+    findings
+}
+
+fn is_missed(seen: &&Seen) -> bool {
+    seen.class != EvidenceClass::Alive
+}
+
+fn silent(sentinel: &HostPort) -> Finding {
+    Finding::new(
+        "sentinel-silent",
+        sentinel,
+        "this sentinel does not say what it sees: it is away, or of an earlier build",
+        "nobody knows whether it could do its part in a failover",
+        "start it, or update it; if it is gone for good: sentinel-node remove <myid>",
+    )
+}
+
+fn server_missed(from: &HostPort, seen: &Seen) -> Finding {
+    Finding::new(
+        "unreachable-from",
+        &seen.address,
+        format!(
+            "it answers here, but not the sentinel {from}: {}",
+            seen.class.name()
+        ),
+        "that sentinel calls it down, and can neither promote nor repair it",
+        format!(
+            "look at the network from {from}, its bind-source-addr, and the server's replica-announce-ip"
+        ),
+    )
+}
+
+fn sentinel_missed(from: &HostPort, seen: &Seen) -> Finding {
+    Finding::new(
+        "announced-address",
+        &seen.address,
+        format!("a sentinel announces this address, and the sentinel {from} cannot connect to it"),
+        "clients and new sentinels are sent there",
+        "correct its 'sentinel announce-ip' and 'announce-port', or open the way there",
+    )
+}
+
+fn other_clock(sentinel: &HostPort, at: WallTime, now: WallTime) -> Option<Finding> {
+    let off_ms = at.0.abs_diff(now.0);
+    (off_ms > CLOCK_OFF_MS).then(|| {
+        Finding::new(
+            "sentinel-clock",
+            sentinel,
+            format!(
+                "its clock and that of this sentinel are {} s apart",
+                off_ms / 1_000
+            ),
+            "a downtime ends at another moment there, and timelines and the audit are out of order",
+            "have all machines keep their time with NTP",
+        )
+    })
+}
+
+fn other_versions(observers: &[Observer]) -> Option<Finding> {
+    let sights = observers.iter().filter_map(|observer| observer.servers.as_ref());
+    let versions: BTreeSet<&str> = sights.map(|sight| sight.version.as_str()).collect();
+    (versions.len() > 1).then(|| {
+        Finding::new(
+            "sentinel-versions",
+            &"sentinels",
+            format!(
+                "they have the versions {}",
+                Vec::from_iter(versions).join(" and ")
+            ),
+            "what a failover does depends on which of them executes it",
+            "update the others, one at a time",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::at;
+
+    fn sight(port: u16, class: EvidenceClass) -> Option<Sight> {
+        let sdown_ms = (class != EvidenceClass::Alive).then_some(5);
+        Some(Sight {
+            at: WallTime(1),
+            version: "1".to_owned(),
+            seen: vec![Seen {
+                address: at(port),
+                class,
+                sdown_ms,
+            }],
+        })
+    }
+
+    fn found(access: Access, change: impl FnOnce(&mut [Observer; 2])) -> Vec<&'static str> {
+        let mut observers = [(1, 2), (2, 1)].map(|(own, other)| Observer {
+            address: at(own),
+            servers: sight(6379, EvidenceClass::Alive),
+            sentinels: sight(other, EvidenceClass::Alive),
+        });
+        change(&mut observers);
+        let found = findings(&observers, &[&Surveyed::new(at(6379), access)], WallTime(1));
+        found.iter().map(|finding| finding.code).collect()
+    }
+
+    #[test]
+    fn another_clock_and_another_version_are_found() {
+        assert_eq!(found(Access::Open, |_| {}), [""; 0]);
+        let both = found(Access::Open, |[_, other]| {
+            let sight = other.servers.as_mut().unwrap();
+            (sight.at, sight.version) = (WallTime(60_000), "2".to_owned());
+        });
+        assert_eq!(both, ["sentinel-clock", "sentinel-versions"]);
+    }
+
+    #[test]
+    fn who_is_dead_is_no_fault_of_the_network() {
+        let missed = |[_, other]: &mut [Observer; 2]| other.servers = sight(6379, EvidenceClass::Refused);
+        assert_eq!(found(Access::Open, missed), ["unreachable-from"]);
+        assert_eq!(found(Access::Failed(String::new()), missed), [""; 0]);
+        let away = found(Access::Open, |[own, other]| {
+            own.sentinels = sight(2, EvidenceClass::Unreachable);
+            (other.servers, other.sentinels) = (None, None);
+        });
+        assert_eq!(away, ["sentinel-silent"]);
+    }
+}

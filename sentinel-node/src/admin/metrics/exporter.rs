@@ -1,0 +1,54 @@
+//! Names and labels that redis_exporter gives to what Sentinel says, for the dashboards and rules that people have.
+
+use sentinel_core::replicated::Group;
+
+use super::page::Page;
+use super::servers::is_up;
+use crate::server::info;
+use crate::server::instances::Reader;
+
+pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
+    page.single("masters", "gauge", "Monitored masters.", reader.listed().count());
+    page.single("tilt", "gauge", "In TILT mode.", u8::from(reader.view.in_tilt()));
+    page.single(
+        "scripts_queue_length",
+        "gauge",
+        "Scripts that wait or run.",
+        reader.view.scripts.load().len(),
+    );
+    let all: Vec<_> = reader
+        .listed()
+        .map(|group| (group, reader.shown(&group.address).to_string()))
+        .collect();
+    page.family("master_status", "gauge", "1 = ok.");
+    for (group, address) in &all {
+        let status = info::line(reader, group).status.to_string();
+        let labels = [
+            ("master_name", group.name.as_str()),
+            ("master_address", address),
+            ("master_status", &status),
+        ];
+        page.sample("master_status", &labels, u8::from(status == "ok"));
+    }
+    let mut family = |name: &str, help: &str, value: &dyn Fn(&Group) -> usize| {
+        page.family(name, "gauge", help);
+        for (group, address) in &all {
+            let labels = [("master_name", group.name.as_str()), ("master_address", address)];
+            page.sample(name, &labels, value(group));
+        }
+    };
+    family("master_slaves", "Known replicas.", &|group| group.replicas.len());
+    family("master_ok_slaves", "Replicas that answer.", &|group| {
+        let views = group
+            .replicas
+            .keys()
+            .filter_map(|address| reader.instance(group, address));
+        views.filter(|view| is_up(view)).count()
+    });
+    family("master_sentinels", "Sentinels that watch it.", &|group| {
+        info::line(reader, group).sentinels
+    });
+    family("master_ok_sentinels", "Those that answer.", &|group| {
+        reader.usable_sentinels(group)
+    });
+}

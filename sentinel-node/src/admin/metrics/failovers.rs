@@ -1,0 +1,115 @@
+//! What `why` says, as numbers; and how the last failover went.
+
+use sentinel_core::quorum::{Explanation, Obstacle};
+use sentinel_core::replicated::{RefusalReason, Step};
+
+use super::page::{Page, seconds};
+use crate::server::instances::Reader;
+
+/// Name, from, to.
+const PHASES: [(&str, Step, Step); 6] = [
+    ("agree", Step::FirstDown, Step::ObjectivelyDown),
+    ("open", Step::ObjectivelyDown, Step::Opened),
+    ("choose", Step::Opened, Step::Chosen),
+    ("promote", Step::Chosen, Step::Promoted),
+    ("switch", Step::Promoted, Step::Switched),
+    ("reconfigure", Step::Switched, Step::Closed),
+];
+
+pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
+    page.family(
+        "master_can_failover",
+        "gauge",
+        "The group would get a new master if this one died now; 0 with the reason of /v1/why.",
+    );
+    for explained in all {
+        let reason = explained.obstacle.as_ref().map(Obstacle::name);
+        unless(
+            page,
+            "master_can_failover",
+            &[("master", explained.master.as_str())],
+            reason,
+        );
+    }
+    page.family(
+        "replica_eligible",
+        "gauge",
+        "It could be promoted; 0 with the reason.",
+    );
+    for Explanation { master, forecast, .. } in all {
+        // That one is said beside the reason for which a server is refused, and of the master, too.
+        let refused = forecast
+            .refused
+            .iter()
+            .filter(|r| r.reason != RefusalReason::NotAwaited);
+        let refused = refused.map(|r| {
+            (
+                &r.replica,
+                (r.reason != RefusalReason::RankedLower).then(|| r.reason.name()),
+            )
+        });
+        for (replica, reason) in forecast.target.iter().map(|target| (target, None)).chain(refused) {
+            let labels = [("master", master.as_str()), ("server", &replica.to_string())];
+            unless(page, "replica_eligible", &labels, reason);
+        }
+    }
+    page.family(
+        "server_held",
+        "gauge",
+        "It is parked, or left alone until an operator decides.",
+    );
+    for Explanation { master, remarks, .. } in all {
+        for remark in remarks {
+            let labels = [
+                ("master", master.as_str()),
+                ("server", &remark.server.to_string()),
+                ("reason", remark.name()),
+            ];
+            page.sample("server_held", &labels, 1);
+        }
+    }
+    last(page, reader);
+}
+
+/// 1, or 0 with the reason as a label.
+fn unless(page: &mut Page, name: &str, labels: &[(&str, &str)], reason: Option<&str>) {
+    match reason {
+        None => page.sample(name, labels, 1),
+        Some(reason) => page.sample(name, &[labels, &[("reason", reason)]].concat(), 0),
+    }
+}
+
+fn last(page: &mut Page, reader: &Reader<'_>) {
+    let switched = || {
+        reader.state.groups.values().filter_map(|group| {
+            let closed = group.history.iter().rfind(|closed| closed.outcome.switched())?;
+            Some((("master", group.name.as_str()), closed))
+        })
+    };
+    page.family(
+        "last_failover_phase_seconds",
+        "gauge",
+        "How long each phase took.",
+    );
+    for (master, closed) in switched() {
+        for (phase, from, to) in PHASES {
+            if let Some((from, to)) = closed.plan.at(from).zip(closed.plan.at(to)) {
+                page.sample(
+                    "last_failover_phase_seconds",
+                    &[master, ("phase", phase)],
+                    seconds(to.ms_since(from)),
+                );
+            }
+        }
+    }
+    page.family(
+        "last_failover_loss_bytes",
+        "gauge",
+        "What it lost at most; absent = unknown.",
+    );
+    for (master, closed) in switched() {
+        if let Some(bytes) = closed.loss_bound_bytes {
+            page.sample("last_failover_loss_bytes", &[master], bytes);
+        }
+    }
+}

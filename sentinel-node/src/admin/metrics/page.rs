@@ -1,0 +1,64 @@
+//! Prometheus's text format.
+
+use std::fmt::{Display, Write as _};
+use std::time::Duration;
+
+/// Text under construction. The samples of a family follow it without a break.
+pub(super) struct Page {
+    text: String,
+    prefix: &'static str,
+}
+
+impl Page {
+    pub(super) fn new() -> Self {
+        Self {
+            text: String::new(),
+            prefix: "sentinel",
+        }
+    }
+
+    /// Names begin with this from here on.
+    pub(super) fn under(&mut self, prefix: &'static str) -> &mut Self {
+        self.prefix = prefix;
+        self
+    }
+
+    pub(super) fn family(&mut self, name: &str, kind: &str, help: &str) {
+        let prefix = self.prefix;
+        // Writing to a String cannot fail, here and below.
+        let _ = writeln!(
+            self.text,
+            "# HELP {prefix}_{name} {help}\n# TYPE {prefix}_{name} {kind}"
+        );
+    }
+
+    pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+        let _ = write!(self.text, "{}_{name}", self.prefix);
+        for (at, (key, text)) in labels.iter().enumerate() {
+            let before = if at == 0 { '{' } else { ',' };
+            let _ = write!(self.text, "{before}{key}=\"{}\"", escape(text));
+        }
+        let end = if labels.is_empty() { "" } else { "}" };
+        let _ = writeln!(self.text, "{end} {value}");
+    }
+
+    pub(super) fn single(&mut self, name: &str, kind: &str, help: &str, value: impl Display) {
+        self.family(name, kind, help);
+        self.sample(name, &[], value);
+    }
+
+    pub(super) fn text(self) -> String {
+        self.text
+    }
+}
+
+/// Prometheus has one unit of time.
+pub(super) fn seconds(ms: u64) -> f64 {
+    Duration::from_millis(ms).as_secs_f64()
+}
+
+fn escape(text: &str) -> String {
+    text.replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('\n', "\\n")
+}

@@ -1,0 +1,133 @@
+//! Each data server as this node sees it. The label is `server`: `instance` is Prometheus's own, and names the sentinel.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use sentinel_core::replicated::Group;
+use sentinel_proto::info::InstanceReport;
+
+use super::page::{Page, seconds};
+use crate::read::view::{InstanceView, ReportedRole};
+use crate::server::instances::Reader;
+
+struct Server<'a> {
+    group: &'a Group,
+    address: String,
+    view: Arc<InstanceView>,
+    /// Bytes of the master's stream that it has not applied; `None` = it is not in that stream.
+    lag: Option<u64>,
+}
+
+fn servers<'a>(reader: &Reader<'_>, group: &'a Group) -> Vec<Server<'a>> {
+    let master = reader.instance(group, &group.address);
+    let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
+    let views = addresses.filter_map(|address| reader.instance(group, address));
+    let server = |view: Arc<InstanceView>| {
+        let follows = view
+            .follows
+            .as_ref()
+            .is_some_and(|of| reader.view.names.same(of, &group.address));
+        let master = master.as_ref().filter(|_| follows && is_up(&view));
+        Server {
+            group,
+            address: view.address.to_string(),
+            lag: master.map(|master| master.offset().saturating_sub(view.offset())),
+            view,
+        }
+    };
+    views.map(server).collect()
+}
+
+pub(super) fn is_up(view: &InstanceView) -> bool {
+    view.connected && view.sdown_since.is_none()
+}
+
+/// Bytes that a replica had read and not applied at its last INFO; `None` before Redis 7.
+fn unapplied(view: &InstanceView) -> Option<u64> {
+    let info = InstanceReport::parse(view.info_text.as_ref()?.as_bytes());
+    u64::try_from(
+        info.slave_read_repl_offset?
+            .checked_sub(info.slave_repl_offset?)?,
+    )
+    .ok()
+}
+
+pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
+    let groups = reader.state.groups.values();
+    let all: Vec<Server<'_>> = groups.flat_map(|group| servers(reader, group)).collect();
+    page.family(
+        "masters_observed",
+        "gauge",
+        "Servers that are up and say that they are a master.",
+    );
+    for of_group in all.chunk_by(|a, b| a.group.name == b.group.name) {
+        let masters = of_group
+            .iter()
+            .filter(|s| is_up(&s.view) && s.view.role == ReportedRole::Master);
+        if let Some(first) = of_group.first() {
+            page.sample(
+                "masters_observed",
+                &[("master", first.group.name.as_str())],
+                masters.count(),
+            );
+        }
+    }
+    let up = |s: &Server<'_>| Some(u8::from(is_up(&s.view)));
+    each(page, &all, "server_up", "It answers this sentinel.", up);
+    let offset = |s: &Server<'_>| Some(s.view.offset());
+    each(
+        page,
+        &all,
+        "server_offset_bytes",
+        "Its replication offset.",
+        offset,
+    );
+    let trip = |s: &Server<'_>| {
+        let sent = s.view.answered_probe().filter(|_| is_up(&s.view))?;
+        Some(seconds(s.view.last_ok().ms_since(sent)))
+    };
+    each(
+        page,
+        &all,
+        "server_probe_seconds",
+        "Round trip of the last probe.",
+        trip,
+    );
+    each(
+        page,
+        &all,
+        "replica_applied_lag_bytes",
+        "What it has not applied.",
+        |s| s.lag,
+    );
+    let received = |s: &Server<'_>| Some(s.lag?.saturating_sub(unapplied(&s.view)?));
+    each(
+        page,
+        &all,
+        "replica_received_lag_bytes",
+        "What it has not received.",
+        received,
+    );
+}
+
+fn each<V: Display>(
+    page: &mut Page,
+    all: &[Server<'_>],
+    name: &str,
+    help: &str,
+    value: impl Fn(&Server<'_>) -> Option<V>,
+) {
+    page.family(name, "gauge", help);
+    for server in all {
+        if let Some(value) = value(server) {
+            page.sample(
+                name,
+                &[
+                    ("master", server.group.name.as_str()),
+                    ("server", &server.address),
+                ],
+                value,
+            );
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! `GET /v1/masters/{name}/sight`: each server of a master as each sentinel sees it. All are asked now.
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Json, Response};
+use sentinel_proto::peer::{Seen, Targets};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::failure::Failure;
+use super::routes::Admin;
+
+/// One row of the matrix.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Observer {
+    /// `myid`.
+    sentinel: String,
+    /// Where it is reached.
+    address: String,
+    /// Empty = it does not watch this master; null = it did not answer.
+    servers: Option<Vec<Target>>,
+}
+
+/// One cell.
+#[derive(Debug, Serialize, ToSchema)]
+struct Target {
+    /// The server.
+    address: String,
+    /// Last evidence.
+    evidence: String,
+    /// For how long subjectively down there; null = up.
+    s_down_ms: Option<u64>,
+}
+
+fn target(seen: &Seen) -> Target {
+    Target {
+        address: seen.address.to_string(),
+        evidence: seen.class.name().to_owned(),
+        s_down_ms: seen.sdown_ms,
+    }
+}
+
+pub(super) async fn matrix(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+    let state = admin.context.view.state.load_full();
+    let Some(group) = state.groups.get(name.as_str()) else {
+        return Failure::no_such_master(&name).into_response();
+    };
+    let sights = (admin.sight)(Targets::Servers(group.name.clone())).await;
+    let rows = state.members.iter().map(|(node, member)| Observer {
+        sentinel: member.myid.to_string(),
+        address: member.address.to_string(),
+        servers: sights
+            .get(node)
+            .map(|sight| sight.seen.iter().map(target).collect()),
+    });
+    Json(rows.collect::<Vec<_>>()).into_response()
+}

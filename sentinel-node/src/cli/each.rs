@@ -1,0 +1,31 @@
+//! Asking about one master or all, one request each: all at once would take longer than an answer may.
+
+use sentinel_proto::MasterName;
+use serde::de::DeserializeOwned;
+
+use super::failover::path_of;
+use super::http;
+use super::progress::waiting;
+use crate::admin::model::MasterSummary;
+
+/// What is at `/v1/masters/{name}` + `rest`.
+///
+/// # Errors
+/// Text for the user.
+pub(super) fn of_each<T: DeserializeOwned>(
+    admin: &str,
+    only: Option<&MasterName>,
+    rest: &str,
+) -> Result<Vec<T>, String> {
+    let progress = waiting("asking about masters");
+    let names = match only {
+        Some(name) => vec![name.to_string()],
+        None => {
+            let all: Vec<MasterSummary> = http::get(admin, "/v1/masters")?;
+            all.into_iter().map(|master| master.name).collect()
+        }
+    };
+    progress.set_length(u64::try_from(names.len()).unwrap_or(u64::MAX));
+    let each = names.iter().map(|name| http::get(admin, &(path_of(name) + rest)));
+    progress.wrap_iter(each).collect()
+}

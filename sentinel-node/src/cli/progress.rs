@@ -1,0 +1,30 @@
+//! A line on standard error that says what a command waits for: only on a terminal, only after a second, and gone at the end.
+
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressFinish, ProgressState, ProgressStyle};
+
+const SHOWN_AFTER: Duration = Duration::from_secs(1);
+const DRAWN_EVERY: Duration = Duration::from_millis(200);
+
+/// Shown until it is dropped. Whatever is printed meanwhile goes through [`ProgressBar::suspend`].
+pub(super) fn waiting(what: &str) -> ProgressBar {
+    let what = what.to_owned();
+    let line = move |state: &ProgressState, out: &mut dyn std::fmt::Write| {
+        if state.elapsed() >= SHOWN_AFTER {
+            let count = state.len().map(|all| format!(" {} of {all},", state.pos()));
+            let _ = write!(
+                out,
+                "{what}:{} {} s",
+                count.unwrap_or_default(),
+                state.elapsed().as_secs()
+            );
+        }
+    };
+    let style = ProgressStyle::with_template("{line}").unwrap_or_else(|_| ProgressStyle::default_spinner());
+    let bar = ProgressBar::new_spinner()
+        .with_style(style.with_key("line", line))
+        .with_finish(ProgressFinish::AndClear);
+    bar.enable_steady_tick(DRAWN_EVERY);
+    bar
+}

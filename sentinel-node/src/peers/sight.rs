@@ -1,0 +1,98 @@
+//! Asking all members what they see, and answering that. Only when an operator wants to know: it costs nothing meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use sentinel_proto::peer::{PeerBody, SIGHT_SINCE, Seen, Sight, Targets};
+use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId};
+
+use super::service::{Peers, Shared};
+
+/// For a connection to an announced address.
+const CONNECT_WITHIN: Duration = Duration::from_millis(700);
+/// For the answer of a member, which may have waited for that.
+const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// The answers of all members that gave one in time, this node included.
+pub type SightPort = Arc<dyn Fn(Targets) -> BoxFuture<'static, BTreeMap<NodeId, Sight>> + Send + Sync>;
+
+impl Peers {
+    /// What the admin server asks the members with.
+    #[must_use]
+    pub fn sight_port(&self) -> SightPort {
+        let shared = Arc::clone(&self.shared);
+        Arc::new(move |targets| {
+            let shared = Arc::clone(&shared);
+            Box::pin(async move {
+                let state = shared.view.state.load_full();
+                let each = state
+                    .members
+                    .keys()
+                    .map(|node| ask(&shared, *node, targets.clone()));
+                join_all(each).await.into_iter().flatten().collect()
+            })
+        })
+    }
+}
+
+async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId, Sight)> {
+    if node == shared.view.node() {
+        return Some((node, look(shared, &targets).await));
+    }
+    let link = shared.route_to(node).filter(|link| link.version >= SIGHT_SINCE)?;
+    match link.request(PeerBody::Look(targets), ANSWER_WITHIN).await {
+        Ok(PeerBody::Sight(sight)) => Some((node, sight)),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// What this node sees. Only addresses of the log are connected to, never one that the asker names.
+pub(super) async fn look(shared: &Shared, targets: &Targets) -> Sight {
+    let seen = match targets {
+        Targets::Servers(master) => servers(shared, master),
+        Targets::Sentinels => {
+            let state = shared.view.state.load_full();
+            let others = state
+                .members
+                .iter()
+                .filter(|(node, _)| **node != shared.view.node());
+            join_all(others.map(|(_, member)| knock(shared, &member.address))).await
+        }
+    };
+    Sight {
+        at: shared.clock.wall(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        seen,
+    }
+}
+
+fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
+    let (state, now) = (shared.view.state.load(), shared.clock.mono());
+    let group = state.groups.get(master).into_iter();
+    let addresses = group.flat_map(|group| std::iter::once(&group.address).chain(group.replicas.keys()));
+    let views = addresses.filter_map(|address| shared.view.instance(master, address));
+    views
+        .map(|view| Seen {
+            address: view.address.clone(),
+            class: view.class,
+            sdown_ms: view.sdown_since.map(|since| now.ms_since(since)),
+        })
+        .collect()
+}
+
+/// That two members are connected says nothing of what one of them announces: it may be the one that dialed.
+async fn knock(shared: &Shared, address: &HostPort) -> Seen {
+    let connecting = shared.settings.outgoing.tcp(&address.host, address.port);
+    let class = match tokio::time::timeout(CONNECT_WITHIN, connecting).await {
+        Ok(Ok(_)) => EvidenceClass::Alive,
+        Ok(Err(_)) => EvidenceClass::Unreachable,
+        Err(_) => EvidenceClass::Silent,
+    };
+    Seen {
+        address: address.clone(),
+        class,
+        sdown_ms: None,
+    }
+}

@@ -1,0 +1,105 @@
+//! Each operation of the OpenAPI document, which has all routes: its answer, no token, a lesser role, bad input.
+
+use super::*;
+
+/// Tokens, each of which may do more than the one before.
+const ROLES: [(&str, &str); 3] = [("reader", "look"), ("operator", "steer"), ("admin", "t0ken")];
+
+fn bearer(token: &str) -> String {
+    format!("Authorization: Bearer {token}\r\n")
+}
+
+/// A request that makes sense, with what it is about as given.
+fn request(method: &str, path: &str, (master, myid): (&str, &str)) -> String {
+    let server = if path.starts_with("/replica") {
+        at(6380)
+    } else {
+        at(6379)
+    };
+    let query = match path.rsplit('/').next().unwrap() {
+        "boot-role" | "drain" => "server=127.0.0.1:6380",
+        "downtime" => "server=127.0.0.1:6380&seconds=5",
+        "options" => "quorum=1",
+        "rollback" => "before=1",
+        _ => "",
+    };
+    let path = path.replace("{name}", master).replace("{master}", master);
+    let path = path
+        .replace("{myid}", myid)
+        .replace("{server}", &server.to_string());
+    format!("{} {path}?{query}", method.to_uppercase())
+}
+
+/// The same with each parameter spoiled in turn, and with a method that nothing takes.
+fn spoiled(method: &str, path: &str, operation: &Value, good: &str) -> Vec<String> {
+    let (start, query) = good.split_once('?').unwrap();
+    let parameters = operation["parameters"].as_array().unwrap().iter();
+    let has_form = |p: &&Value| p["schema"]["type"] != "string" || p["schema"]["pattern"].is_string();
+    let each = parameters
+        .filter(|p| p["in"] == "query")
+        .filter(has_form)
+        .map(|parameter| {
+            let name = parameter["name"].as_str().unwrap();
+            let others: Vec<&str> = query.split('&').filter(|pair| !pair.starts_with(name)).collect();
+            format!("{start}?{name}=nonsense&{}", others.join("&"))
+        });
+    let unknown = path
+        .contains('{')
+        .then(|| request(method, path, ("nobody", "nobody")));
+    each.chain(unknown)
+        .chain([request("delete", path, ("m", "m"))])
+        .collect()
+}
+
+async fn is_refused(address: SocketAddr, request: &str, headers: &str, statuses: &[u16]) {
+    let (status, body) = http(address, request, headers).await;
+    assert!(statuses.contains(&status), "{request} {headers}: {status} {body}");
+    let problem: Value = serde_json::from_str(&body).unwrap_or_default();
+    assert!(problem["remedy"].is_string(), "{request}: {body}");
+}
+
+#[tokio::test]
+async fn every_route_answers_who_may_ask_and_nobody_else() {
+    let mut server = start(|_| {});
+    let mut signing = state(2, 6379);
+    Arc::make_mut(&mut signing).understood = sentinel_proto::peer::LOG_VERSION;
+    server.view.state.store(signing);
+    let document = json(serve(&server, None).await, "/v1/openapi.json").await;
+    let address = serve_as_if_on(&server, Some("t0ken"), "0.0.0.0").await;
+    let mut unanswered = Vec::new();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        let (method, operation) = methods.as_object().unwrap().iter().next().unwrap();
+        let good = request(method, path, ("m", &"02".repeat(20)));
+        let needs = operation["description"].as_str().unwrap_or("reader");
+        let least = ROLES.iter().position(|(role, _)| needs.contains(role)).unwrap();
+        if operation["security"] != serde_json::json!([]) {
+            is_refused(address, &good, "", &[401]).await;
+            is_refused(address, &good, &bearer("guess"), &[401]).await;
+        }
+        for (_, lesser) in &ROLES[..least] {
+            is_refused(address, &good, &bearer(lesser), &[403]).await;
+        }
+        let right = bearer(ROLES[least].1);
+        for bad in spoiled(method, path, operation, &good) {
+            is_refused(address, &bad, &right, &[400, 404, 405]).await;
+        }
+        assert!(
+            server.writes.try_recv().is_err(),
+            "{good}: a refused request wrote"
+        );
+        let (status, body) = http(address, &good, &right).await;
+        assert!(![401, 403].contains(&status), "{good}: {body}");
+        unanswered.extend((status != 200).then_some(path.as_str()));
+        while server.writes.try_recv().is_ok() {}
+    }
+    // These need a body, or a past: their answers have tests of their own.
+    unanswered.retain(|path| {
+        !["apply", "rollback", "accept-loss"]
+            .iter()
+            .any(|end| path.ends_with(end))
+    });
+    assert_eq!(unanswered, [""; 0]);
+    for no_json in ["GET /metrics", "GET /v1/events/stream", "GET /v1/openapi.json"] {
+        is_refused(address, no_json, "", &[401]).await;
+    }
+}
