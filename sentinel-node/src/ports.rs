@@ -11,6 +11,7 @@ use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::odown::Opinions;
 use sentinel_core::standstill::standstill;
+use sentinel_proto::command::SimulatedFailure;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::runtime::Handle;
@@ -27,7 +28,7 @@ use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::write::backing::Backing;
-use crate::write::control::{ControlError, SimulatedCrash};
+use crate::write::control::ControlError;
 use crate::write::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
 
 /// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
@@ -172,14 +173,14 @@ pub fn crash(_: Crash) {
 /// `SENTINEL SIMULATE-FAILURE`.
 #[must_use]
 pub fn simulate(quorum: Recipient<ToQuorum>) -> SimulatePort {
-    Arc::new(move |crashes: Vec<SimulatedCrash>| {
+    Arc::new(move |crashes: Vec<SimulatedFailure>| {
         let armed: BTreeSet<Crash> = crashes
             .into_iter()
             .map(|crash| match crash {
-                SimulatedCrash::AfterElection | SimulatedCrash::AfterOpen => Crash::AfterOpen,
-                SimulatedCrash::AfterChoose => Crash::AfterChoose,
-                SimulatedCrash::AfterPromotion => Crash::AfterPromotion,
-                SimulatedCrash::AfterSwitch => Crash::AfterSwitch,
+                SimulatedFailure::AfterElection | SimulatedFailure::AfterOpen => Crash::AfterOpen,
+                SimulatedFailure::AfterChoose => Crash::AfterChoose,
+                SimulatedFailure::AfterPromotion => Crash::AfterPromotion,
+                SimulatedFailure::AfterSwitch => Crash::AfterSwitch,
             })
             .collect();
         if quorum.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {

@@ -39,7 +39,8 @@ use crate::service::signals::stop_on_signals;
 use crate::service::supervise::{Pulse, Systemd};
 use crate::start::{ActorParts, Actors};
 use crate::tls::Tls;
-use crate::write::proposals::GatewayHandle;
+use crate::write::backing::Backing;
+use crate::write::proposals::{MembersPort, Proposals, propose_port};
 use crate::write::rewriter::{Requests, Rewriter};
 use crate::write::seeding;
 
@@ -90,7 +91,7 @@ async fn serve(config: Config, settings: Settings, clients: &Handle) -> anyhow::
     let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
     view.state.store(Arc::clone(&recovered));
 
-    let gateway = GatewayHandle::new(raft.clone(), Handle::current(), Arc::clone(&clock));
+    let backing = Backing::new(raft.clone());
     let parts = ActorParts {
         clock: Arc::clone(&clock),
         runtime: Handle::current(),
@@ -102,25 +103,24 @@ async fn serve(config: Config, settings: Settings, clients: &Handle) -> anyhow::
         peers: peers.clone(),
         events: ports::events(&hub, &scripts, &names),
         reconfigured: ports::reconfigured(scripts, names.clone()),
-        propose: gateway.propose_port(),
-        execute: ports::execute(gateway.backing(), Arc::clone(&view), Arc::clone(&clock)),
+        propose: propose_port(raft.clone(), backing.clone()),
+        execute: ports::execute(backing.clone(), Arc::clone(&view), Arc::clone(&clock)),
         outgoing,
-        kill_script: ports::kill_script(gateway.backing(), Handle::current()),
+        kill_script: ports::kill_script(backing, Handle::current()),
         members: members.inputs(),
     };
     let actors = Actors::start(parts).await?;
-    connect(&gateway, &actors, &view, &raft);
     peers.serve_raft(Arc::new(raft.clone()));
     let group = (own, raft.clone(), peers.clone());
     let parts = members_parts(&config, group, &view, &clock, &actors, &facts);
     let membership = members.start(parts);
-    gateway.change_members_with(Arc::new(membership.handle));
+    let control = proposals(&actors, membership.handle.port(), &view, &raft, &clock);
 
     let pulse = ClientThread::pulse(clients, actors.pulse());
     let say_ready = watch_over(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);
     let shown = (Arc::clone(&view), hub);
-    let (context, requests) = context(settings, &config, shown, gateway, &peers, shared, clients);
+    let (context, requests) = context(settings, &config, shown, control, &peers, shared, clients);
     let asked = (actors.explain(&context.view), peers.sight_port());
     listeners.serve(&context, &config, counted::install(), asked, for_checks);
     say_ready();
@@ -206,13 +206,24 @@ async fn end(
     tracing::warn!("Sentinel is now ready to exit, bye bye...");
 }
 
-/// What clients ask of the actors.
-fn connect(gateway: &GatewayHandle, actors: &Actors, view: &Arc<NodeView>, raft: &RaftHandle) {
-    gateway.shown_in(Arc::clone(view));
-    gateway.simulate_with(ports::simulate(actors.quorum.clone()));
-    gateway.heard_by(ports::heard(actors.quorum.clone()));
-    let asking = actors.ask_failover.clone();
-    gateway.choose_forced_with(ports::forced_choice(Arc::clone(view), raft.clone(), asking));
+/// Where the writes of clients go.
+fn proposals(
+    actors: &Actors,
+    members: MembersPort,
+    view: &Arc<NodeView>,
+    raft: &RaftHandle,
+    clock: &SharedClock,
+) -> Proposals {
+    Proposals {
+        raft: raft.clone(),
+        main: Handle::current(),
+        clock: Arc::clone(clock),
+        shown: view.shown(),
+        forced_choice: ports::forced_choice(Arc::clone(view), raft.clone(), actors.ask_failover.clone()),
+        simulate: ports::simulate(actors.quorum.clone()),
+        heard: ports::heard(actors.quorum.clone()),
+        members,
+    }
 }
 
 fn start_scripts(
@@ -326,7 +337,7 @@ fn context(
     settings: Settings,
     config: &Config,
     (view, hub): (Arc<NodeView>, Hub),
-    gateway: GatewayHandle,
+    control: Proposals,
     peers: &Peers,
     (clock, stop): (&SharedClock, &CancellationToken),
     clients: &Handle,
@@ -335,7 +346,7 @@ fn context(
     let _on = clients.enter();
     let (rewriter, requests) = Rewriter::new(config);
     let settings = Settings { rewriter, ..settings };
-    let (control, acceptor) = (Arc::new(gateway), Arc::new(peers.clone()));
+    let (control, acceptor) = (Arc::new(control), Arc::new(peers.clone()));
     let context = Context::new(
         view,
         control,

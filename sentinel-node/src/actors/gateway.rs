@@ -5,7 +5,7 @@
 //!     for each entry: 1. NodeView::state is swapped    2. events of the changes are published, scripts called
 //!     then:           3. supervisor, quorum, failover are told
 //! RaftStatus --watch (latest wins)--> forwarder --> Gateway --> quorum, failover
-//! anybody --GatewayHandle--> RaftHandle (proposals do not pass the mailbox, see [`crate::write::proposals`])
+//! anybody --Proposals--> RaftHandle (proposals do not pass the mailbox, see [`crate::write::proposals`])
 //! ```
 //!
 //! * A client that hears `+switch-master` and asks finds the new address: the swap comes before the event.
@@ -128,7 +128,7 @@ impl Actor for Gateway {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(MAILBOX);
-        self.view.state.store(Arc::clone(&self.published));
+        self.view.show(Arc::clone(&self.published));
         startup_events(self.seen())
             .into_iter()
             .for_each(|event| (self.ports.events)(event));
@@ -196,7 +196,7 @@ impl Gateway {
                 ..News::default()
             };
         }
-        self.view.state.store(Arc::clone(&entry.state));
+        self.view.show(Arc::clone(&entry.state));
         let after = Seen {
             state: &entry.state,
             me,

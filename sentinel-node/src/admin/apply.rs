@@ -5,12 +5,13 @@ use axum::extract::rejection::{QueryRejection, StringRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::Signature;
 use sentinel_core::replicated::options::Takes;
+use sentinel_core::replicated::{Command, Signature};
 
 use crate::config::declared::{Difference, Wanted, differences, remarks};
 use crate::config::{MasterConfig, NoIncludes, Role, parse};
 use crate::server::option_changes;
+use crate::write::control::Write;
 
 use super::failure::Failure;
 use super::model::{Applied, Declared};
@@ -43,9 +44,15 @@ pub(super) async fn apply(
             let (control, master) = (&admin.context.control, difference.master.clone());
             let done = match difference.wanted.clone() {
                 Wanted::Monitor(address, options) => {
-                    control.monitor(by.clone(), master, address, options).await
+                    control
+                        .change(by.clone(), Write::Monitor(master, address, Box::new(options)))
+                        .await
                 }
-                Wanted::Set(changes) => control.set(by.clone(), master, changes).await,
+                Wanted::Set(changes) => {
+                    control
+                        .change(by.clone(), Command::SetOptions { master, changes }.into())
+                        .await
+                }
             };
             if let Err(error) = done {
                 let done: Vec<&str> = found.iter().take(at).map(|done| done.master.as_str()).collect();

@@ -5,13 +5,14 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::Signature;
+use sentinel_core::replicated::{Command, Signature};
 use sentinel_proto::HostPort;
 use sentinel_proto::command::FailoverKind;
 use sentinel_proto::reply::ErrorReply;
 use serde::Deserialize;
 
 use crate::server::{self, accept_loss};
+use crate::write::control::Write;
 
 use super::failure::Failure;
 use super::model::Prediction;
@@ -90,7 +91,13 @@ pub(super) async fn failover(
         Err(failure) => return failure.into_response(),
     };
     if !dry_run {
-        return changed(admin.context.control.failover(by, name, kind).await);
+        return changed(
+            admin
+                .context
+                .control
+                .change(by, Write::Failover(name, kind))
+                .await,
+        );
     }
     let from = admin
         .context
@@ -175,7 +182,20 @@ pub(super) async fn set(
         Ok((name, changes.map_err(bad)?))
     });
     match asked {
-        Ok((name, changes)) => changed(admin.context.control.set(by, name, changes).await),
+        Ok((name, changes)) => changed(
+            admin
+                .context
+                .control
+                .change(
+                    by,
+                    Command::SetOptions {
+                        master: name,
+                        changes,
+                    }
+                    .into(),
+                )
+                .await,
+        ),
         Err(failure) => failure.into_response(),
     }
 }

@@ -5,8 +5,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::Signature;
 use sentinel_core::replicated::rollback::{NoWayBack, options_before};
+use sentinel_core::replicated::{Command, Signature};
 use serde::Deserialize;
 
 use crate::config::declared::{Difference, Wanted};
@@ -48,7 +48,14 @@ pub(super) async fn rollback(
     if !changed.is_empty() {
         let difference = Difference::of_options(&name, changed);
         if let (Wanted::Set(changes), false) = (&difference.wanted, dry_run) {
-            let set = admin.context.control.set(by, name.clone(), changes.clone());
+            let set = admin.context.control.change(
+                by,
+                Command::SetOptions {
+                    master: name.clone(),
+                    changes: changes.clone(),
+                }
+                .into(),
+            );
             if let Err(error) = set.await {
                 return refused(&error).into_response();
             }

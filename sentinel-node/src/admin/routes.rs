@@ -12,7 +12,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use metrics_exporter_prometheus::PrometheusHandle;
 use sentinel_core::replicated::options::{Takes, option_named};
-use sentinel_core::replicated::{Author, Signature};
+use sentinel_core::replicated::{Author, Command, Signature};
 use sentinel_proto::{MasterName, SentinelId};
 use serde::Deserialize;
 
@@ -20,7 +20,7 @@ use crate::actors::why::WhyPort;
 use crate::config::Role;
 use crate::peers::SightPort;
 use crate::server::Context;
-use crate::write::control::ControlError;
+use crate::write::control::{ControlError, MembersWrite, Write};
 
 use super::access::Access;
 use super::check::{self, Surveyor};
@@ -231,7 +231,13 @@ async fn reset(
         Ok(name) => name,
         Err(failure) => return failure.into_response(),
     };
-    changed(admin.context.control.reset(by, vec![name]).await)
+    changed(
+        admin
+            .context
+            .control
+            .change(by, Command::Reset { masters: vec![name] }.into())
+            .await,
+    )
 }
 
 async fn resume(
@@ -244,7 +250,13 @@ async fn resume(
         Ok(name) => name,
         Err(failure) => return failure.into_response(),
     };
-    changed(admin.context.control.resume(by, name).await)
+    changed(
+        admin
+            .context
+            .control
+            .change(by, Command::Resume { master: name }.into())
+            .await,
+    )
 }
 
 async fn group(State(admin): State<Admin>) -> Response {
@@ -259,7 +271,13 @@ async fn found(
     if let Err(failure) = admin.access.may_change(&headers, Role::Admin) {
         return failure.into_response();
     }
-    changed(admin.context.control.found(by).await)
+    changed(
+        admin
+            .context
+            .control
+            .change(by, Write::Members(MembersWrite::Found))
+            .await,
+    )
 }
 
 /// A misspelt `dry_run` must not remove anybody.
@@ -296,7 +314,12 @@ async fn remove(
         );
         return failure.into_response();
     };
-    match admin.context.control.remove_sentinel(by, myid, dry_run).await {
+    match admin
+        .context
+        .control
+        .write(by, Write::Members(MembersWrite::Remove { myid, dry_run }))
+        .await
+    {
         Ok(prediction) => Json(Removal {
             removed: !dry_run,
             prediction,

@@ -1,17 +1,18 @@
 //! What operators ask of the group of sentinels.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use raft_store::{Proposal, RaftHandle};
 use sentinel_core::membership::Removal;
 use sentinel_core::replicated::{Command, Signature, State};
+use sentinel_proto::SentinelId;
 use sentinel_proto::peer::LOG_VERSION;
-use sentinel_proto::{MasterName, SentinelId};
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, News};
-use crate::write::control::{ControlError, MembersControl, signed};
+use crate::write::control::{ControlError, MembersWrite, signed};
+use crate::write::proposals::MembersPort;
 
 /// A founding, or a change of the members, is awaited so long.
 const WITHIN: Duration = Duration::from_millis(1_800);
@@ -39,6 +40,19 @@ pub struct MembersHandle {
 impl MembersHandle {
     pub(super) fn new(inputs: Inputs, raft: RaftHandle) -> Self {
         Self { inputs, raft }
+    }
+
+    /// Where operators' words about the group go.
+    #[must_use]
+    pub fn port(self) -> MembersPort {
+        Arc::new(move |by, write| Box::pin(self.clone().write(by, write)))
+    }
+
+    async fn write(self, by: Signature, write: MembersWrite) -> Result<String, ControlError> {
+        match write {
+            MembersWrite::Found => self.founded(by).await.map(|()| String::new()),
+            MembersWrite::Remove { myid, dry_run } => self.remove(by, myid, dry_run).await,
+        }
     }
 
     async fn founded(self, by: Signature) -> Result<(), ControlError> {
@@ -133,25 +147,5 @@ impl MembersHandle {
             Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),
             Proposal::Unknown(why) => Err(ControlError::Unknown(why)),
         }
-    }
-}
-
-impl MembersControl for MembersHandle {
-    fn found(&self, by: Signature) -> BoxFuture<'static, Result<(), ControlError>> {
-        Box::pin(self.clone().founded(by))
-    }
-
-    fn remove_sentinel(
-        &self,
-        by: Signature,
-        myid: SentinelId,
-        dry_run: bool,
-    ) -> BoxFuture<'static, Result<String, ControlError>> {
-        Box::pin(self.clone().remove(by, myid, dry_run))
-    }
-
-    fn resume(&self, by: Signature, master: MasterName) -> BoxFuture<'static, Result<(), ControlError>> {
-        let handle = self.clone();
-        Box::pin(async move { handle.propose_for(&by, Command::Resume { master }).await })
     }
 }

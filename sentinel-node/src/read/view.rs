@@ -25,6 +25,7 @@ use sentinel_core::scripts::ScriptJob;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId};
+use tokio::sync::watch;
 
 use crate::config::ScriptPaths;
 use crate::names::Resolver;
@@ -41,6 +42,7 @@ pub type LoneMet = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
 #[derive(Debug)]
 pub struct NodeView {
     node: AtomicU64,
+    shown: watch::Sender<u64>,
     /// This node's `myid`.
     pub myid: SentinelId,
     /// Applied state.
@@ -82,6 +84,7 @@ impl NodeView {
     pub fn new(node: NodeId, myid: SentinelId, state: Arc<State>) -> Self {
         Self {
             node: AtomicU64::new(node.0),
+            shown: watch::Sender::new(state.last_applied),
             myid,
             state: ArcSwap::new(state),
             instances: ArcSwap::default(),
@@ -110,6 +113,19 @@ impl NodeView {
     /// Written by the gateway, before the first state in which it is this one.
     pub(crate) fn set_node(&self, node: NodeId) {
         self.node.store(node.0, Ordering::Release);
+    }
+
+    /// Written by the gateway: clients read this state from now on.
+    pub(crate) fn show(&self, state: Arc<State>) {
+        let index = state.last_applied;
+        self.state.store(state);
+        self.shown.send_replace(index);
+    }
+
+    /// Index of the last entry in [`Self::state`].
+    #[must_use]
+    pub fn shown(&self) -> watch::Receiver<u64> {
+        self.shown.subscribe()
     }
 
     /// Whether the state may be read to clients as it is: a majority stands behind it, or nobody else has one that could

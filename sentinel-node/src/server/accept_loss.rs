@@ -12,7 +12,7 @@ use sentinel_proto::command::FailoverKind;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::{HostPort, MasterName};
 
-use crate::write::control::ControlError;
+use crate::write::control::{ControlError, Write};
 
 use super::context::Context;
 
@@ -31,7 +31,7 @@ pub(crate) async fn run(
     if let Some(target) = server.filter(|named| !context.view.names.same(&address, named)) {
         let accept_loss = true;
         let kind = FailoverKind::To { target, accept_loss };
-        return context.control.failover(by, name, kind).await;
+        return context.control.change(by, Write::Failover(name, kind)).await;
     }
     let report = |server: &HostPort| {
         let view = context.view.instance(&name, server)?;
@@ -57,5 +57,5 @@ pub(crate) async fn run(
         address,
         truth,
     };
-    context.control.propose(by, command).await
+    context.control.change(by, command.into()).await
 }

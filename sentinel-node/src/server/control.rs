@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use sentinel_core::replicated::{Author, GroupOptions, OptionChange, Rejection, Signature};
+use sentinel_core::replicated::{Author, Command, GroupOptions, Rejection, Signature};
 use sentinel_core::time::MonoTime;
-use sentinel_proto::command::{ClientFilter, ClientKind, FailoverKind, KillFilter, TrackingRequest};
+use sentinel_proto::command::{ClientFilter, ClientKind, KillFilter, TrackingRequest};
 use sentinel_proto::reply::session::{ClientLine, client_lines, integer};
 use sentinel_proto::reply::{ErrorReply, members};
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use crate::write::control::ControlError;
+use crate::write::control::{ControlError, MembersWrite, Write};
 
 use super::accept_loss;
 use super::context::Context;
@@ -23,17 +23,15 @@ use super::hands_off;
 use super::session::Session;
 use crate::clients::ClientInfo;
 
-/// A write.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A write, or what comes to one after a look at something.
+#[derive(Debug, Clone)]
 pub(super) enum Operation {
+    Write(Write),
     Monitor(MasterName, HostPort, u32),
     /// A MONITOR that fails: for its port, unless its host cannot be resolved, which Sentinel finds out first.
     MonitorBadPort(String),
-    Remove(MasterName),
-    Set(MasterName, Vec<OptionChange>),
     /// Never empty.
     Reset(Vec<MasterName>),
-    Failover(MasterName, FailoverKind),
     /// What this server holds is the truth; `None` = the master.
     AcceptLoss(MasterName, Option<HostPort>),
     /// With `true`: nothing is done about them; else that is over.
@@ -42,11 +40,8 @@ pub(super) enum Operation {
     Downtime(HostPort, u64, String),
     /// It is to be stopped.
     Drain(HostPort),
-    /// A group with this node alone.
-    Found,
     /// With `true`: DRYRUN.
     RemoveSentinel(SentinelId, bool),
-    Resume(MasterName),
     /// Write the file; `force` overwrites an operator's edit, too.
     Save {
         force: bool,
@@ -81,13 +76,11 @@ pub(super) async fn run(context: &Context, author: Author, operation: Operation)
                 false => ErrorReply::invalid_host().into(),
             };
         }
-        Operation::Remove(name) => control.remove(by, name).await,
-        Operation::Set(name, changes) => control.set(by, name, changes).await,
+        Operation::Write(write) => control.change(by, write).await,
         Operation::Reset(names) => {
             done = Frame::Integer(i64::try_from(names.len()).unwrap_or(i64::MAX));
-            control.reset(by, names).await
+            control.change(by, Command::Reset { masters: names }.into()).await
         }
-        Operation::Failover(name, kind) => control.failover(by, name, kind).await,
         Operation::AcceptLoss(name, server) => accept_loss::run(context, by, name, server).await,
         Operation::Pause(names, on) => hands_off::run(context, by, names, on).await,
         Operation::Downtime(server, seconds, reason) => {
@@ -100,12 +93,12 @@ pub(super) async fn run(context: &Context, author: Author, operation: Operation)
                 Err(error) => refusal(error).into(),
             };
         }
-        Operation::Found => control.found(by).await,
         Operation::RemoveSentinel(myid, dry_run) => {
-            let result = control.remove_sentinel(by, myid, dry_run).await;
+            let result = control
+                .write(by, Write::Members(MembersWrite::Remove { myid, dry_run }))
+                .await;
             return members::removal(result.map_err(refusal));
         }
-        Operation::Resume(name) => control.resume(by, name).await,
         Operation::Save { force } => {
             return match context.settings.rewriter.save(force).await {
                 true => done,
@@ -160,7 +153,10 @@ async fn monitor(
         failover_timeout_ms: context.view.tuning.ms("DEFAULT-FAILOVER-TIMEOUT"),
         ..GroupOptions::with_quorum(odown_quorum)
     };
-    context.control.monitor(by, master, address, options).await
+    context
+        .control
+        .change(by, Write::Monitor(master, address, Box::new(options)))
+        .await
 }
 
 /// The error reply of a write that was not done.

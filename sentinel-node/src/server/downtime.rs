@@ -43,7 +43,7 @@ pub(crate) async fn run(
         at: by.at,
     };
     drop(reader);
-    context.control.propose(by, command).await
+    context.control.change(by, command.into()).await
 }
 
 /// All that are not over.

@@ -6,7 +6,7 @@ use sentinel_proto::command::FailoverKind;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::read::view::ReportedRole;
-use crate::write::control::ControlError;
+use crate::write::control::{ControlError, Write};
 
 use super::boot_role::unknown;
 use super::context::Context;
@@ -27,7 +27,7 @@ pub(crate) async fn run(
     // The kind that holds writes back for the shortest time, and loses none.
     let begun = context
         .control
-        .failover(by, master.clone(), FailoverKind::Plain)
+        .change(by, Write::Failover(master.clone(), FailoverKind::Plain))
         .await;
     match begun {
         Ok(()) => Ok((master, state)),

@@ -44,12 +44,12 @@ async fn pause(context: &Context, by: &Signature, master: MasterName) -> Result<
         master: master.clone(),
         other: BY_OPERATOR,
     };
-    context.control.propose(by.clone(), suspend).await?;
+    context.control.change(by.clone(), suspend.into()).await?;
     // One may have been opened meanwhile.
     if fails_over(context, &master)? {
         context
             .control
-            .propose(by.clone(), Command::Resume { master })
+            .change(by.clone(), Command::Resume { master }.into())
             .await?;
         return Err(ControlError::InProgress);
     }
@@ -62,7 +62,7 @@ async fn resume(context: &Context, by: &Signature, master: MasterName) -> Result
         Some(BY_OPERATOR) => {
             context
                 .control
-                .propose(by.clone(), Command::Resume { master })
+                .change(by.clone(), Command::Resume { master }.into())
                 .await
         }
         Some(other) => Err(for_another_group(&master, other)),

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use sentinel_core::boot::{BootRole, Starting};
-use sentinel_core::replicated::Group;
+use sentinel_core::replicated::{Command, Group};
 use sentinel_core::scripts::{ScriptJob, ScriptPhase};
 use sentinel_core::standstill::{Standstill, standstill};
 use sentinel_proto::command::{
@@ -18,7 +18,7 @@ use sentinel_proto::resp::{Frame, parse_integer};
 use sentinel_proto::{HostPort, MasterName, glob};
 
 use crate::read::tuning::Tuning;
-use crate::write::control::SimulatedCrash;
+use crate::write::control::{MembersWrite, Write};
 
 use super::audit;
 use super::boot_role;
@@ -149,14 +149,14 @@ fn hands_over(context: &Context, name: &MasterName) -> bool {
 fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
     let operation = match request {
         SentinelRequest::Monitor(args) => monitor(context, &args)?,
-        SentinelRequest::Remove(name) => Operation::Remove(existing(context, &name)?),
+        SentinelRequest::Remove(name) => of_master(context, &name, |master| Command::Remove { master })?,
         SentinelRequest::Failover { master, kind } => {
             let name = existing(context, &master)?;
             let kind = kind?;
             if kind == FailoverKind::Coordinated && !hands_over(context, &name) {
                 return Err(ErrorReply::no_good_primary());
             }
-            Operation::Failover(name, kind)
+            Operation::Write(Write::Failover(name, kind))
         }
         SentinelRequest::AcceptLoss { master, server } => {
             Operation::AcceptLoss(existing(context, &master)?, server?)
@@ -166,11 +166,11 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             pairs,
             malformed,
         } => {
-            let name = existing(context, &master)?;
+            let master = existing(context, &master)?;
             let changes = set::allowed(context, &pairs)?;
             match malformed {
                 Some(error) => return Err(error),
-                None => Operation::Set(name, changes),
+                None => Operation::Write(Command::SetOptions { master, changes }.into()),
             }
         }
         SentinelRequest::Reset(pattern) => {
@@ -190,9 +190,9 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             reason,
         } => Operation::Downtime(server, seconds, reason),
         SentinelRequest::Drain(server) => Operation::Drain(server),
-        SentinelRequest::RaftFound => Operation::Found,
+        SentinelRequest::RaftFound => Operation::Write(Write::Members(MembersWrite::Found)),
         SentinelRequest::RaftRemove { myid, dry_run } => Operation::RemoveSentinel(myid, dry_run),
-        SentinelRequest::RaftResume(name) => Operation::Resume(existing(context, &name)?),
+        SentinelRequest::RaftResume(name) => of_master(context, &name, |master| Command::Resume { master })?,
         SentinelRequest::Peer {
             version,
             cluster_id,
@@ -208,6 +208,14 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
         _ => return Err(ErrorReply::syntax()),
     };
     Ok(Action::Control(operation))
+}
+
+fn of_master(
+    context: &Context,
+    name: &str,
+    command: fn(MasterName) -> Command,
+) -> Result<Operation, ErrorReply> {
+    Ok(Operation::Write(command(existing(context, name)?).into()))
 }
 
 fn named_or_all(context: &Context, name: Option<String>) -> Result<Vec<MasterName>, ErrorReply> {
@@ -356,13 +364,6 @@ fn debug(context: &Context, pairs: &[(String, String)]) -> Result<Frame, ErrorRe
 }
 
 fn simulate(context: &Context, failures: &[SimulatedFailure], reply: SimulationReply) -> Frame {
-    let crashes = failures.iter().map(|failure| match failure {
-        SimulatedFailure::AfterElection => SimulatedCrash::AfterElection,
-        SimulatedFailure::AfterPromotion => SimulatedCrash::AfterPromotion,
-        SimulatedFailure::AfterOpen => SimulatedCrash::AfterOpen,
-        SimulatedFailure::AfterChoose => SimulatedCrash::AfterChoose,
-        SimulatedFailure::AfterSwitch => SimulatedCrash::AfterSwitch,
-    });
     let mut bits = 0;
     for failure in failures {
         match failure {
@@ -382,7 +383,7 @@ fn simulate(context: &Context, failures: &[SimulatedFailure], reply: SimulationR
         }
     }
     context.simulated.store(bits, Ordering::Relaxed);
-    context.control.simulate(crashes.collect());
+    context.control.simulate(failures.to_vec());
     match reply {
         SimulationReply::Armed => Frame::OK,
         SimulationReply::Help => Frame::bulks(help::SIMULATE_FAILURE.iter().copied()),

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
-use sentinel_core::replicated::{Command, GroupOptions, OptionChange, Signature, State, apply};
-use sentinel_proto::command::{CommandSpec, TABLE};
+use sentinel_core::replicated::{Command, GroupOptions, Signature, State, apply};
+use sentinel_proto::command::{CommandSpec, FailoverKind, SimulatedFailure, TABLE};
 use sentinel_proto::resp::{FrameDecoder, Limits, Protocol, encode};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use tokio_util::sync::CancellationToken;
@@ -21,63 +20,20 @@ use crate::clock::{Moment, SystemClock};
 use crate::config::Config;
 use crate::pubsub::Hub;
 use crate::read::view::NodeView;
-use crate::write::control::{Control, ControlError, MembersControl, SimulatedCrash};
+use crate::write::control::{Answer, Control, ControlError, Write};
 
 /// Dispatch must not get as far as a write.
 struct NoWrites;
 
-type Answer = BoxFuture<'static, Result<(), ControlError>>;
-
-fn refuse() -> Answer {
-    std::future::ready(Err(ControlError::InProgress)).boxed()
-}
-
-impl MembersControl for NoWrites {
-    fn found(&self, _: Signature) -> Answer {
-        refuse()
-    }
-    fn remove_sentinel(
-        &self,
-        _: Signature,
-        _: SentinelId,
-        _: bool,
-    ) -> BoxFuture<'static, Result<String, ControlError>> {
-        std::future::ready(Err(ControlError::InProgress)).boxed()
-    }
-    fn resume(&self, _: Signature, _: MasterName) -> Answer {
-        refuse()
-    }
-}
-
 impl Control for NoWrites {
-    fn monitor(&self, _: Signature, _: MasterName, _: HostPort, _: GroupOptions) -> Answer {
-        refuse()
-    }
-    fn remove(&self, _: Signature, _: MasterName) -> Answer {
-        refuse()
-    }
-    fn set(&self, _: Signature, _: MasterName, _: Vec<OptionChange>) -> Answer {
-        refuse()
-    }
-    fn reset(&self, _: Signature, _: Vec<MasterName>) -> Answer {
-        refuse()
-    }
-    fn failover(&self, _: Signature, _: MasterName, _: sentinel_proto::command::FailoverKind) -> Answer {
-        refuse()
-    }
-    fn would_promote(
-        &self,
-        _: MasterName,
-        _: sentinel_proto::command::FailoverKind,
-    ) -> BoxFuture<'static, Result<Option<HostPort>, ControlError>> {
+    fn write(&self, _: Signature, _: Write) -> Answer<String> {
         std::future::ready(Err(ControlError::InProgress)).boxed()
     }
-    fn simulate(&self, _: Vec<SimulatedCrash>) {}
-    fn heard(&self, _: sentinel_proto::hello::Hello) {}
-
-    fn propose(&self, _: Signature, _: Command) -> Answer {
-        refuse()
+    fn would_promote(&self, _: MasterName, _: FailoverKind) -> Answer<Option<HostPort>> {
+        std::future::ready(Err(ControlError::InProgress)).boxed()
     }
+    fn simulate(&self, _: Vec<SimulatedFailure>) {}
+    fn heard(&self, _: sentinel_proto::hello::Hello) {}
     fn raft_status(&self) -> Vec<(&'static str, String)> {
         Vec::new()
     }

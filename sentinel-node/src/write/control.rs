@@ -1,9 +1,10 @@
 //! Writes that clients may ask for. RESP and admin requests go through [`Control`], never to an actor directly.
 
+use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use sentinel_core::failover::NoChoice;
-use sentinel_core::replicated::{Command, GroupOptions, OptionChange, Rejection, Signature, State};
-use sentinel_proto::command::FailoverKind;
+use sentinel_core::replicated::{Command, GroupOptions, Rejection, Signature, State};
+use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
@@ -47,20 +48,41 @@ impl From<NoChoice> for ControlError {
     }
 }
 
-/// `SENTINEL SIMULATE-FAILURE` modes; a crash exits with status 99.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SimulatedCrash {
-    /// `crash-after-election`: this node was made executor (same moment as `crash-after-open`).
-    AfterElection,
-    /// `crash-after-promotion`: the chosen replica was promoted, nothing committed about it yet.
-    AfterPromotion,
-    /// `crash-after-open`: the plan is committed.
-    AfterOpen,
-    /// `crash-after-choose`: the choice is committed, nothing sent yet.
-    AfterChoose,
-    /// `crash-after-switch`: the switch is committed, replicas not yet pointed at the new master.
-    AfterSwitch,
+/// What somebody wants to have changed: the one form in which the Redis port, the admin API and the command line reach the log.
+#[derive(Debug, Clone)]
+pub enum Write {
+    /// One command of the log, as it is.
+    Commit(Box<Command>),
+    /// `SENTINEL MONITOR`: a new master, which every sentinel watches.
+    Monitor(MasterName, HostPort, Box<GroupOptions>),
+    /// `SENTINEL FAILOVER`: opens a forced plan, or one in which the master itself hands over.
+    Failover(MasterName, FailoverKind),
+    /// About the group of sentinels itself.
+    Members(MembersWrite),
 }
+
+impl From<Command> for Write {
+    fn from(command: Command) -> Self {
+        Self::Commit(Box::new(command))
+    }
+}
+
+/// What takes more than an entry of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MembersWrite {
+    /// `SENTINEL RAFT FOUND`: a group with this node alone.
+    Found,
+    /// `SENTINEL RAFT REMOVE`; answered with what is the case afterwards.
+    Remove {
+        /// Whom.
+        myid: SentinelId,
+        /// Only that answer.
+        dry_run: bool,
+    },
+}
+
+/// Comes within about 2 s.
+pub type Answer<T> = BoxFuture<'static, Result<T, ControlError>>;
 
 /// The command as it is proposed for somebody. While a sentinel of an earlier build is in the group, nothing is signed: it could not
 /// read that. Then only this sentinel's log tells who it was.
@@ -80,61 +102,21 @@ pub fn signed(state: &State, by: Signature, command: Command) -> Command {
     command
 }
 
-/// Operations of a client on the group or on this node. Every call ends within about 2 s. What changes something says by whom.
-pub trait Control: MembersControl {
-    /// `SENTINEL MONITOR`.
-    fn monitor(
-        &self,
-        by: Signature,
-        master: MasterName,
-        address: HostPort,
-        options: GroupOptions,
-    ) -> BoxFuture<'static, Result<(), ControlError>>;
-    /// `SENTINEL REMOVE`.
-    fn remove(&self, by: Signature, master: MasterName) -> BoxFuture<'static, Result<(), ControlError>>;
-    /// `SENTINEL SET`, all or nothing.
-    fn set(
-        &self,
-        by: Signature,
-        master: MasterName,
-        changes: Vec<OptionChange>,
-    ) -> BoxFuture<'static, Result<(), ControlError>>;
-    /// `SENTINEL RESET` of the masters that match.
-    fn reset(&self, by: Signature, masters: Vec<MasterName>) -> BoxFuture<'static, Result<(), ControlError>>;
-    /// `SENTINEL FAILOVER`: opens a forced plan, or one in which the master itself hands over (`COORDINATED`).
-    fn failover(
-        &self,
-        by: Signature,
-        master: MasterName,
-        kind: FailoverKind,
-    ) -> BoxFuture<'static, Result<(), ControlError>>;
+/// What the servers of clients and operators may ask of the rest of the node.
+pub trait Control: Send + Sync + 'static {
+    /// Answered when the asker's next read shows it (a failover: when it is opened), with what there is to say beside "done": mostly nothing.
+    fn write(&self, by: Signature, write: Write) -> Answer<String>;
     /// Whom that failover would promote, after the same checks; `None` = another sentinel would choose. Nothing is changed.
-    fn would_promote(
-        &self,
-        master: MasterName,
-        kind: FailoverKind,
-    ) -> BoxFuture<'static, Result<Option<HostPort>, ControlError>>;
+    fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>>;
     /// `SENTINEL SIMULATE-FAILURE`: replaces the armed set.
-    fn simulate(&self, crashes: Vec<SimulatedCrash>);
+    fn simulate(&self, failures: Vec<SimulatedFailure>);
     /// `PUBLISH __sentinel__:hello`: a classic sentinel that knows this node.
     fn heard(&self, hello: Hello);
-    /// Any other command that somebody's request comes to.
-    fn propose(&self, by: Signature, command: Command) -> BoxFuture<'static, Result<(), ControlError>>;
     /// Raft status as the field/value pairs of `SENTINEL RAFT STATUS`, in order.
     fn raft_status(&self) -> Vec<(&'static str, String)>;
-}
 
-/// What operators say about the group of sentinels itself.
-pub trait MembersControl: Send + Sync + 'static {
-    /// `SENTINEL RAFT FOUND`: a group with this node alone.
-    fn found(&self, by: Signature) -> BoxFuture<'static, Result<(), ControlError>>;
-    /// `SENTINEL RAFT REMOVE`: what is the case afterwards; with `dry_run` only that.
-    fn remove_sentinel(
-        &self,
-        by: Signature,
-        myid: SentinelId,
-        dry_run: bool,
-    ) -> BoxFuture<'static, Result<String, ControlError>>;
-    /// `SENTINEL RAFT RESUME`: lifts a suspension.
-    fn resume(&self, by: Signature, master: MasterName) -> BoxFuture<'static, Result<(), ControlError>>;
+    /// [`Self::write`], for who only wants to know whether it was done.
+    fn change(&self, by: Signature, write: Write) -> Answer<()> {
+        Box::pin(self.write(by, write).map_ok(drop))
+    }
 }

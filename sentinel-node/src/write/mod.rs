@@ -1,7 +1,7 @@
 //! What clients, operators and the file want to have changed, on its way into the log.
 //!
 //! ```text
-//! RESP, admin API, CLI --Control--> GatewayHandle --Command--> Raft --applied--> shown in `read`, then answered
+//! RESP, admin API, CLI --Write--> Proposals --Command--> Raft --applied--> shown in `read`, then answered
 //! lines of the file --seeding-----------'
 //! ```
 

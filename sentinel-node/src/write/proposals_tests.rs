@@ -1,8 +1,11 @@
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use raft_store::{Applied, DataDir, DirOptions, RaftRole, RaftSettings, Transport, TransportError};
 use sentinel_core::replicated::founding::founded;
-use sentinel_core::replicated::{Author, Member, Outcome, PlanCause, Signature, apply};
+use sentinel_core::replicated::{
+    Author, GroupOptions, Member, OptionChange, Outcome, PlanCause, Signature, apply,
+};
 use sentinel_core::time::WallTime;
 use sentinel_proto::SentinelId;
 use sentinel_proto::peer::LOG_VERSION;
@@ -34,7 +37,7 @@ fn at(port: u16) -> HostPort {
 }
 
 /// A node founded with itself and these other, unreachable members.
-async fn node(others: &[u64]) -> (GatewayHandle, RaftHandle, NodeId, tempfile::TempDir) {
+async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempDir) {
     let root = tempfile::tempdir().unwrap();
     let dir = DataDir::open(&root.path().join("raft"), &DirOptions::default()).unwrap();
     let me = dir.raft_id();
@@ -56,9 +59,47 @@ async fn node(others: &[u64]) -> (GatewayHandle, RaftHandle, NodeId, tempfile::T
             .await;
         assert!(promoted.is_err());
     }
-    let clock = Arc::new(SystemClock::start());
-    let handle = GatewayHandle::new(raft.clone(), runtime::Handle::current(), clock);
+    let handle = Proposals {
+        raft: raft.clone(),
+        main: runtime::Handle::current(),
+        clock: Arc::new(SystemClock::start()),
+        shown: watch::channel(u64::MAX).1,
+        forced_choice: choosing(me, None),
+        simulate: Arc::new(drop),
+        heard: Arc::new(drop),
+        members: Arc::new(|_, _| Box::pin(async { Err(ControlError::InProgress) })),
+    };
     (handle, raft, me, root)
+}
+
+fn choosing(executor: NodeId, target: Option<HostPort>) -> ForcedChoicePort {
+    Arc::new(move |mut wish| {
+        wish.target.clone_from(&target);
+        let target = target.clone();
+        Box::pin(async move {
+            Ok(ForcedChoice {
+                executor,
+                wish,
+                target,
+            })
+        })
+    })
+}
+
+fn monitor(port: u16) -> Write {
+    Write::Monitor(name(), at(port), Box::new(GroupOptions::with_quorum(1)))
+}
+
+fn remove() -> Write {
+    Command::Remove { master: name() }.into()
+}
+
+fn failover(master: MasterName) -> Write {
+    Write::Failover(master, FailoverKind::Plain)
+}
+
+async fn as_actor(raft: &RaftHandle, command: Command) -> Option<u64> {
+    propose_port(raft.clone(), Backing::new(raft.clone()))(command).await
 }
 
 async fn led(raft: &RaftHandle) {
@@ -70,42 +111,32 @@ async fn led(raft: &RaftHandle) {
         .unwrap();
 }
 
-async fn settled(handle: &GatewayHandle) {
+async fn settled(handle: &Proposals) {
     let settle = Command::Settle { master: name() };
-    assert_eq!(Control::propose(handle, by(), settle).await, Ok(()));
+    assert_eq!(handle.change(by(), settle.into()).await, Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
     let (handle, raft, me, _root) = node(&[]).await;
     led(&raft).await;
+    assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
     assert_eq!(
-        handle
-            .monitor(by(), name(), at(6379), GroupOptions::with_quorum(1))
-            .await,
-        Ok(())
-    );
-    assert_eq!(
-        handle
-            .monitor(by(), name(), at(7000), GroupOptions::with_quorum(1))
-            .await,
+        handle.change(by(), monitor(7000)).await,
         Err(ControlError::Rejected(Rejection::DuplicateMaster))
     );
-    assert_eq!(
-        handle
-            .set(by(), name(), vec![OptionChange::DownAfterMs(500)])
-            .await,
-        Ok(())
-    );
+    let (master, changes) = (name(), vec![OptionChange::DownAfterMs(500)]);
+    let set = Command::SetOptions { master, changes };
+    assert_eq!(handle.change(by(), set.into()).await, Ok(()));
     assert_eq!(raft.state().groups[&name()].options.down_after_ms, 500);
 
     assert_eq!(
-        handle.failover(by(), name(), FailoverKind::Plain).await,
+        handle.change(by(), failover(name())).await,
         Err(ControlError::NoGoodReplica)
     );
     let unknown = MasterName::new("x").unwrap();
     assert_eq!(
-        handle.failover(by(), unknown, FailoverKind::Plain).await,
+        handle.change(by(), failover(unknown)).await,
         Err(ControlError::Rejected(Rejection::NoSuchMaster))
     );
     let member = Command::SetMember {
@@ -113,7 +144,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
         myid: SentinelId::from_bytes([1; 20]),
         address: at(26379),
     };
-    assert_eq!(Control::propose(&handle, by(), member).await, Ok(()));
+    assert_eq!(handle.change(by(), member.into()).await, Ok(()));
     let (replicas, now) = (vec![at(6380)], SystemClock::start().wall());
     let add = Command::AddReplicas {
         master: name(),
@@ -121,27 +152,27 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
         replicas,
         at: now,
     };
-    assert!(handle.propose_port()(add).await.is_some());
+    assert!(as_actor(&raft, add).await.is_some());
     // Nothing may act on it before the group has settled it.
     assert!(matches!(
-        handle.failover(by(), name(), FailoverKind::Plain).await,
+        handle.change(by(), failover(name())).await,
         Err(ControlError::NoMajority(_))
     ));
     settled(&handle).await;
-    assert_eq!(handle.failover(by(), name(), FailoverKind::Plain).await, Ok(()));
+    assert_eq!(handle.change(by(), failover(name())).await, Ok(()));
     let plan = raft.state().groups[&name()].plan.clone().expect("open");
     assert_eq!(
         (plan.executor, plan.cause, plan.failover_epoch),
         (me, PlanCause::Forced, 1)
     );
     assert_eq!(
-        handle.failover(by(), name(), FailoverKind::Plain).await,
+        handle.change(by(), failover(name())).await,
         Err(ControlError::InProgress)
     );
 
-    assert_eq!(handle.remove(by(), name()).await, Ok(()));
+    assert_eq!(handle.change(by(), remove()).await, Ok(()));
     assert_eq!(
-        handle.remove(by(), name()).await,
+        handle.change(by(), remove()).await,
         Err(ControlError::Rejected(Rejection::NoSuchMaster))
     );
     raft.shutdown().await;
@@ -151,12 +182,11 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
 async fn changes_are_signed_once_all_members_understand_that() {
     let (handle, raft, _, _root) = node(&[]).await;
     led(&raft).await;
-    let options = GroupOptions::with_quorum(1);
-    assert_eq!(handle.monitor(by(), name(), at(6379), options).await, Ok(()));
+    assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
     assert_eq!(raft.state().audit.entries().count(), 0);
     let understand = Command::Understand { version: LOG_VERSION };
-    assert!(handle.propose_port()(understand).await.is_some());
-    assert_eq!(handle.remove(by(), name()).await, Ok(()));
+    assert!(as_actor(&raft, understand).await.is_some());
+    assert_eq!(handle.change(by(), remove()).await, Ok(()));
     let state = raft.state();
     let last = state.audit.entries().next_back().expect("an entry");
     assert_eq!((&last.by, state.audit.entries().count()), (&by(), 1));
@@ -166,10 +196,7 @@ async fn changes_are_signed_once_all_members_understand_that() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_the_answer_is_no_within_two_seconds() {
     let (handle, raft, _, _root) = node(&[8]).await;
-    let asked = tokio::time::timeout(
-        Duration::from_millis(2_000),
-        handle.monitor(by(), name(), at(6379), GroupOptions::with_quorum(2)),
-    );
+    let asked = tokio::time::timeout(Duration::from_millis(2_000), handle.change(by(), monitor(6379)));
     let answer = asked.await.expect("within 2 s");
     assert!(matches!(answer, Err(ControlError::NoMajority(_))), "{answer:?}");
     raft.shutdown().await;
@@ -184,33 +211,21 @@ async fn the_choice_of_a_forced_failover_comes_from_its_port() {
         myid: SentinelId::from_bytes([1; 20]),
         address: at(26379),
     };
-    assert_eq!(Control::propose(&handle, by(), member).await, Ok(()));
-    assert_eq!(
-        handle
-            .monitor(by(), name(), at(6379), GroupOptions::with_quorum(1))
-            .await,
-        Ok(())
-    );
+    assert_eq!(handle.change(by(), member.into()).await, Ok(()));
+    assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
     let add = Command::AddReplicas {
         master: name(),
         listed_by: at(6379),
         replicas: vec![at(6380), at(6381)],
         at: WallTime(1),
     };
-    assert_eq!(Control::propose(&handle, by(), add).await, Ok(()));
+    assert_eq!(handle.change(by(), add.into()).await, Ok(()));
     settled(&handle).await;
-    handle.choose_forced_with(Arc::new(move |mut wish: Wish| {
-        wish.target = Some(at(6381));
-        let target = wish.target.clone();
-        Box::pin(async move {
-            Ok(ForcedChoice {
-                executor: me,
-                wish,
-                target,
-            })
-        })
-    }));
-    assert_eq!(handle.failover(by(), name(), FailoverKind::Plain).await, Ok(()));
+    let handle = Proposals {
+        forced_choice: choosing(me, Some(at(6381))),
+        ..handle
+    };
+    assert_eq!(handle.change(by(), failover(name())).await, Ok(()));
     let plan = raft.state().groups[&name()].plan.clone().expect("open");
     assert_eq!(plan.phase.replica(), Some(&at(6381)));
     raft.shutdown().await;
@@ -277,67 +292,31 @@ fn by() -> Signature {
     }
 }
 
-/// Does everything, and remembers it; to found takes until it is let.
-struct Shell {
-    words: mpsc::UnboundedSender<String>,
-    let_found: Arc<Notify>,
-}
-
-impl Shell {
-    fn done<T: Send + 'static>(
-        &self,
-        text: String,
-        answer: T,
-    ) -> BoxFuture<'static, Result<T, ControlError>> {
-        let _ = self.words.send(text);
-        Box::pin(async { Ok(answer) })
-    }
-}
-
-impl MembersControl for Shell {
-    fn found(&self, _: Signature) -> BoxFuture<'static, Result<(), ControlError>> {
-        let (words, let_found) = (self.words.clone(), Arc::clone(&self.let_found));
-        Box::pin(async move {
-            let_found.notified().await;
-            let _ = words.send("found".to_owned());
-            Ok(())
-        })
-    }
-
-    fn remove_sentinel(
-        &self,
-        _: Signature,
-        myid: SentinelId,
-        dry_run: bool,
-    ) -> BoxFuture<'static, Result<String, ControlError>> {
-        self.done(format!("remove {myid} {dry_run}"), "after this, ...".to_owned())
-    }
-
-    fn resume(&self, _: Signature, master: MasterName) -> BoxFuture<'static, Result<(), ControlError>> {
-        self.done(format!("resume {master}"), ())
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn words_about_the_group_reach_who_changes_it_and_are_not_cut_off() {
-    let (handle, _raft, _, _root) = node(&[]).await;
-    let starting = handle.resume(by(), name()).await;
-    assert!(matches!(starting, Err(ControlError::Refused(_))), "{starting:?}");
+    let (mut handle, _raft, _, _root) = node(&[]).await;
     let (words, mut said) = mpsc::unbounded_channel();
-    let let_found = Arc::new(Notify::new());
-    handle.change_members_with(Arc::new(Shell {
-        words,
-        let_found: Arc::clone(&let_found),
-    }));
-    assert_eq!(handle.resume(by(), name()).await, Ok(()));
-    assert_eq!(said.recv().await.unwrap(), "resume m");
-    let id = SentinelId::from_bytes([2; 20]);
-    let removed = handle.remove_sentinel(by(), id.clone(), true).await;
+    let go_on = Arc::new(Notify::new());
+    let awaited = Arc::clone(&go_on);
+    handle.members = Arc::new(move |_, write| {
+        let (words, awaited) = (words.clone(), Arc::clone(&awaited));
+        Box::pin(async move {
+            awaited.notified().await;
+            let _ = words.send(write);
+            Ok("after this, ...".to_owned())
+        })
+    });
+    let remove = MembersWrite::Remove {
+        myid: SentinelId::from_bytes([2; 20]),
+        dry_run: true,
+    };
+    go_on.notify_one();
+    let removed = handle.write(by(), Write::Members(remove.clone())).await;
     assert_eq!(removed, Ok("after this, ...".to_owned()));
-    assert_eq!(said.recv().await.unwrap(), format!("remove {id} true"));
-    let late = handle.found(by()).await;
+    assert_eq!(said.recv().await, Some(remove));
+    let late = handle.write(by(), Write::Members(MembersWrite::Found)).await;
     assert!(matches!(late, Err(ControlError::Unknown(_))), "{late:?}");
-    let_found.notify_one();
+    go_on.notify_one();
     let goes_on = tokio::time::timeout(Duration::from_secs(20), said.recv()).await;
-    assert_eq!(goes_on.unwrap().unwrap(), "found");
+    assert_eq!(goes_on.unwrap(), Some(MembersWrite::Found));
 }

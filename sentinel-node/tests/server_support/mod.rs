@@ -8,10 +8,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use sentinel_core::membership::{MemberShown, MembersShown, NameShown, Role};
 use sentinel_core::replicated::{
-    Command, Group, GroupOptions, KnownReplica, Member, Membership, OptionChange, Rejection, Signature, State,
+    Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, Signature, State,
 };
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_node::clock::{Clock as _, Moment, SystemClock};
@@ -21,8 +20,8 @@ use sentinel_node::peers::PeerAcceptor;
 use sentinel_node::pubsub::Hub;
 use sentinel_node::read::view::{InstanceView, NodeView, PeerView, ReportedRole};
 use sentinel_node::server::{self, Context, Settings};
-use sentinel_node::write::control::{Control, ControlError, MembersControl, SimulatedCrash};
-use sentinel_proto::command::FailoverKind;
+use sentinel_node::write::control::{Answer, Control, ControlError, MembersWrite, Write};
+use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::resp::{Frame, FrameDecoder, Limits, Protocol};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -225,31 +224,18 @@ impl PeerAcceptor for Acceptor {
 /// Records writes; refuses those about quorum 77 (no majority) and 78 (rejected), and to remove sentinel 1.
 struct Recorder(mpsc::UnboundedSender<String>);
 
-type Answer = BoxFuture<'static, Result<(), ControlError>>;
-
 impl Recorder {
-    fn record(&self, text: String) -> Answer {
+    fn record(&self, text: String) -> Answer<String> {
         let answer = match &text {
             text if text.contains("77") => Err(ControlError::NoMajority("1 of 3 sentinels".to_owned())),
             text if text.contains("78") => Err(ControlError::Rejected(Rejection::DuplicateMaster)),
-            _ => Ok(()),
+            _ => Ok(String::new()),
         };
         let _ = self.0.send(text);
         std::future::ready(answer).boxed()
     }
-}
 
-impl MembersControl for Recorder {
-    fn found(&self, _: Signature) -> Answer {
-        self.record("found".to_owned())
-    }
-
-    fn remove_sentinel(
-        &self,
-        _: Signature,
-        myid: SentinelId,
-        dry_run: bool,
-    ) -> BoxFuture<'static, Result<String, ControlError>> {
+    fn remove_sentinel(&self, myid: SentinelId, dry_run: bool) -> Answer<String> {
         let dry = if dry_run { " dry" } else { "" };
         drop(self.record(format!("remove sentinel {myid}{dry}")));
         let answer = match myid == SentinelId::from_bytes([1; 20]) {
@@ -260,43 +246,34 @@ impl MembersControl for Recorder {
         };
         std::future::ready(answer).boxed()
     }
-
-    fn resume(&self, _: Signature, master: MasterName) -> Answer {
-        self.record(format!("resume {master}"))
-    }
 }
 
 impl Control for Recorder {
-    fn monitor(&self, _: Signature, master: MasterName, address: HostPort, options: GroupOptions) -> Answer {
-        self.record(format!("monitor {master} {address} {}", options.odown_quorum))
+    fn write(&self, _: Signature, write: Write) -> Answer<String> {
+        self.record(match write {
+            Write::Commit(command) => match *command {
+                Command::Remove { master } => format!("remove {master}"),
+                Command::SetOptions { master, changes } => format!("set {master} {changes:?}"),
+                Command::Reset { masters } => format!("reset {masters:?}"),
+                Command::Resume { master } => format!("resume {master}"),
+                other => format!("{other:?}"),
+            },
+            Write::Monitor(master, address, options) => {
+                format!("monitor {master} {address} {}", options.odown_quorum)
+            }
+            Write::Failover(master, FailoverKind::Plain) => format!("failover {master}"),
+            Write::Failover(master, FailoverKind::Coordinated) => format!("failover {master} coordinated"),
+            Write::Failover(master, FailoverKind::To { target, accept_loss }) => {
+                format!("failover {master} to {target} {accept_loss}")
+            }
+            Write::Members(MembersWrite::Found) => "found".to_owned(),
+            Write::Members(MembersWrite::Remove { myid, dry_run }) => {
+                return self.remove_sentinel(myid, dry_run);
+            }
+        })
     }
 
-    fn remove(&self, _: Signature, master: MasterName) -> Answer {
-        self.record(format!("remove {master}"))
-    }
-
-    fn set(&self, _: Signature, master: MasterName, changes: Vec<OptionChange>) -> Answer {
-        self.record(format!("set {master} {changes:?}"))
-    }
-
-    fn reset(&self, _: Signature, masters: Vec<MasterName>) -> Answer {
-        self.record(format!("reset {masters:?}"))
-    }
-
-    fn failover(&self, _: Signature, master: MasterName, kind: FailoverKind) -> Answer {
-        let kind = match kind {
-            FailoverKind::Plain => String::new(),
-            FailoverKind::Coordinated => " coordinated".to_owned(),
-            FailoverKind::To { target, accept_loss } => format!(" to {target} {accept_loss}"),
-        };
-        self.record(format!("failover {master}{kind}"))
-    }
-
-    fn would_promote(
-        &self,
-        master: MasterName,
-        kind: FailoverKind,
-    ) -> BoxFuture<'static, Result<Option<HostPort>, ControlError>> {
+    fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {
         let target = match &kind {
             FailoverKind::To { target, .. } => target.clone(),
             FailoverKind::Plain | FailoverKind::Coordinated => at(6380),
@@ -309,15 +286,11 @@ impl Control for Recorder {
         std::future::ready(answer).boxed()
     }
 
-    fn simulate(&self, crashes: Vec<SimulatedCrash>) {
+    fn simulate(&self, crashes: Vec<SimulatedFailure>) {
         drop(self.record(format!("simulate {crashes:?}")));
     }
 
     fn heard(&self, _: sentinel_proto::hello::Hello) {}
-
-    fn propose(&self, _: Signature, command: Command) -> Answer {
-        self.record(format!("{command:?}"))
-    }
 
     fn raft_status(&self) -> Vec<(&'static str, String)> {
         vec![("role", "leader".to_owned()), ("term", "7".to_owned())]
