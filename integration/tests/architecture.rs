@@ -38,23 +38,24 @@ const DIRECTION: [(&str, &[&str]); 5] = [
 ];
 
 /// Rooms of `sentinel-node`, each above those that it may import.
-const ROOMS: [&str; 25] = [
+const ROOMS: [&str; 26] = [
     "clock",
     "names",
     "net",
+    "redis",
     "config",
     "tls",
     "log",
     "read",
     "service",
     "pubsub",
-    "clients",
+    "connected",
     "acl",
     "peers",
     "scripts",
     "actors",
     "write",
-    "server",
+    "clients",
     "members",
     "rewriting",
     "admin",
@@ -67,6 +68,9 @@ const ROOMS: [&str; 25] = [
 ];
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
+
+/// From the bans of clippy.toml. Lower it when one goes.
+const EXEMPTIONS: usize = 10;
 
 const PURE_FILE_LINES: usize = 500;
 const FILE_LINES: usize = 800;
@@ -381,7 +385,10 @@ fn exemptions_from_the_bans_have_a_reason() {
             }
         }
     }
-    println!("{count} exemptions");
+    assert!(
+        count <= EXEMPTIONS,
+        "{count} exemptions: their number only goes down"
+    );
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

@@ -12,10 +12,10 @@ use tokio_rustls::rustls::ServerConfig;
 
 use crate::actors::why::WhyPort;
 use crate::admin;
+use crate::clients::{self, Bound, Context};
 use crate::config::{Config, os_text};
 use crate::net::outgoing::Outgoing;
 use crate::peers::SightPort;
-use crate::server::{self, Bound, Context};
 use crate::tls::Tls;
 
 /// Open listeners: bound before anything is written to disk, so that a second process on the same port changes nothing.
@@ -96,7 +96,7 @@ impl Listeners {
         (why, sight): (WhyPort, SightPort),
         outgoing: Outgoing,
     ) {
-        server::serve(context, self.clients);
+        clients::serve(context, self.clients);
         let admin = admin::Admin {
             context: Arc::clone(context),
             access: Arc::new(admin::Access::new(&config.admin)),

@@ -1,8 +1,9 @@
 //! The process: configuration file, actors, links to Redis, RESP server, admin server, CLI.
 //!
 //! ```text
-//! thread "main"   multi-thread tokio runtime: raft, peer and client connections, admin server
-//! thread "actors" one actix System: monitors, quorum, peers, gateway, supervisor
+//! thread "main"    multi-thread tokio runtime: raft, peers, membership, admin server
+//! thread "clients" all client connections
+//! thread "actors"  one actix System: monitors, quorum, peers, gateway, supervisor
 //! ```
 //!
 //! Client reads never go through an actor: they read [`read::view::NodeView`].
@@ -15,6 +16,7 @@ pub mod cli;
 pub mod clients;
 pub mod clock;
 pub mod config;
+pub mod connected;
 pub mod front;
 pub mod log;
 pub mod members;
@@ -24,10 +26,10 @@ pub mod peers;
 pub mod ports;
 pub mod pubsub;
 pub mod read;
+pub mod redis;
 pub mod rewriting;
 pub mod run;
 pub mod scripts;
-pub mod server;
 pub mod service;
 pub mod start;
 pub mod tls;

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use sentinel_node::cli::{self, Invocation};
+use sentinel_node::clients::{OpenFiles, raise_open_files};
 use sentinel_node::clock::SystemClock;
 use sentinel_node::config::{self, Config};
-use sentinel_node::server::{OpenFiles, raise_open_files};
 use sentinel_node::service::{background, title};
 use sentinel_node::{log, rewriting, run, tls};
 

@@ -19,6 +19,7 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::actors::peers::PeerBridge;
+use crate::clients::{ClientThread, Context, Settings};
 use crate::clock::{SharedClock, SystemClock};
 use crate::config::settings::lone_settings;
 use crate::config::{AuthClients, Config, ScriptPaths};
@@ -33,8 +34,7 @@ use crate::read::view::NodeView;
 use crate::read::{counted, freshness};
 use crate::rewriting::Source;
 use crate::scripts::Scripts;
-use crate::server::{ClientThread, Context, Settings};
-use crate::service::handover::hand_over;
+use crate::service::resign::resign;
 use crate::service::signals::stop_on_signals;
 use crate::service::supervise::{Pulse, Systemd};
 use crate::start::{ActorParts, Actors};
@@ -198,7 +198,7 @@ async fn end(
 ) {
     tracing::warn!("User requested shutdown...");
     tasks.iter().for_each(AbortHandle::abort);
-    hand_over(raft).await;
+    resign(raft).await;
     actors.stop().await;
     peers.stop();
     raft.shutdown().await;

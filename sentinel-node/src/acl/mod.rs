@@ -24,9 +24,9 @@ use sentinel_proto::command::find_by_full_name;
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clients::Clients;
 use crate::clock::SharedClock;
 use crate::config::{Config, policy, sha256};
+use crate::connected::Clients;
 
 use task::{Message, Task};
 

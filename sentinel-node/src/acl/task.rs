@@ -8,8 +8,8 @@ use sentinel_core::acl::{AclLog, Denial, LogEntry, Policy, Users};
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clients::Clients;
 use crate::clock::SharedClock;
+use crate::connected::Clients;
 
 use super::{Shared, file};
 

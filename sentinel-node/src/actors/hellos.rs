@@ -2,7 +2,7 @@
 
 use sentinel_proto::HostPort;
 
-use crate::net::hello::Hearing;
+use crate::redis::hello::Hearing;
 
 /// A server of the group, as its link and its monitor see it.
 #[derive(Debug, Clone)]

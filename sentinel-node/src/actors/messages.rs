@@ -9,7 +9,7 @@ use sentinel_core::replicated::State;
 use sentinel_proto::event::Event;
 use sentinel_proto::{HostPort, MasterName};
 
-use crate::net::link::{LinkHandle, LinkSettings};
+use crate::redis::link::{LinkHandle, LinkSettings};
 
 /// From a command that was done to the instance.
 #[derive(Debug, Message)]

@@ -21,10 +21,10 @@ use sentinel_proto::{EvidenceClass, MasterName};
 use super::messages::{Assign, EventSink, Observed, SayHello, ShowFlag, Stop, ToQuorum};
 use super::timer::Timer;
 use crate::clock::SharedClock;
-use crate::net::link::LinkHandle;
-use crate::net::probe::{Probe, ProbeRequest};
 use crate::read::counted::Mailbox;
 use crate::read::view::{InstanceView, LastAnswer, NodeView, ReportedRole};
+use crate::redis::link::LinkHandle;
+use crate::redis::probe::{Probe, ProbeRequest};
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 256;

@@ -27,9 +27,9 @@ use super::messages::{EventSink, LinkChanged, ToQuorum, ToSupervisor};
 use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
-use crate::net::link::LinkHandle;
 use crate::read::counted::{self, Mailbox};
 use crate::read::view::{GroupView, InstanceKey, NodeView};
+use crate::redis::link::LinkHandle;
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 8192;

@@ -28,12 +28,12 @@ use super::messages::{
 };
 use super::monitor::{Monitor, MonitorPorts, instance_view};
 use crate::clock::SharedClock;
-use crate::net::hello::{HelloPort, HelloSink};
-use crate::net::hello_link::{Failed, HelloLink};
-use crate::net::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 use crate::net::outgoing::Outgoing;
 use crate::read::counted::Mailbox;
 use crate::read::view::{InstanceKey, InstanceView, NodeView};
+use crate::redis::hello::{HelloPort, HelloSink};
+use crate::redis::hello_link::{Failed, HelloLink};
+use crate::redis::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 8192;

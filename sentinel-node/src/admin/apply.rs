@@ -8,9 +8,9 @@ use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::replicated::options::Takes;
 use sentinel_core::replicated::{Command, Signature};
 
+use crate::clients::option_changes;
 use crate::config::declared::{Difference, Wanted, differences, remarks};
 use crate::config::{MasterConfig, NoIncludes, Role, parse};
-use crate::server::option_changes;
 use crate::write::control::Write;
 
 use super::failure::Failure;

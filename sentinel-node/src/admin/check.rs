@@ -13,9 +13,9 @@ use sentinel_proto::peer::Targets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::net::link::LinkSettings;
 use crate::net::outgoing::Outgoing;
-use crate::net::survey::survey;
+use crate::redis::link::LinkSettings;
+use crate::redis::survey::survey;
 
 use super::failure::Failure;
 use super::routes::Admin;

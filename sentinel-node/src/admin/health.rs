@@ -2,7 +2,7 @@
 
 use sentinel_core::quorum::Explanation;
 
-use crate::server::instances::Reader;
+use crate::read::instances::Reader;
 
 use super::members::why_nothing_acts;
 use super::model::Health;

@@ -1,7 +1,7 @@
 //! The listener of the admin port, and what it may take of the process.
 //!
 //! Descriptors are what clients, other sentinels and probes of Redis live on, so the admin port has a few of its own
-//! and no more (`server/open_files.rs` keeps them free). Whoever comes when all are taken gets the place of the one that came
+//! and no more (`clients/open_files.rs` keeps them free). Whoever comes when all are taken gets the place of the one that came
 //! first: connections that nobody uses cannot keep an operator out, however many there are.
 
 use std::collections::VecDeque;

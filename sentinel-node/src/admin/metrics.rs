@@ -13,10 +13,10 @@ use sentinel_core::quorum::Explanation;
 use sentinel_core::time::WallTime;
 
 use self::page::Page;
+use crate::clients::Context;
+use crate::clients::info;
 use crate::log;
-use crate::server::Context;
-use crate::server::info;
-use crate::server::instances::Reader;
+use crate::read::instances::Reader;
 
 /// The page without recorded metrics.
 pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanation]) -> String {

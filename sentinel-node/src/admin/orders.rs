@@ -11,7 +11,7 @@ use sentinel_proto::command::FailoverKind;
 use sentinel_proto::reply::ErrorReply;
 use serde::Deserialize;
 
-use crate::server::{self, accept_loss};
+use crate::clients::{self, accept_loss};
 use crate::write::control::Write;
 
 use super::failure::Failure;
@@ -151,7 +151,7 @@ pub(super) async fn pause(
     headers: HeaderMap,
 ) -> Response {
     match allowed(&admin, &name, &headers) {
-        Ok(name) => changed(server::pause(&admin.context, by, vec![name], true).await),
+        Ok(name) => changed(clients::pause(&admin.context, by, vec![name], true).await),
         Err(failure) => failure.into_response(),
     }
 }
@@ -174,7 +174,7 @@ pub(super) async fn set(
                 remedy,
             ));
         }
-        let changes = server::option_changes(&admin.context, pairs);
+        let changes = clients::option_changes(&admin.context, pairs);
         let bad = |error: ErrorReply| {
             let remedy = "GET /v1/masters/{name} shows the options; nothing was changed";
             Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)

@@ -18,7 +18,7 @@ use sentinel_core::replicated::Group;
 use sentinel_proto::HostPort;
 use serde::Deserialize;
 
-use crate::server::instances::Reader;
+use crate::read::instances::Reader;
 
 use super::failure::Failure;
 use super::routes::Admin;

@@ -17,9 +17,9 @@ use sentinel_proto::{MasterName, SentinelId};
 use serde::Deserialize;
 
 use crate::actors::why::WhyPort;
+use crate::clients::Context;
 use crate::config::Role;
 use crate::peers::SightPort;
-use crate::server::Context;
 use crate::write::control::{ControlError, MembersWrite, Write};
 
 use super::access::Access;

@@ -11,8 +11,8 @@ use sentinel_proto::HostPort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::clients;
 use crate::config::Role;
-use crate::server;
 use crate::write::control::ControlError;
 
 use super::failure::Failure;
@@ -76,13 +76,13 @@ pub(super) async fn boot_role(
         has_data: starts.data,
         waited_ms: starts.waited,
     };
-    match server::boot_role(&admin.context, starting, starts.master.as_deref()) {
+    match clients::boot_role(&admin.context, starting, starts.master.as_deref()) {
         Ok(told) => Json(boot(told)).into_response(),
         Err(error) => failure(&error).into_response(),
     }
 }
 
-fn boot(told: server::Told) -> Boot {
+fn boot(told: clients::Told) -> Boot {
     let (role, of, reason) = match told.role {
         BootRole::Master => ("master", None, None),
         BootRole::ReplicaOf(of) => ("replica", Some(of), None),
@@ -125,7 +125,7 @@ pub(super) async fn drain(
         Ok(asked) => asked,
         Err(failure) => return failure.into_response(),
     };
-    match server::drain(&admin.context, by, &server, dry_run).await {
+    match clients::drain(&admin.context, by, &server, dry_run).await {
         Ok((master, state)) => Json(Drain {
             master: master.to_string(),
             state: state.name().to_owned(),
@@ -161,7 +161,7 @@ pub(super) async fn downtime(
         Ok(asked) => asked,
         Err(failure) => return failure.into_response(),
     };
-    match server::downtime(&admin.context, by, &server, seconds, reason).await {
+    match clients::downtime(&admin.context, by, &server, seconds, reason).await {
         Ok(()) => changed(Ok(())),
         Err(error) => failure(&error).into_response(),
     }

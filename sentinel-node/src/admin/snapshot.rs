@@ -10,10 +10,10 @@ use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_proto::reply::info::MasterLine;
 use sentinel_proto::{EvidenceClass, HostPort};
 
+use crate::clients::Context;
+use crate::clients::info;
+use crate::read::instances::Reader;
 use crate::read::view::{InstanceView, ReportedRole};
-use crate::server::Context;
-use crate::server::info;
-use crate::server::instances::Reader;
 
 use super::{members, model, plan};
 

@@ -10,9 +10,9 @@ use sentinel_proto::peer::{JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::mpsc;
 
-use crate::net::hello::{HelloNews, PublishResult};
 use crate::peers::{self, PeerPorts};
 use crate::read::counted::Mailbox;
+use crate::redis::hello::{HelloNews, PublishResult};
 
 /// Inputs waiting; a group has a few dozen members that say little.
 const QUEUE: usize = 4096;
@@ -31,7 +31,7 @@ pub(super) enum News {
     /// One of our addresses, from the side of a connection.
     Local(IpAddr),
     /// A word of an operator.
-    Ask(super::control::Ask),
+    Ask(super::handle::Ask),
 }
 
 /// The end of the queue that others hold; cheap to clone.

@@ -13,13 +13,13 @@
 //! * The queue is bounded. What comes from connections is told once: when it is full, the connections are made anew, so that
 //!   nothing is believed that is not so.
 
-mod control;
 mod facts;
+mod handle;
 mod inputs;
 mod proposing;
 mod roll;
 mod task;
 
-pub use control::MembersHandle;
+pub use handle::MembersHandle;
 pub use inputs::{Inputs, Listener};
 pub use task::{Members, MembersParts, Running};

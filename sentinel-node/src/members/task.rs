@@ -20,7 +20,7 @@ use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::control::{Ask, MembersHandle};
+use super::handle::{Ask, MembersHandle};
 use super::inputs::{Inputs, News, Received};
 use super::proposing::{PROPOSE_WITHIN, propose_all};
 use super::{facts, roll};

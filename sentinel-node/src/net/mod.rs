@@ -1,26 +1,5 @@
-//! Connections to Redis servers: connect, authenticate, probe, command. No decisions. Also what all connections of the
-//! node are made of: [`stream::Stream`] and [`outgoing::Outgoing`].
-//!
-//! Each instance has a connection for its [`probe::Probe`], which its monitor polls, and where something is done to it another
-//! one for commands, with a task from then on until the [`link::LinkHandle`] is dropped; all on the thread of the actors. The
-//! probe connection also brings the hellos of other sentinels, where the server can (RESP3); where none of a group's servers can, one more
-//! connection does ([`hello_link::HelloLink`]).
+//! What all connections of the node are made of: [`stream::Stream`], and [`outgoing::Outgoing`] for those that it makes.
 
-mod command;
-mod complaint;
-mod connect;
-mod dialogue;
-#[cfg(test)]
-mod fake;
-mod handover;
-pub mod hello;
-pub mod hello_link;
-pub mod link;
-mod operate;
 pub mod outgoing;
-mod own_fault;
-pub mod probe;
 mod race;
-mod reply;
 pub mod stream;
-pub(crate) mod survey;

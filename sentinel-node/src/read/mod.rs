@@ -5,5 +5,8 @@
 
 pub(crate) mod counted;
 pub mod freshness;
+pub(crate) mod instances;
+mod stale;
 pub mod tuning;
 pub mod view;
+mod watchers;

@@ -7,8 +7,8 @@ use raft_store::{LocalFacts, RaftHandle};
 use sentinel_core::replicated::{Phase, State};
 use tokio::time::sleep;
 
+use crate::clients::Context;
 use crate::config::{Config, Own, Rewritten, os_text, present_text, rewritten, was_edited};
-use crate::server::Context;
 use crate::write::rewriter::{Request, Requests};
 use crate::write::seeding::Remembered;
 

@@ -4,7 +4,7 @@
 //! config/tls.rs (lines) -> files (PEM) -> verify (who is trusted) -> ServerConfig, ClientConfig
 //!                            ^                                            |  swapped as a whole
 //!                          watch (SIGHUP, changed files)                  v
-//!                                            server/listen.rs accepts, net/outgoing.rs connects
+//!                                            clients/listen.rs accepts, net/outgoing.rs connects
 //! ```
 //!
 //! - The admin port (`admin-tls`) asks nobody for a certificate: tokens say who may do what.

@@ -13,13 +13,13 @@ use sentinel_core::replicated::{
     Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, Signature, State,
 };
 use sentinel_core::time::{MonoTime, WallTime};
+use sentinel_node::clients::{self, Context, Settings};
 use sentinel_node::clock::{Clock as _, Moment, SystemClock};
 use sentinel_node::config::{BindAddress, Config};
 use sentinel_node::net::stream::Stream;
 use sentinel_node::peers::PeerAcceptor;
 use sentinel_node::pubsub::Hub;
 use sentinel_node::read::view::{InstanceView, NodeView, PeerView, ReportedRole};
-use sentinel_node::server::{self, Context, Settings};
 use sentinel_node::write::control::{Answer, Control, ControlError, MembersWrite, Write};
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::resp::{Frame, FrameDecoder, Limits, Protocol};
@@ -198,10 +198,10 @@ pub fn start(change: impl FnOnce(&mut Config)) -> Server {
         Settings::from_config(&config),
         CancellationToken::new(),
     ));
-    let mut bound = server::Bound::on(&tokio::runtime::Handle::current());
+    let mut bound = clients::Bound::on(&tokio::runtime::Handle::current());
     bound.tcp(&config.bind, 0, 511, None).unwrap();
     let addr = bound.addresses[0];
-    server::serve(&context, bound);
+    clients::serve(&context, bound);
     Server {
         context,
         view,

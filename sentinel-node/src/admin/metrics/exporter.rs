@@ -4,8 +4,8 @@ use sentinel_core::replicated::Group;
 
 use super::page::Page;
 use super::servers::is_up;
-use crate::server::info;
-use crate::server::instances::Reader;
+use crate::clients::info;
+use crate::read::instances::Reader;
 
 pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
     page.single("masters", "gauge", "Monitored masters.", reader.listed().count());

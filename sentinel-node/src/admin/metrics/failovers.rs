@@ -4,7 +4,7 @@ use sentinel_core::quorum::{Explanation, Obstacle};
 use sentinel_core::replicated::{RefusalReason, Step};
 
 use super::page::{Page, seconds};
-use crate::server::instances::Reader;
+use crate::read::instances::Reader;
 
 /// Name, from, to.
 const PHASES: [(&str, Step, Step); 6] = [

@@ -7,8 +7,8 @@ use sentinel_core::replicated::Group;
 use sentinel_proto::info::InstanceReport;
 
 use super::page::{Page, seconds};
+use crate::read::instances::Reader;
 use crate::read::view::{InstanceView, ReportedRole};
-use crate::server::instances::Reader;
 
 struct Server<'a> {
     group: &'a Group,

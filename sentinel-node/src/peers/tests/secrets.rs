@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::acl::{Acl, AclSettings};
-use crate::clients::Clients;
 use crate::config::Config;
+use crate::connected::Clients;
 
 fn with_pass(n: u8, port: u16, user: Option<&str>, pass: Option<&str>) -> PeerSettings {
     let own = |text: Option<&str>| text.map(str::to_owned);

@@ -9,7 +9,7 @@ use sentinel_proto::resp::Protocol;
 
 use crate::acl::Acl;
 
-use crate::clients::Labels;
+use crate::connected::Labels;
 
 /// State of one connection that requests read and change. Owned by its task.
 #[derive(Debug)]

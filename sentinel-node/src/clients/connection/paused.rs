@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::{Connection, next, read};
-use crate::server::dispatch::held;
+use crate::clients::dispatch::held;
 
 impl Connection {
     /// Returns once `words` may be answered. `Err` = the connection is to be closed.

@@ -27,8 +27,8 @@ use crate::write::rewriter::Rewriter;
 
 use super::pause::Pause;
 use super::rates::Rates;
-use crate::clients::Clients;
 use crate::config::Parameters;
+use crate::connected::Clients;
 
 /// Refuses all peers: for tests and a node without peers.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,7 @@ use crate::write::control::ControlError;
 
 use super::boot_role::unknown;
 use super::context::Context;
-use super::instances::Reader;
+use crate::read::instances::Reader;
 
 /// Announces work on a server for so many seconds; 0 = it is over.
 pub(crate) async fn run(

@@ -23,13 +23,12 @@ mod audit;
 mod boot_role;
 mod connection;
 mod context;
-mod control;
+mod deferred;
 mod dispatch;
 mod downtime;
 mod drain;
 mod hands_off;
 pub(crate) mod info;
-pub(crate) mod instances;
 mod listen;
 mod members;
 mod memo;
@@ -41,11 +40,9 @@ mod sentinel;
 mod session;
 mod set;
 mod sockets;
-mod stale;
 #[cfg(test)]
 mod tests;
 mod thread;
-mod watchers;
 
 pub(crate) use accept_loss::run as accept_loss;
 pub(crate) use boot_role::{Told, run as boot_role};

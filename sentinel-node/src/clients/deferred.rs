@@ -21,11 +21,11 @@ use super::downtime;
 use super::drain;
 use super::hands_off;
 use super::session::Session;
-use crate::clients::ClientInfo;
+use crate::connected::ClientInfo;
 
 /// A write, or what comes to one after a look at something.
 #[derive(Debug, Clone)]
-pub(super) enum Operation {
+pub(super) enum Deferred {
     Write(Write),
     Monitor(MasterName, HostPort, u32),
     /// A MONITOR that fails: for its port, unless its host cannot be resolved, which Sentinel finds out first.
@@ -58,48 +58,48 @@ pub(super) enum ClientsOperation {
 }
 
 /// Runs a write and words its answer.
-pub(super) async fn run(context: &Context, author: Author, operation: Operation) -> Frame {
+pub(super) async fn run(context: &Context, author: Author, operation: Deferred) -> Frame {
     let by = context.signature(author);
     let control = &context.control;
     let mut done = Frame::OK;
     let result = match operation {
-        Operation::Monitor(name, address, odown_quorum) => {
+        Deferred::Monitor(name, address, odown_quorum) => {
             let Some(address) = resolved(context, &name, address).await else {
                 return ErrorReply::invalid_host().into();
             };
             monitor(context, by, name, address, odown_quorum).await
         }
-        Operation::MonitorBadPort(host) => {
+        Deferred::MonitorBadPort(host) => {
             let host = HostPort::new(host, 0);
             return match resolves(context, &host).await {
                 true => ErrorReply::port_out_of_range().into(),
                 false => ErrorReply::invalid_host().into(),
             };
         }
-        Operation::Write(write) => control.change(by, write).await,
-        Operation::Reset(names) => {
+        Deferred::Write(write) => control.change(by, write).await,
+        Deferred::Reset(names) => {
             done = Frame::Integer(i64::try_from(names.len()).unwrap_or(i64::MAX));
             control.change(by, Command::Reset { masters: names }.into()).await
         }
-        Operation::AcceptLoss(name, server) => accept_loss::run(context, by, name, server).await,
-        Operation::Pause(names, on) => hands_off::run(context, by, names, on).await,
-        Operation::Downtime(server, seconds, reason) => {
+        Deferred::AcceptLoss(name, server) => accept_loss::run(context, by, name, server).await,
+        Deferred::Pause(names, on) => hands_off::run(context, by, names, on).await,
+        Deferred::Downtime(server, seconds, reason) => {
             downtime::run(context, by, &server, seconds, reason).await
         }
-        Operation::Drain(server) => {
+        Deferred::Drain(server) => {
             return match drain::run(context, by, &server, false).await {
                 Ok((_, state)) if state.may_stop() => done,
                 Ok((_, state)) => ErrorReply::raw(format!("TRYAGAIN {state}")).into(),
                 Err(error) => refusal(error).into(),
             };
         }
-        Operation::RemoveSentinel(myid, dry_run) => {
+        Deferred::RemoveSentinel(myid, dry_run) => {
             let result = control
                 .write(by, Write::Members(MembersWrite::Remove { myid, dry_run }))
                 .await;
             return members::removal(result.map_err(refusal));
         }
-        Operation::Save { force } => {
+        Deferred::Save { force } => {
             return match context.settings.rewriter.save(force).await {
                 true => done,
                 false => ErrorReply::config_not_saved().into(),

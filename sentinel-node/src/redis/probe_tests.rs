@@ -189,8 +189,8 @@ async fn hellos_come_between_the_replies_and_are_none() {
     peer.say(&pushed("a")).await;
     assert_eq!(
         world.reports.news().await,
-        HelloNews::Heard(crate::net::hello::HelloHeard {
-            master: crate::net::fake::master(),
+        HelloNews::Heard(crate::redis::hello::HelloHeard {
+            master: crate::redis::fake::master(),
             on: world.fake.address(),
             payload: "a".to_owned(),
         })

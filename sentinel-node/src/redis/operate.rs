@@ -9,7 +9,7 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
 
 use super::link::LinkSettings;
-use super::{handover, reply};
+use super::{coordinated, reply};
 
 /// Sends a pipeline; error replies are values, not errors.
 pub(super) async fn send(
@@ -34,8 +34,8 @@ pub(super) async fn operate(
         Operation::ReadRole => read_role(commands, settings).await,
         Operation::ReadReplication => read_replication(commands, settings).await,
         Operation::ReadAll => read_all(commands, settings).await,
-        Operation::HandOver { to, ms } => handover::hand_over(commands, settings, to, *ms).await,
-        Operation::CallOff => handover::call_off(commands, settings).await,
+        Operation::HandOver { to, ms } => coordinated::hand_over(commands, settings, to, *ms).await,
+        Operation::CallOff => coordinated::call_off(commands, settings).await,
         Operation::Release { demoted } => release(commands, settings, *demoted).await,
         Operation::Promote { .. } | Operation::StepUp => {
             let order = ["SLAVEOF", "NO", "ONE"];

@@ -17,7 +17,7 @@ use sentinel_proto::resp::{Frame, FrameDecoder, Limits, ProtocolError, encode_co
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::hello::{MAX_PAYLOAD, payload};
-use super::stream::Stream;
+use crate::net::stream::Stream;
 
 /// What fits ROLE and INFO of a master with some ten thousand replicas.
 const LIMITS: Limits = Limits {

@@ -1,4 +1,4 @@
-//! SENTINEL subcommands: reads from the snapshots, writes as [`Operation`]s.
+//! SENTINEL subcommands: reads from the snapshots, writes as [`Deferred`]s.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,14 +23,14 @@ use crate::write::control::{MembersWrite, Write};
 use super::audit;
 use super::boot_role;
 use super::context::Context;
-use super::control::{self, Operation};
+use super::deferred::{self, Deferred};
 use super::dispatch::Action;
 use super::downtime;
-use super::instances::{Reader, master_address};
 use super::members;
 use super::memo::Version;
 use super::set;
 use crate::config::{Change, Parameters, changes};
+use crate::read::instances::{Reader, master_address};
 
 /// Answers a SENTINEL request.
 pub(super) fn perform(context: &Context, request: SentinelRequest) -> Action {
@@ -88,11 +88,11 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
         }
         SentinelRequest::InfoCache(names) => info_cache(&reader(context), &names),
         SentinelRequest::PendingScripts => pending_scripts(context),
-        SentinelRequest::FlushConfig => return Ok(Action::Control(Operation::Save { force: true })),
+        SentinelRequest::FlushConfig => return Ok(Action::Control(Deferred::Save { force: true })),
         SentinelRequest::ConfigGet(patterns) => config_get(context, &patterns),
         SentinelRequest::ConfigSet(pairs, malformed) => {
             config_set(context, &pairs, malformed)?;
-            return Ok(Action::Control(Operation::Save { force: false }));
+            return Ok(Action::Control(Deferred::Save { force: false }));
         }
         SentinelRequest::Debug(pairs, incomplete) => {
             let frame = debug(context, &pairs)?;
@@ -116,7 +116,7 @@ fn told_role(context: &Context, server: &HostPort, has_data: Option<bool>) -> Re
         has_data,
         waited_ms: 0,
     };
-    let told = boot_role::run(context, starting, None).map_err(control::refusal)?;
+    let told = boot_role::run(context, starting, None).map_err(deferred::refusal)?;
     Ok(match told.role {
         BootRole::Master => replies::boot_role("master", None, None),
         BootRole::ReplicaOf(of) => replies::boot_role("replica", Some(&of), None),
@@ -156,10 +156,10 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             if kind == FailoverKind::Coordinated && !hands_over(context, &name) {
                 return Err(ErrorReply::no_good_primary());
             }
-            Operation::Write(Write::Failover(name, kind))
+            Deferred::Write(Write::Failover(name, kind))
         }
         SentinelRequest::AcceptLoss { master, server } => {
-            Operation::AcceptLoss(existing(context, &master)?, server?)
+            Deferred::AcceptLoss(existing(context, &master)?, server?)
         }
         SentinelRequest::Set {
             master,
@@ -170,7 +170,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             let changes = set::allowed(context, &pairs)?;
             match malformed {
                 Some(error) => return Err(error),
-                None => Operation::Write(Command::SetOptions { master, changes }.into()),
+                None => Deferred::Write(Command::SetOptions { master, changes }.into()),
             }
         }
         SentinelRequest::Reset(pattern) => {
@@ -180,18 +180,18 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             if names.is_empty() {
                 return Ok(Action::Reply(Frame::Integer(0)));
             }
-            Operation::Reset(names)
+            Deferred::Reset(names)
         }
-        SentinelRequest::Pause(name) => Operation::Pause(named_or_all(context, name)?, true),
-        SentinelRequest::Resume(name) => Operation::Pause(named_or_all(context, name)?, false),
+        SentinelRequest::Pause(name) => Deferred::Pause(named_or_all(context, name)?, true),
+        SentinelRequest::Resume(name) => Deferred::Pause(named_or_all(context, name)?, false),
         SentinelRequest::Downtime {
             server,
             seconds,
             reason,
-        } => Operation::Downtime(server, seconds, reason),
-        SentinelRequest::Drain(server) => Operation::Drain(server),
-        SentinelRequest::RaftFound => Operation::Write(Write::Members(MembersWrite::Found)),
-        SentinelRequest::RaftRemove { myid, dry_run } => Operation::RemoveSentinel(myid, dry_run),
+        } => Deferred::Downtime(server, seconds, reason),
+        SentinelRequest::Drain(server) => Deferred::Drain(server),
+        SentinelRequest::RaftFound => Deferred::Write(Write::Members(MembersWrite::Found)),
+        SentinelRequest::RaftRemove { myid, dry_run } => Deferred::RemoveSentinel(myid, dry_run),
         SentinelRequest::RaftResume(name) => of_master(context, &name, |master| Command::Resume { master })?,
         SentinelRequest::Peer {
             version,
@@ -214,8 +214,8 @@ fn of_master(
     context: &Context,
     name: &str,
     command: fn(MasterName) -> Command,
-) -> Result<Operation, ErrorReply> {
-    Ok(Operation::Write(command(existing(context, name)?).into()))
+) -> Result<Deferred, ErrorReply> {
+    Ok(Deferred::Write(command(existing(context, name)?).into()))
 }
 
 fn named_or_all(context: &Context, name: Option<String>) -> Result<Vec<MasterName>, ErrorReply> {
@@ -233,17 +233,17 @@ fn existing(context: &Context, name: &str) -> Result<MasterName, ErrorReply> {
         .ok_or_else(ErrorReply::no_such_master)
 }
 
-fn monitor(context: &Context, args: &MonitorArgs) -> Result<Operation, ErrorReply> {
+fn monitor(context: &Context, args: &MonitorArgs) -> Result<Deferred, ErrorReply> {
     let address = if context.view.names.accepts() && !args.host.is_empty() {
         let Ok(port) = u16::try_from(args.port) else {
-            return Ok(Operation::MonitorBadPort(args.host.clone()));
+            return Ok(Deferred::MonitorBadPort(args.host.clone()));
         };
         HostPort::new(args.host.as_str(), port)
     } else {
         args.literal_address()?
     };
     let name = MasterName::new(args.name.as_str()).map_err(ErrorReply::err)?;
-    Ok(Operation::Monitor(name, address, args.odown_quorum))
+    Ok(Deferred::Monitor(name, address, args.odown_quorum))
 }
 
 /// The truth about the down part; the vote fields echo the open plan, and no epoch is ever raised.

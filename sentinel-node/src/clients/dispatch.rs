@@ -14,7 +14,7 @@ use crate::config::REDIS_VERSION;
 
 use super::acl::{self, AclOperation, Refusal};
 use super::context::Context;
-use super::control::{ClientsOperation, Operation};
+use super::deferred::{ClientsOperation, Deferred};
 use super::info;
 use super::memo::Version;
 use super::sentinel;
@@ -34,7 +34,7 @@ pub(super) enum Action {
     /// Unsubscribe from these; none = all.
     Unsubscribe(Pattern, Vec<Bytes>),
     /// A write: the answer comes later.
-    Control(Operation),
+    Control(Deferred),
     /// Users and ACL LOG: the answer comes later.
     Acl(AclOperation),
     /// An error because of who the client is, to be noted.

@@ -26,13 +26,13 @@ use crate::net::stream::{Endpoint, Stream};
 use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 
 use super::context::Context;
-use super::control;
+use super::deferred;
 use super::dispatch::{Action, Pattern, dispatch, is_peer};
 use super::memo::Memo;
 use super::pool;
 use super::session::{ReplyMode, Session};
 use super::sockets::say_goodbye;
-use crate::clients::{ClientInfo, Labels};
+use crate::connected::{ClientInfo, Labels};
 
 /// How often what waits for a client that does not read is compared with its soft limit.
 const SOFT_LIMIT_CHECK: Duration = Duration::from_millis(250);
@@ -323,7 +323,7 @@ impl Connection {
                 self.end_skip();
             }
             Action::Control(operation) => {
-                let run = control::run(&self.context, self.author(), operation);
+                let run = deferred::run(&self.context, self.author(), operation);
                 let work = tokio::time::timeout(CONTROL_DEADLINE, run);
                 let frame = tokio::select! {
                     () = close.cancelled() => return Err(()),
@@ -332,14 +332,14 @@ impl Connection {
                 self.reply(&frame);
             }
             Action::Track(request) => {
-                let frame = control::track(&self.context, &mut self.session, &request).await;
+                let frame = deferred::track(&self.context, &mut self.session, &request).await;
                 self.publish_labels();
                 self.reply(&frame);
             }
             Action::Clients(operation) => {
                 self.publish_usage();
                 let id = self.session.id;
-                let (frame, close_self) = control::clients(&self.context, id, operation).await;
+                let (frame, close_self) = deferred::clients(&self.context, id, operation).await;
                 self.reply(&frame);
                 if close_self {
                     return Err(());

@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 
 use super::hello::{HelloHeard, HelloNews, HelloSink, payload};
 use super::link::LinkSettings;
-use super::stream::Stream;
+use crate::net::stream::Stream;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// Without any message for this long the server is asked for one; without an answer for as long again the link is dead.
@@ -185,8 +185,8 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::net::hello::MAX_PAYLOAD;
     use crate::net::outgoing::Outgoing;
+    use crate::redis::hello::MAX_PAYLOAD;
 
     /// Answers as a server does, with two messages of which one is a hello; then is asked again by another connection.
     #[tokio::test]

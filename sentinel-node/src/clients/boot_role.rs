@@ -10,7 +10,7 @@ use crate::read::view::ReportedRole;
 use crate::write::control::ControlError;
 
 use super::context::Context;
-use super::instances::Reader;
+use crate::read::instances::Reader;
 
 /// Whose server it is, and what it is to be.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -43,7 +43,7 @@ pub(crate) struct Reader<'a> {
 
 /// The answer of `get-master-addr-by-name`; `None` = null array. By far the most frequent request: it looks at the applied
 /// state only, unless this node is on its own.
-pub(super) fn master_address(
+pub(crate) fn master_address(
     view: &NodeView,
     now: MonoTime,
     stale_reads: StaleReads,

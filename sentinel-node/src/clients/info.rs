@@ -13,7 +13,7 @@ use sentinel_proto::resp::Frame;
 use crate::config::REDIS_VERSION;
 
 use super::context::Context;
-use super::instances::Reader;
+use crate::read::instances::Reader;
 
 /// The reply to INFO.
 pub(super) fn reply(context: &Context, sections: InfoSections) -> Frame {

@@ -15,7 +15,7 @@ use super::dialogue::{Dialogue, Failure};
 use super::link::LinkSettings;
 use super::own_fault;
 use super::reply;
-use super::stream::Stream;
+use crate::net::stream::Stream;
 
 /// An established connection and the task that drives it; the task ends when the connection does.
 #[derive(Debug)]

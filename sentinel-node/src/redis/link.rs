@@ -14,8 +14,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::command::Commands;
 use super::hello::{Hearing, HelloPort};
-use super::outgoing::Outgoing;
 use super::probe::Probe;
+use crate::net::outgoing::Outgoing;
 
 /// Operations that may wait.
 const QUEUE: usize = 64;

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::hello::{HelloHeard, HelloNews, HelloPort};
 use super::link::{LinkPorts, LinkSettings};
-use super::outgoing::Outgoing;
+use crate::net::outgoing::Outgoing;
 
 /// Of every wait.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);

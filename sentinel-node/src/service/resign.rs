@@ -9,7 +9,7 @@ use raft_store::RaftHandle;
 const DEADLINE: Duration = Duration::from_secs(3);
 
 /// Hands the role of raft_leader to another voter, if this node has it.
-pub async fn hand_over(raft: &RaftHandle) {
+pub async fn resign(raft: &RaftHandle) {
     if tokio::time::timeout(DEADLINE, try_each(raft)).await.is_err() {
         tracing::info!("The role of raft_leader was not handed over in time; the others elect one");
     }

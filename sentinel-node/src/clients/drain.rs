@@ -10,7 +10,7 @@ use crate::write::control::{ControlError, Write};
 
 use super::boot_role::unknown;
 use super::context::Context;
-use super::instances::Reader;
+use crate::read::instances::Reader;
 
 /// Says whether the server may be stopped; if it is the master and another one can be, the master role moves there, unless this is a
 /// `dry_run`. Whoever waits asks again.
