@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::harness::cases::seed;
 use integration::harness::cli::{cli, options};
-use integration::harness::data::{holds, keys, save, write};
+use integration::harness::data::{holds, keys, remove_snapshot, save, write};
 use integration::harness::http::get_json;
 use integration::harness::process::Process;
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::wait::wait_for;
 use integration::harness::watch::two_masters;
-use integration::harness::{Cluster, limit_ms, redis, runs, scenario};
+use integration::harness::{Cluster, ClusterOptions, limit_ms, redis, runs, scenario};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
@@ -329,4 +329,27 @@ fn cold_starts_in_any_order_lose_nothing() {
 fn cold_starts_with_append_only_files_lose_nothing() {
     let keeps = [Keeps::Snapshots, Keeps::AppendOnlyFile];
     cold_starts("cold_starts_with_append_only_files_lose_nothing", &keeps);
+}
+
+#[test]
+fn an_empty_master_is_none_beside_replicas_that_hold_keys_in_memory_only() {
+    let name = "an_empty_master_is_none_beside_replicas_that_hold_keys_in_memory_only";
+    // It is back long before anybody would replace it.
+    scenario(name, ClusterOptions::down_after(60_000), |cluster| {
+        let old = cluster.master_port()?;
+        write(cluster, old, "cached", 100)?;
+        cluster.recorded()?;
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        remove_snapshot(cluster, old)?;
+        let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
+        ensure!(
+            told.text.trim() == format!("replicaof 127.0.0.1 {old}"),
+            "{told:?}"
+        );
+        let command = shipped_command(cluster, 0)?;
+        cluster.server_at_mut(old)?.launch_through(&command)?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        holds(cluster, new, 100)?;
+        holds(cluster, old, 100)
+    });
 }

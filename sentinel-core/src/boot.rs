@@ -5,7 +5,7 @@
 //!
 //! | The server | is told |
 //! |---|---|
-//! | the committed master, and nobody else is known to keep data | to be the master |
+//! | the committed master, and nobody else is known to hold data | to be the master |
 //! | ... and some that were in sync are away | to wait for them, at most `data-grace`: they may hold more, and would copy it |
 //! | ... and others that hold data are there | to follow its own address |
 //! | ... and nobody is there | to be the master if it has data, else to wait for somebody who has |
@@ -19,8 +19,8 @@
 //! snapshot would take writes for as long as its replacement takes, and lose them. Only where the sentinels give no orders (the master is
 //! paused) it is told to be the master, since nobody would tell it later.
 //!
-//! Invariant: "be the master" is said to the committed master only, and not to an empty one while a server that is known to hold data,
-//! and to keep them, is there or may come back.
+//! Invariant: "be the master" is said to the committed master only, and not to an empty one while a server that holds data
+//! is there, or one that is known to keep them may come back.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -101,6 +101,8 @@ pub struct Running {
     pub master: Option<LiveMaster>,
     /// Replicas that have shown what they hold.
     pub replicas: BTreeSet<HostPort>,
+    /// Those of them that hold keys now, on a disk or not.
+    pub holding: BTreeSet<HostPort>,
     /// The sentinels give no orders about this group: it is paused, or another group of sentinels acts.
     pub is_left_alone: bool,
 }
@@ -154,7 +156,8 @@ fn master_role(group: &Group, waited_ms: u64, has_data: bool, running: &Running)
         return BootRole::Wait(BootWait::Replaced);
     }
     let records = &group.lineage.servers;
-    let holds = |replica: &&HostPort| records.get(*replica).is_some_and(|r| r.persists && r.keys > 0);
+    let keeps = |replica: &HostPort| records.get(replica).is_some_and(|r| r.persists && r.keys > 0);
+    let holds = |replica: &&HostPort| running.holding.contains(*replica) || keeps(replica);
     let holders: Vec<&HostPort> = group.replicas.keys().filter(holds).collect();
     if holders.is_empty() {
         return BootRole::Master;

@@ -39,14 +39,22 @@ pub(crate) fn run(
             (named.ok_or_else(|| unknown(server))?, server.clone())
         }
     };
+    let shown = group
+        .replicas
+        .keys()
+        .filter_map(|replica| Some((replica, keys_shown(&reader, group, replica)?)));
+    let shown: Vec<(&HostPort, u64)> = shown.collect();
+    let with_keys = |least| {
+        shown
+            .iter()
+            .filter(|(_, keys)| *keys >= least)
+            .map(|(replica, _)| (*replica).clone())
+            .collect()
+    };
     let running = Running {
         master: live(&reader, group),
-        replicas: group
-            .replicas
-            .keys()
-            .filter(|replica| has_shown(&reader, group, replica))
-            .cloned()
-            .collect(),
+        replicas: with_keys(0),
+        holding: with_keys(1),
         is_left_alone: !reader.state.may_act(&group.name),
     };
     let starting = Starting {
@@ -66,12 +74,12 @@ pub(super) fn unknown(server: &HostPort) -> ControlError {
     ))
 }
 
-fn has_shown(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> bool {
-    let view = reader.instance(group, replica);
-    view.is_some_and(|view| {
-        let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
-        answers && view.info_text.is_some()
-    })
+/// `None` = it does not answer, or has not said yet.
+fn keys_shown(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<u64> {
+    let view = reader.instance(group, replica)?;
+    let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
+    let text = view.info_text.as_ref().filter(|_| answers)?;
+    Some(InstanceReport::parse(text.as_bytes()).keys.unwrap_or(0))
 }
 
 fn live(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
