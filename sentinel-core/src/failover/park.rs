@@ -62,14 +62,21 @@ impl GroupsCore {
 /// An operator names the server for whose sake the master is parked. That master takes no writes, and nobody streams from it: their
 /// offsets would never become equal, and the way back would let it serve.
 pub(super) fn skip_revocation(soft: &mut GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) {
-    let master = soft.instances.get(&plan.old_address);
-    let is_parked =
-        master.is_some_and(|m| scene.group.lineage.parked.as_ref() == Some(&m.run_id) && m.follows_itself());
-    let is_named = matches!(plan.cause, PlanCause::Named { .. });
-    if is_parked && is_named && scene.room(soft).better_than_master() == Some(replica) {
-        if let Some(attempt) = soft.work.attempt.as_mut() {
-            attempt.revoke = Revoke::Blind;
-        }
+    let is_named = plan.cause == PlanCause::Named { accept_loss: false };
+    let parked = scene.group.lineage.parked.as_ref().filter(|_| is_named);
+    let Some((run_id, master)) = parked.zip(soft.instances.get(&plan.old_address)) else {
+        return;
+    };
+    let is_parked = master.run_id == *run_id && master.follows_itself();
+    let is_better = scene.room(soft).better_than_master() == Some(replica);
+    let Some(attempt) = soft.work.attempt.as_mut() else {
+        return;
+    };
+    match attempt.revoke {
+        Revoke::Idle if is_parked && is_better => attempt.revoke = Revoke::Blind,
+        // A restart ends the parking.
+        Revoke::Blind if !is_parked => attempt.revoke = Revoke::Idle,
+        Revoke::Idle | Revoke::Blind | Revoke::NoPause | Revoke::Paused(_) => {}
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) enum Revoke {
     Idle,
     /// The server has no such command, or denies it to us.
     NoPause,
-    /// It does not say where its stream ends: nothing can be compared.
+    /// It does not say where its stream ends, or is parked: nothing can be compared.
     Blind,
     /// They are, or the master is a replica already.
     Paused(Pause),

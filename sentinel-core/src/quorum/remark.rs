@@ -73,17 +73,19 @@ impl Remark {
         let HostPort { host, port } = &self.server;
         match &self.matter {
             Matter::Parked(None) => {
-                format!("start those that are away; or let it serve now: SENTINEL SET {master} data-park no")
+                format!(
+                    "start those that are away; or let it serve now, and they copy it: SENTINEL SET {master} data-park no"
+                )
             }
             Matter::Parked(Some(HostPort { host, port })) => format!(
-                "start those that are away; or go on with that one now: SENTINEL FAILOVER {master} TO {host} {port}"
+                "start those that are away; or go on with that one, without what only others have: SENTINEL FAILOVER {master} TO {host} {port}"
             ),
             Matter::Held(_) => format!(
-                "to keep what it holds, and give up what only the master has: SENTINEL ACCEPT-LOSS {master} {host} {port}; \
-                 to give up what only it has: SENTINEL ACCEPT-LOSS {master}"
+                "to keep what it holds, and give up what only others have: SENTINEL ACCEPT-LOSS {master} {host} {port}; \
+                 to keep what the master holds, and overwrite EVERY server that is left alone: SENTINEL ACCEPT-LOSS {master}"
             ),
             Matter::Foreign => {
-                format!("move that server to another address; or forget this one: SENTINEL RESET {master}")
+                "move that server to another address, and start the group's own one there".to_owned()
             }
         }
     }
