@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::LOG_VERSION;
+use sentinel_proto::peer::SIGNATURES_SINCE;
 use sentinel_proto::types::NodeId;
 
 use super::core::MembershipCore;
@@ -17,26 +17,32 @@ use crate::time::MonoTime;
 impl MembershipCore {
     pub(super) fn understand(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
         let raft = &self.raft;
-        if raft.state.understood >= LOG_VERSION {
+        if raft.state.understood >= SIGNATURES_SINCE {
             return;
         }
         let mut members: BTreeSet<NodeId> = raft.config.voters();
         members.extend(raft.config.learners.iter().copied());
         let all_are_here = members.is_subset(&self.connected_members());
         if all_are_here && !self.meets_earlier(now) {
-            let command = Command::Understand { version: LOG_VERSION };
+            let command = Command::Understand {
+                version: SIGNATURES_SINCE,
+            };
             self.propose(Topic::Understand, vec![command], now, effects);
         }
     }
 
     /// What a group that this node founds now begins with.
     pub(super) fn understood_at_founding(&self, now: MonoTime) -> u32 {
-        if self.meets_earlier(now) { 0 } else { LOG_VERSION }
+        if self.meets_earlier(now) {
+            0
+        } else {
+            SIGNATURES_SINCE
+        }
     }
 
     /// A trusted sentinel of an earlier build is connected.
     fn meets_earlier(&self, now: MonoTime) -> bool {
         let mut others = self.trusted(now);
-        others.any(|(_, peer)| peer.statement.version < LOG_VERSION)
+        others.any(|(_, peer)| peer.statement.version < SIGNATURES_SINCE)
     }
 }

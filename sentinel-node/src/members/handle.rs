@@ -7,7 +7,7 @@ use raft_store::{Proposal, RaftHandle};
 use sentinel_core::membership::Removal;
 use sentinel_core::replicated::{Command, Signature, State};
 use sentinel_proto::SentinelId;
-use sentinel_proto::peer::LOG_VERSION;
+use sentinel_proto::peer::SIGNATURES_SINCE;
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, News};
@@ -83,7 +83,9 @@ impl MembersHandle {
         };
         // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
         let _ = tokio::time::timeout(NOTE_WITHIN, ready).await;
-        let understand = Command::Understand { version: LOG_VERSION };
+        let understand = Command::Understand {
+            version: SIGNATURES_SINCE,
+        };
         let state = self.raft.state();
         let command = signed(&state, by, understand);
         if is_ready(&state) {

@@ -1,5 +1,7 @@
 //! What came with a version of the log is used once all members understand it.
 
+use sentinel_proto::peer::SIGNATURES_SINCE;
+
 use super::*;
 
 fn proposes(node: &Node) -> bool {
@@ -17,7 +19,7 @@ fn who_is_away_or_of_an_earlier_build_is_waited_for() {
     node.meet(6, true, said(6, 50));
     node.wait(1_000, &[6]);
     assert!(!proposes(&node), "number 7 is away");
-    node.meet(7, true, of_version(LOG_VERSION - 1, said(7, 50)));
+    node.meet(7, true, of_version(SIGNATURES_SINCE - 1, said(7, 50)));
     node.wait(1_000, &[6, 7]);
     assert!(!proposes(&node), "number 7 does not know it");
     node.tell(Input::Lost(key(7)));
@@ -37,15 +39,15 @@ fn a_new_group_begins_with_what_those_understand_who_have_met() {
             _ => None,
         })
     };
-    assert_eq!(begins_with(LOG_VERSION), Some(LOG_VERSION));
-    assert_eq!(begins_with(LOG_VERSION - 1), Some(0));
+    assert_eq!(begins_with(SIGNATURES_SINCE), Some(SIGNATURES_SINCE));
+    assert_eq!(begins_with(SIGNATURES_SINCE - 1), Some(0));
 }
 
 #[test]
 fn nobody_is_let_in_who_could_not_read_the_log() {
     let mut node = Node::leading(&[]);
     let mut state = State::clone(&node.core.raft().state);
-    state.understood = LOG_VERSION;
+    state.understood = SIGNATURES_SINCE;
     let raft = RaftFacts {
         state: Arc::new(state),
         ..node.core.raft().clone()
@@ -59,7 +61,7 @@ fn nobody_is_let_in_who_could_not_read_the_log() {
         let mut effects = node.effects.iter();
         effects.any(|effect| matches!(effect, Effect::Propose(Topic::Admit(NodeId(7)), _)))
     };
-    node.meet(7, true, of_version(LOG_VERSION - 1, said(7, 0)));
-    assert!(!is_let_in(&mut node, LOG_VERSION - 1));
-    assert!(is_let_in(&mut node, LOG_VERSION));
+    node.meet(7, true, of_version(SIGNATURES_SINCE - 1, said(7, 0)));
+    assert!(!is_let_in(&mut node, SIGNATURES_SINCE - 1));
+    assert!(is_let_in(&mut node, SIGNATURES_SINCE));
 }
