@@ -3,7 +3,8 @@
 #   sentinel-node token reader pods      # prints a token and a line
 #   kubectl create secret generic sentinel --from-literal=token=<the token> --from-literal=access.conf='<the line>'
 #
-# There are no passwords here: see docs/SECURITY.md.
+# There are no passwords here: see docs/SECURITY.md. The announced names resolve in this namespace only: append
+# ".<namespace>.svc" for clients elsewhere. Before you update the master's pod: sentinel-node drain <host:port>.
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: sentinel }
@@ -115,6 +116,8 @@ spec:
               echo "replicaof $HOSTNAME.redis 6379" > /role/line
               touch /role/redis.conf
               exec redis-server /role/redis.conf --dir /data --protected-mode no --replica-announce-ip "$HOSTNAME.redis" --$role
-          readinessProbe: { tcpSocket: { port: 6379 } }
+          # An update goes on to the next server once this one is the master, or has its copy.
+          readinessProbe:
+            exec: { command: [sh, -c, 'redis-cli INFO replication | grep -qE "^(role:master|master_link_status:up)"'] }
           volumeMounts: [{ name: data, mountPath: /data }, { name: role, mountPath: /role }]
       volumes: [{ name: role, emptyDir: {} }]

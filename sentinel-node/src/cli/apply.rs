@@ -12,6 +12,7 @@ use crate::config::os_text;
 use super::args::{ChangeArgs, Token};
 use super::http;
 use super::members::failed;
+use super::progress::meanwhile;
 use super::status::print;
 
 /// Arguments of `apply`.
@@ -43,7 +44,9 @@ pub fn apply(args: &ApplyArgs) -> ExitCode {
     let token = args.change.token.clone().or_else(http::token_of_environment);
     let path = format!("/v1/apply?dry_run={}", args.dry_run);
     let token = token.as_ref().map(Token::secret);
-    match http::post_text::<Applied>(&args.change.admin, &path, token, &text) {
+    match meanwhile("committing", || {
+        http::post_text::<Applied>(&args.change.admin, &path, token, &text)
+    }) {
         Ok(applied) => {
             print(&page(&applied, SAME));
             let differs = !applied.applied && !applied.masters.is_empty();

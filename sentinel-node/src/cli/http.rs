@@ -19,7 +19,8 @@ use super::args::Token;
 const TOKEN_VARIABLE: &str = "SENTINEL_ADMIN_TOKEN";
 
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
-const READ_DEADLINE: Duration = Duration::from_secs(5);
+/// A check waits for servers and sentinels that do not answer.
+const READ_DEADLINE: Duration = Duration::from_secs(10);
 /// A group of thousands of masters stays far below.
 const MAX_REPLY_BYTES: u64 = 64 * 1024 * 1024;
 

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use crate::admin::model::{Health, Members, Removal};
 
 use super::args::{ChangeArgs, FoundArgs, MembersArgs, RemoveArgs, ResumeArgs, Token};
+use super::progress::meanwhile;
 use super::status::{encoded, print};
 use super::{http, members_page};
 
@@ -33,7 +34,7 @@ pub fn members(args: &MembersArgs) -> ExitCode {
 /// Founds a group. The exit status is 0 when it is done, here and below.
 #[must_use]
 pub fn found(args: &FoundArgs) -> ExitCode {
-    let done = change::<Health>(&args.change, "/v1/members/found");
+    let done = meanwhile("founding", || change::<Health>(&args.change, "/v1/members/found"));
     said(done.map(|_| "A group is founded; 'sentinel-node members' shows it.\n".to_owned()))
 }
 
@@ -49,7 +50,11 @@ pub fn resume(args: &ResumeArgs) -> ExitCode {
 #[must_use]
 pub fn remove(args: &RemoveArgs) -> ExitCode {
     let path = format!("/v1/members/{}/remove", args.myid);
-    let removal = |query: &str| change::<Removal>(&args.change, &format!("{path}{query}"));
+    let removal = |query: &str| {
+        meanwhile("asking the group", || {
+            change::<Removal>(&args.change, &format!("{path}{query}"))
+        })
+    };
     let before = match removal("?dry_run=true") {
         Ok(before) => before.prediction,
         Err(text) => return failed(&text),

@@ -28,3 +28,9 @@ pub(super) fn waiting(what: &str) -> ProgressBar {
     bar.enable_steady_tick(DRAWN_EVERY);
     bar
 }
+
+/// The same, for as long as one request takes.
+pub(super) fn meanwhile<T>(what: &str, request: impl FnOnce() -> T) -> T {
+    let _progress = waiting(what);
+    request()
+}

@@ -11,6 +11,7 @@ use super::apply::page;
 use super::args::{ChangeArgs, Token};
 use super::http;
 use super::members::failed;
+use super::progress::meanwhile;
 use super::status::{encoded, print};
 
 /// Arguments of `rollback`.
@@ -39,7 +40,9 @@ pub fn rollback(args: &RollbackArgs) -> ExitCode {
     let token = args.change.token.clone().or_else(http::token_of_environment);
     let (master, index, dry_run) = (encoded(args.master.as_str()), args.index, args.dry_run);
     let path = format!("/v1/masters/{master}/rollback?before={index}&dry_run={dry_run}");
-    match http::post::<Applied>(&args.change.admin, &path, token.as_ref().map(Token::secret)) {
+    match meanwhile("committing", || {
+        http::post::<Applied>(&args.change.admin, &path, token.as_ref().map(Token::secret))
+    }) {
         Ok(applied) => {
             print(&page(&applied, "The options are as they were."));
             let differs = !applied.applied && !applied.masters.is_empty();

@@ -41,7 +41,9 @@ async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId,
     if node == shared.view.node() {
         return Some((node, look(shared, &targets).await));
     }
-    let link = shared.route_to(node).filter(|link| link.version >= SIGHT_SINCE)?;
+    let link = shared
+        .route_to(node)
+        .filter(|link| link.answers() && link.version >= SIGHT_SINCE)?;
     match link.request(PeerBody::Look(targets), ANSWER_WITHIN).await {
         Ok(PeerBody::Sight(sight)) => Some((node, sight)),
         Ok(_) | Err(_) => None,

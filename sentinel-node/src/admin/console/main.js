@@ -59,7 +59,7 @@ async function ask() {
   if (isFirst && !isKnown()) open = all[0]?.master.name ?? null;
   isFirst = false;
   const detail = isKnown() ? await get(path(["masters", open])) : null;
-  if (detail) detail.sight = await get(path(["masters", detail.name, "sight"]));
+  if (detail) detail.sight = await get(path(["masters", detail.name, "sight"])).catch(() => []);
   tellChanges(status.masters);
   Object.assign(seen, { status, why, members: group, audit, detail, at: Date.now() });
 }
