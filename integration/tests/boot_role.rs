@@ -339,13 +339,16 @@ fn an_empty_master_is_none_beside_replicas_that_hold_keys_in_memory_only() {
         let old = cluster.master_port()?;
         write(cluster, old, "cached", 100)?;
         cluster.recorded()?;
+        wait_for("it would be compared first", PATIENCE, || {
+            let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
+            ensure!(
+                told.text.trim() == format!("replicaof 127.0.0.1 {old}"),
+                "{told:?}"
+            );
+            Ok(())
+        })?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
         remove_snapshot(cluster, old)?;
-        let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
-        ensure!(
-            told.text.trim() == format!("replicaof 127.0.0.1 {old}"),
-            "{told:?}"
-        );
         let command = shipped_command(cluster, 0)?;
         cluster.server_at_mut(old)?.launch_through(&command)?;
         let new = cluster.wait_new_master(old, PATIENCE)?;

@@ -42,19 +42,13 @@ pub(crate) fn run(
     let shown = group
         .replicas
         .keys()
-        .filter_map(|replica| Some((replica, keys_shown(&reader, group, replica)?)));
-    let shown: Vec<(&HostPort, u64)> = shown.collect();
-    let with_keys = |least| {
-        shown
-            .iter()
-            .filter(|(_, keys)| *keys >= least)
-            .map(|(replica, _)| (*replica).clone())
-            .collect()
-    };
+        .filter_map(|replica| Some((replica, may_hold_keys(&reader, group, replica)?)));
+    let shown: Vec<(&HostPort, bool)> = shown.collect();
+    let address = |(replica, _): &(&HostPort, bool)| (*replica).clone();
     let running = Running {
         master: live(&reader, group),
-        replicas: with_keys(0),
-        holding: with_keys(1),
+        replicas: shown.iter().map(address).collect(),
+        holding: shown.iter().filter(|(_, holds)| *holds).map(address).collect(),
         is_left_alone: !reader.state.may_act(&group.name),
     };
     let starting = Starting {
@@ -75,11 +69,16 @@ pub(super) fn unknown(server: &HostPort) -> ControlError {
 }
 
 /// `None` = it does not answer, or has not said yet.
-fn keys_shown(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<u64> {
+fn may_hold_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<bool> {
     let view = reader.instance(group, replica)?;
     let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
     let text = view.info_text.as_ref().filter(|_| answers)?;
-    Some(InstanceReport::parse(text.as_bytes()).keys.unwrap_or(0))
+    let info = InstanceReport::parse(text.as_bytes());
+    // Keys are asked for every ten seconds, the offset each second.
+    let has_received = info
+        .offset()
+        .is_some_and(|then| i128::from(view.offset()) > i128::from(then));
+    Some(info.keys > Some(0) || has_received)
 }
 
 fn live(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
