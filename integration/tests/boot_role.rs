@@ -13,7 +13,7 @@ use integration::harness::http::get_json;
 use integration::harness::process::Process;
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::time::{ms_since, now, pause_ms};
-use integration::harness::wait::wait_for;
+use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::watch::two_masters;
 use integration::harness::{Cluster, ClusterOptions, limit_ms, redis, runs, scenario};
 use rand::rngs::StdRng;
@@ -332,13 +332,23 @@ fn cold_starts_with_append_only_files_lose_nothing() {
 }
 
 #[test]
-fn an_empty_master_is_none_beside_replicas_that_hold_keys_in_memory_only() {
-    let name = "an_empty_master_is_none_beside_replicas_that_hold_keys_in_memory_only";
+fn an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet() {
+    let name = "an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet";
     // It is back long before anybody would replace it.
     scenario(name, ClusterOptions::down_after(60_000), |cluster| {
         let old = cluster.master_port()?;
-        write(cluster, old, "cached", 100)?;
         cluster.recorded()?;
+        // Else that lasts for ten seconds at most.
+        for period in ["100", "600000"] {
+            for node in &cluster.nodes {
+                ensure!(
+                    node.command(&["SENTINEL", "DEBUG", "INFO-PERIOD", period])?
+                        .is_ok()
+                );
+            }
+            holds_for("the monitors take it", Duration::from_millis(1_200), || Ok(()))?;
+        }
+        write(cluster, old, "cached", 100)?;
         wait_for("it would be compared first", PATIENCE, || {
             let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
             ensure!(
