@@ -103,7 +103,7 @@ mod tests {
         };
         assert_eq!(clients, 760);
         assert!(
-            lines[1].ends_with("because of OS error: Deferred not permitted."),
+            lines[1].ends_with("because of OS error: Operation not permitted."),
             "{lines:?}"
         );
         assert!(matches!(few(200), OpenFiles::Fewer(100, _)));
