@@ -192,17 +192,17 @@ fn configure(cluster: &Cluster, keeps: &[Keeps], rng: &mut StdRng) -> Result<Vec
     for server in &cluster.servers {
         let own = *keeps.choose(rng).context("no way to keep data")?;
         if own == Keeps::AppendOnlyFile {
-            order(
-                cluster,
-                server.port(),
-                &["CONFIG", "SET", "appendfsync", "always"],
-            )?;
-            order(cluster, server.port(), &["CONFIG", "SET", "appendonly", "yes"])?;
-            order(cluster, server.port(), &["CONFIG", "REWRITE"])?;
+            append_only(cluster, server.port())?;
         }
         kept.push(own);
     }
     Ok(kept)
+}
+
+fn append_only(cluster: &Cluster, port: u16) -> Result<()> {
+    order(cluster, port, &["CONFIG", "SET", "appendfsync", "always"])?;
+    order(cluster, port, &["CONFIG", "SET", "appendonly", "yes"])?;
+    order(cluster, port, &["CONFIG", "REWRITE"])
 }
 
 fn order(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
@@ -364,5 +364,34 @@ fn an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet() {
         let new = cluster.wait_new_master(old, PATIENCE)?;
         holds(cluster, new, 100)?;
         holds(cluster, old, 100)
+    });
+}
+
+#[test]
+fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
+    let name = "a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files";
+    scenario(name, options(), |cluster| {
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        replicas.iter().try_for_each(|port| append_only(cluster, *port))?;
+        write(cluster, master, "recorded", STEP)?;
+        save(cluster, master)?;
+        expect_recorded_keys(cluster)?;
+        // The snapshot has all that the log knows of.
+        let nodes = cluster.end_sentinels()?;
+        save(cluster, master)?;
+        write(cluster, master, "later", STEP)?;
+        replicas
+            .iter()
+            .try_for_each(|port| holds(cluster, *port, 2 * STEP))?;
+        for server in &mut cluster.servers {
+            server.process()?.kill9()?;
+        }
+        cluster.start_sentinels(&nodes)?;
+        for index in 0..cluster.servers.len() {
+            let command = shipped_command(cluster, index)?;
+            cluster.servers[index].launch_through(&command)?;
+        }
+        expect_keys(cluster, 2 * STEP)
     });
 }

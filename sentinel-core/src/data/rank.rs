@@ -61,6 +61,14 @@ impl Room<'_> {
         has_fewer && is_later() || self.has_more_keys_than(other, candidate)
     }
 
+    /// Both were lost together, and the master came back from a snapshot. That this has the replica's recorded position says little:
+    /// an append-only file goes on from there until the end.
+    pub(super) fn appended_beyond_snapshot(&self, y: &HostPort, m: &HostPort) -> bool {
+        let was_in_sync = self.record(y).is_some_and(|record| record.in_sync);
+        let is_snapshot = self.shown(m).is_some_and(|shown| !shown.has_aof);
+        was_in_sync && is_snapshot && !self.is_recorded_process(y) && self.hides_more(y, m)
+    }
+
     /// Whether it is a master by hand that nobody wrote to, and the other one received for longer: it has no more than that one, whatever
     /// was emptied there since.
     fn is_left_behind(&self, x: &HostPort, other: &HostPort) -> bool {

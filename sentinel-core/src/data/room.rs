@@ -309,6 +309,7 @@ impl<'a> Room<'a> {
                     .position()
                     .is_some_and(|place| m_server.position().is_some() && !self.has(m_server, place))
                     || self.has_more_keys_than(y, m)
+                    || self.appended_beyond_snapshot(y, m)
             }
             // It is about to copy what the master has; with the master's id it has done so, and its keys are the master's.
             Relation::Streaming if blank => other.holds_keys() && !same_id(m_server, other),
