@@ -1,135 +1,168 @@
-//! The execution of one plan by this node.
+//! The execution of one plan by this node: what it has to remember in each phase, and what passes from one to the next.
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::info::InstanceReport;
-use sentinel_proto::types::{HostPort, MasterName, WallTime};
+use sentinel_proto::types::{HostPort, MasterName};
 
-use super::coordinated::Handover;
 use super::pausing::Unknown;
-use super::revoke::Revoke;
+use super::promoting::Promoting;
+use super::types::OperationResult;
+use super::work::Work;
 use crate::groups::GroupsCore;
-use crate::replicated::{Phase, Plan, PlanCause, PlanOutcome};
+use crate::replicated::{Phase, Plan};
 use crate::time::MonoTime;
 
-/// The execution of one plan by this node.
+/// The execution of one plan by this node. It follows [`Phase`].
 #[derive(Debug, Clone)]
-pub(super) struct Attempt {
-    pub(super) failover_epoch: u64,
-    pub(super) generation: u32,
-    pub(super) is_coordinated: bool,
+pub(super) enum Attempt {
+    /// Nothing was ordered yet.
+    Choosing(Tenure, Unknown),
+    Promoting(Box<Promoting>),
+    Reconfiguring(Reconfiguring),
+}
+
+/// What lasts as long as this node is the executor.
+#[derive(Debug, Clone)]
+pub(super) struct Tenure {
+    failover_epoch: u64,
+    generation: u32,
     pub(super) started: MonoTime,
-    /// The phase's replica and since when this node works on it.
-    pub(super) target: Option<(HostPort, MonoTime)>,
+    /// Servers on which the connections of the former executor are closed.
     pub(super) cut: BTreeSet<HostPort>,
     /// Servers with an order of this node that got no answer: it may still be on its way, on a former connection.
     pub(super) recut: BTreeSet<HostPort>,
-    pub(super) revoke: Revoke,
-    /// Pauses of writes that were asked for.
-    pub(super) pauses: u32,
-    pub(super) unknown_pause: Unknown,
-    /// The old master is a replica by now, and takes no writes.
-    pub(super) stepped_down: bool,
-    /// It was told to be one.
-    pub(super) may_have_stepped: bool,
-    /// What it took after it had been compared, in bytes; `None` = not known.
-    pub(super) written_late: Option<u64>,
-    /// The old master may hold writes back until then, as far as this node asked for it.
-    pub(super) paused_until: Option<MonoTime>,
-    /// The old master has writes that the replica, a master by now, does not have.
-    pub(super) has_branched_off: bool,
-    /// The plan is to end like this, once everything is as it was.
-    pub(super) way_back: Option<PlanOutcome>,
-    /// Since when the promoted replica is to be made one again.
-    pub(super) taking_back_since: Option<MonoTime>,
-    /// It stays a master, for what it holds.
-    pub(super) is_left: bool,
-    pub(super) handover: Handover,
-    /// The id of the stream that the old master hands over.
-    pub(super) handed_id: Option<String>,
-    pub(super) tries: u32,
-    pub(super) first_failure: Option<MonoTime>,
-    pub(super) not_before: Option<MonoTime>,
-    /// The replica is not what was chosen any more.
-    pub(super) is_unfit: bool,
-    /// It refused the promotion.
-    pub(super) is_refused: bool,
-    /// A promotion may be on its way, or done, without an answer: the plan must not be closed.
-    pub(super) is_unresolved: bool,
-    /// The same, before the promotion that is on its way was sent.
-    pub(super) before_promotion: bool,
-    /// A switch may be committed at any time.
-    pub(super) switch_proposed: bool,
-    /// ROLE said master after the promotion was sent, at this wall time.
-    pub(super) promoted_at: Option<WallTime>,
-    /// What it showed of its stream right after that.
-    pub(super) promoted_shows: Option<Box<InstanceReport>>,
-    pub(super) revoked_at: Option<WallTime>,
-    pub(super) waiting_announced: bool,
-    pub(super) loss_bound_bytes: Option<u64>,
-    pub(super) switched_since: Option<MonoTime>,
-    /// Servers that have sent their clients away after a coordinated hand-over.
-    pub(super) released: BTreeSet<HostPort>,
-    pub(super) release_not_before: Option<MonoTime>,
 }
 
-impl GroupsCore {
-    /// What this node executes for a master.
-    pub(super) fn attempt(&self, master: &MasterName) -> Option<&Attempt> {
-        self.groups.get(master)?.work.attempt.as_ref()
-    }
+/// After the switch.
+#[derive(Debug, Clone)]
+pub(super) struct Reconfiguring {
+    tenure: Tenure,
+    pub(super) since: MonoTime,
+    pub(super) loss_bound_bytes: Option<u64>,
+    /// See [`Promoting::was_handed_over`].
+    pub(super) was_handed_over: bool,
+    pub(super) releases: Releases,
+}
 
-    /// The same, to go on with.
-    pub(super) fn attempt_mut(&mut self, master: &MasterName) -> Option<&mut Attempt> {
-        self.groups.get_mut(master)?.work.attempt.as_mut()
-    }
+/// After a coordinated hand-over both servers send their clients away.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Releases {
+    pub(super) done: BTreeSet<HostPort>,
+    pub(super) not_before: Option<MonoTime>,
 }
 
 impl Attempt {
-    /// `opened`: when this node saw the plan being opened; `None` = that was before, or before it was started.
+    /// In whatever phase the plan is. `opened`: when this node saw it being opened; `None` = that was before it was started.
     pub(super) fn new(plan: &Plan, opened: Option<MonoTime>, now: MonoTime) -> Self {
-        Self {
+        let tenure = Tenure {
             failover_epoch: plan.failover_epoch,
             generation: plan.executor_generation,
-            is_coordinated: plan.cause == PlanCause::Coordinated,
             started: now,
-            target: None,
             cut: BTreeSet::new(),
             recut: BTreeSet::new(),
-            revoke: Revoke::Idle,
-            pauses: 0,
-            unknown_pause: match opened {
-                Some(_) if plan.executor_generation <= 1 => Unknown::No,
-                Some(opened) => Unknown::Since(opened),
-                None => Unknown::Maybe,
-            },
-            stepped_down: false,
-            may_have_stepped: false,
-            written_late: None,
-            paused_until: None,
-            way_back: None,
-            has_branched_off: false,
-            taking_back_since: None,
-            is_left: false,
-            handover: Handover::at_start_of(plan),
-            handed_id: None,
-            tries: 0,
-            first_failure: None,
-            not_before: None,
-            is_unfit: false,
-            is_refused: false,
-            // A former executor, or this node before it was started again, may have sent it.
-            is_unresolved: matches!(plan.phase, Phase::Chosen { .. }),
-            before_promotion: false,
-            switch_proposed: false,
-            promoted_at: None,
-            promoted_shows: None,
-            revoked_at: None,
-            waiting_announced: false,
-            loss_bound_bytes: None,
-            switched_since: None,
-            released: BTreeSet::new(),
-            release_not_before: None,
+        };
+        let pause = match opened {
+            Some(_) if plan.executor_generation <= 1 => Unknown::No,
+            Some(opened) => Unknown::Since(opened),
+            None => Unknown::Maybe,
+        };
+        let Some(replica) = plan.phase.replica() else {
+            return Self::Choosing(tenure, pause);
+        };
+        let found = Promoting::new(tenure, pause, plan, replica, now).inherited();
+        Self::Promoting(Box::new(found)).follow(plan, now)
+    }
+
+    /// Goes on to the phase of the plan, and to the replica that it names.
+    pub(super) fn follow(self, plan: &Plan, now: MonoTime) -> Self {
+        match (self, &plan.phase) {
+            (same, Phase::Opened) | (same @ Self::Reconfiguring(_), _) => same,
+            (Self::Choosing(tenure, pause), Phase::Chosen { replica } | Phase::Switched { replica }) => {
+                let chosen = Promoting::new(tenure, pause, plan, replica, now);
+                Self::Promoting(Box::new(chosen)).follow(plan, now)
+            }
+            (Self::Promoting(mut promoting), Phase::Chosen { replica }) => {
+                promoting.turn_to(replica, now);
+                Self::Promoting(promoting)
+            }
+            (Self::Promoting(promoted), Phase::Switched { .. }) => Self::Reconfiguring(Reconfiguring {
+                since: now,
+                loss_bound_bytes: promoted.loss_bound_bytes,
+                was_handed_over: promoted.was_handed_over(),
+                releases: promoted.releases,
+                tenure: promoted.tenure,
+            }),
         }
+    }
+
+    /// Whether it is for this plan, under its present executor generation.
+    pub(super) fn is_for(&self, plan: &Plan) -> bool {
+        let tenure = self.tenure();
+        (tenure.failover_epoch, tenure.generation) == (plan.failover_epoch, plan.executor_generation)
+    }
+
+    /// Sentinel's `failover-state`.
+    pub(super) fn state(&self) -> &'static str {
+        match self {
+            Self::Choosing(..) => "select_slave",
+            Self::Promoting(promoting) if !promoting.waiting_announced => "send_slaveof_noone",
+            Self::Promoting(_) => "wait_promotion",
+            Self::Reconfiguring(_) => "reconf_slaves",
+        }
+    }
+
+    fn tenure(&self) -> &Tenure {
+        match self {
+            Self::Choosing(tenure, _) | Self::Reconfiguring(Reconfiguring { tenure, .. }) => tenure,
+            Self::Promoting(promoting) => &promoting.tenure,
+        }
+    }
+
+    /// Takes the result of closing connections. Without the right to list or kill them the guard is what is left.
+    pub(super) fn connections_cut(&mut self, instance: &HostPort, result: &OperationResult) {
+        let tenure = match self {
+            Self::Choosing(tenure, _) | Self::Reconfiguring(Reconfiguring { tenure, .. }) => tenure,
+            Self::Promoting(promoting) => &mut promoting.tenure,
+        };
+        if result.is_answer() && !tenure.recut.remove(instance) {
+            tenure.cut.insert(instance.clone());
+        }
+    }
+}
+
+impl Work {
+    pub(super) fn tenure(&self) -> Option<&Tenure> {
+        self.attempt.as_ref().map(Attempt::tenure)
+    }
+
+    pub(super) fn promoting(&self) -> Option<&Promoting> {
+        match self.attempt.as_ref()? {
+            Attempt::Promoting(promoting) => Some(promoting),
+            Attempt::Choosing(..) | Attempt::Reconfiguring(_) => None,
+        }
+    }
+
+    pub(super) fn promoting_mut(&mut self) -> Option<&mut Promoting> {
+        match self.attempt.as_mut()? {
+            Attempt::Promoting(promoting) => Some(promoting),
+            Attempt::Choosing(..) | Attempt::Reconfiguring(_) => None,
+        }
+    }
+
+    pub(super) fn reconfiguring(&self) -> Option<&Reconfiguring> {
+        match self.attempt.as_ref()? {
+            Attempt::Reconfiguring(reconfiguring) => Some(reconfiguring),
+            Attempt::Choosing(..) | Attempt::Promoting(_) => None,
+        }
+    }
+}
+
+impl GroupsCore {
+    pub(super) fn promoting(&self, master: &MasterName) -> Option<&Promoting> {
+        self.groups.get(master)?.work.promoting()
+    }
+
+    pub(super) fn promoting_mut(&mut self, master: &MasterName) -> Option<&mut Promoting> {
+        self.groups.get_mut(master)?.work.promoting_mut()
     }
 }

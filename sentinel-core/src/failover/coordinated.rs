@@ -27,14 +27,14 @@
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::attempt::Attempt;
 use super::drive::{OFFSET_POLL_MS, close};
+use super::promoting::Promoting;
 use super::types::Operation;
 use super::well_again::stays;
 use super::work::{Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::replicated::{Phase, Plan, PlanCause, PlanOutcome};
+use crate::replicated::{Plan, PlanOutcome};
 use crate::time::MonoTime;
 
 /// With less than this left of failover-timeout nothing is begun.
@@ -76,17 +76,6 @@ pub(super) enum Handover {
     Undone,
     /// The master is gone: the chosen replica is promoted by this node.
     Over,
-}
-
-impl Handover {
-    /// Before the choice nothing can have been sent; afterwards a former executor, or this node before it was started
-    /// again, may have.
-    pub(super) fn at_start_of(plan: &Plan) -> Self {
-        match plan.phase {
-            Phase::Opened => Self::Idle,
-            _ => Self::Look { refused: false },
-        }
-    }
 }
 
 /// Whether who answers for the replica is a master.
@@ -187,7 +176,7 @@ impl GroupsCore {
             return false;
         }
         wake_at(soft, scene.now.plus(MASTER_POLL_MS));
-        let not_before = soft.work.attempt.as_ref().and_then(|a| a.not_before);
+        let not_before = soft.work.promoting().and_then(|a| a.backoff.not_before);
         if let Some(not_before) = not_before.filter(|t| *t > scene.now) {
             wake_at(soft, not_before);
             return true;
@@ -213,16 +202,16 @@ impl GroupsCore {
                 return true;
             }
             Next::Return => {
-                if let Some(attempt) = self.attempt_mut(scene.name) {
+                if let Some(attempt) = self.promoting_mut(scene.name) {
                     attempt.handover = Handover::Look { refused: true };
                 }
                 return self.hand_over(scene, plan, replica, effects);
             }
             Next::Believe => {
-                if let Some(attempt) = self.attempt_mut(scene.name) {
+                if let Some(attempt) = self.promoting_mut(scene.name) {
                     attempt.take_over_seen(scene.wall);
                     // It could not be told anyway.
-                    attempt.released.insert(replica.clone());
+                    attempt.releases.done.insert(replica.clone());
                 }
                 return false;
             }
@@ -247,10 +236,10 @@ impl GroupsCore {
         outcome: PlanOutcome,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let Some(attempt) = self.attempt_mut(scene.name) else {
+        let Some(attempt) = self.promoting_mut(scene.name) else {
             return;
         };
-        if attempt.recut.contains(replica) {
+        if attempt.tenure.recut.contains(replica) {
             attempt.way_back = Some(outcome.clone());
             return self.go_back(scene, plan, replica, &outcome, effects);
         }
@@ -260,7 +249,7 @@ impl GroupsCore {
     /// Asks the replica whether it is a master, and now and then the master whether it still tries.
     fn poll(&mut self, scene: &Scene<'_>, plan: &Plan, replica: &HostPort, effects: &mut Vec<GroupsEffect>) {
         self.announce_waiting(scene, replica, effects);
-        let Some(attempt) = self.attempt_mut(scene.name) else {
+        let Some(attempt) = self.promoting_mut(scene.name) else {
             return;
         };
         let (since, look, claim) = match &mut attempt.handover {
@@ -281,7 +270,7 @@ impl GroupsCore {
         };
         let eager = scene.now.ms_since(since) < EAGER_MS;
         let pause = if eager { OFFSET_POLL_MS } else { PATIENT_POLL_MS };
-        attempt.not_before = Some(scene.now.plus(pause));
+        attempt.backoff.not_before = Some(scene.now.plus(pause));
         if let Some(soft) = self.groups.get_mut(scene.name) {
             wake_at(soft, scene.now.plus(pause));
         }
@@ -300,18 +289,16 @@ impl GroupsCore {
     pub(super) fn release_promoted(
         &mut self,
         scene: &Scene<'_>,
-        plan: &Plan,
         replica: &HostPort,
         effects: &mut Vec<GroupsEffect>,
     ) -> bool {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return false;
         };
-        let handed_over = |a: &Attempt| plan.cause == PlanCause::Coordinated && a.was_handed_over();
-        let Some(attempt) = soft.work.attempt.as_ref().filter(|a| handed_over(a)) else {
+        let Some(attempt) = soft.work.promoting().filter(|a| a.was_handed_over()) else {
             return false;
         };
-        if attempt.released.contains(replica) || attempt.release_not_before.is_some() {
+        if attempt.releases.done.contains(replica) || attempt.releases.not_before.is_some() {
             return false;
         }
         self.execute(scene, replica, Operation::Release { demoted: false }, effects);
@@ -335,14 +322,14 @@ impl GroupsCore {
                 .instances
                 .get(instance)
                 .is_some_and(|f| answers(f, scene.now));
-            let Some(attempt) = soft.work.attempt.as_ref() else {
+            let Some(attempt) = soft.work.reconfiguring() else {
                 return false;
             };
-            if attempt.released.contains(instance) {
+            if attempt.releases.done.contains(instance) {
                 continue;
             }
             pending |= reachable;
-            if let Some(not_before) = attempt.release_not_before.filter(|t| *t > scene.now) {
+            if let Some(not_before) = attempt.releases.not_before.filter(|t| *t > scene.now) {
                 wake_at(soft, not_before);
                 continue;
             }
@@ -352,26 +339,27 @@ impl GroupsCore {
         }
         pending
     }
-}
 
-impl GroupsCore {
     /// Whether this server has sent its clients away, or will not.
     pub(super) fn is_released(&self, scene: &Scene<'_>, instance: &HostPort) -> bool {
-        let attempt = self.attempt(scene.name);
-        attempt.is_none_or(|a| a.released.contains(instance))
+        let attempt = self
+            .groups
+            .get(scene.name)
+            .and_then(|soft| soft.work.reconfiguring());
+        attempt.is_none_or(|a| a.releases.done.contains(instance))
     }
 }
 
-impl Attempt {
+impl Promoting {
     pub(super) fn take_over_seen(&mut self, wall: WallTime) {
-        self.promoted_at = Some(wall);
+        self.target.promoted_at = Some(wall);
         // The master waits for equal offsets before it steps down.
         self.loss_bound_bytes = Some(0);
     }
 
     /// As far as known, the master itself promoted the replica; one that this node promoted needs no release.
     pub(super) fn was_handed_over(&self) -> bool {
-        self.handover != Handover::Over
+        self.is_coordinated && self.handover != Handover::Over
     }
 }
 
@@ -383,9 +371,9 @@ fn answers(facts: &InstanceFacts, now: MonoTime) -> bool {
 }
 
 fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> Option<(Handover, Sight)> {
-    let attempt = soft.work.attempt.as_ref()?;
+    let attempt = soft.work.promoting()?;
     let master = soft.instances.get(&plan.old_address);
-    let spent = scene.now.ms_since(attempt.started);
+    let spent = scene.now.ms_since(attempt.tenure.started);
     let master_reachable = master.is_some_and(|f| answers(f, scene.now));
     let chosen = soft.instances.get(replica);
     let is_down = chosen.is_some_and(|f| f.sdown_since.is_some());
@@ -415,14 +403,11 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
 
 /// From here on it is a failover like any other, with its own time.
 fn go_on(soft: &mut GroupSoft, scene: &Scene<'_>) {
-    let Some(attempt) = soft.work.attempt.as_mut() else {
+    let Some(attempt) = soft.work.promoting_mut() else {
         return;
     };
     if attempt.handover != Handover::Over {
         attempt.handover = Handover::Over;
-        attempt.started = scene.now;
-        attempt.tries = 0;
-        attempt.first_failure = None;
-        attempt.not_before = None;
+        attempt.restart_clock(scene.now);
     }
 }

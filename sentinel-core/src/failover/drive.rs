@@ -5,10 +5,10 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::attempt::Attempt;
 use super::coordinated::Handover;
 use super::inquire::may_choose;
 use super::park::skip_revocation;
+use super::promoting::Promoting;
 use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
 use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
@@ -57,7 +57,7 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let Some(started) = soft.work.attempt.as_ref().map(|a| a.started) else {
+        let Some(started) = soft.work.tenure().map(|tenure| tenure.started) else {
             return;
         };
         // Another one is chosen in the middle of a failover: there is no time to ask again, and it is asked before its order.
@@ -111,12 +111,12 @@ impl GroupsCore {
         skip_revocation(soft, scene, plan, replica);
         let facts = soft.instances.get(replica);
         let facts = facts.filter(|facts| !soft.work.may_be_other(plan, facts));
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
         notice_promotion(attempt, facts, scene);
         let revokes = plan.cause.revokes();
-        let promoted = attempt.promoted_at.is_some();
+        let promoted = attempt.target.promoted_at.is_some();
         // Who replaces a master that came back with less is not taken back for it.
         let may_go_back = |outcome: &PlanOutcome| {
             !promoted || plan.cause.is_requested() || *outcome == PlanOutcome::MasterReturned
@@ -125,7 +125,7 @@ impl GroupsCore {
             return self.go_back(scene, plan, replica, &outcome, effects);
         }
         if promoted {
-            if self.release_promoted(scene, plan, replica, effects) {
+            if self.release_promoted(scene, replica, effects) {
                 return;
             }
             if revokes && self.revoke(scene, plan, replica, effects) {
@@ -136,8 +136,8 @@ impl GroupsCore {
         if plan.cause == PlanCause::Coordinated && self.hand_over(scene, plan, replica, effects) {
             return;
         }
-        let attempt = self.attempt(scene.name);
-        if attempt.is_some_and(|a| a.promoted_at.is_some()) {
+        let attempt = self.promoting(scene.name);
+        if attempt.is_some_and(|a| a.target.promoted_at.is_some()) {
             return self.switch(scene, plan, replica, effects);
         }
         if self.give_up(scene, plan, replica, effects) {
@@ -174,21 +174,24 @@ impl GroupsCore {
         let alternative = may_choose(plan) && has_alternative(soft, scene, plan, replica);
         let is_foreign = facts.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_)));
         let is_master = facts.is_some_and(|f| f.role() == Some(ReportedRole::Master));
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return true;
         };
         // Another process took its place before it was promoted. A master may be the chosen one, under the id of its promotion.
-        attempt.is_unfit |= is_foreign && may_choose(plan) && (!is_master || attempt.is_open());
-        let failing_for = attempt.first_failure.map_or(0, |since| scene.now.ms_since(since));
-        if (attempt.is_unfit || failing_for >= GIVE_UP_REPLICA_MS) && alternative {
+        attempt.target.is_unfit |= is_foreign && may_choose(plan) && (!is_master || attempt.is_open());
+        let failing_for = attempt
+            .backoff
+            .first_failure
+            .map_or(0, |since| scene.now.ms_since(since));
+        if (attempt.target.is_unfit || failing_for >= GIVE_UP_REPLICA_MS) && alternative {
             self.choose(scene, plan, Some(replica), effects);
             return true;
         }
-        let too_late = scene.now.ms_since(attempt.started) > scene.group.options.failover_timeout_ms;
+        let too_late = scene.now.ms_since(attempt.tenure.started) > scene.group.options.failover_timeout_ms;
         // Clients of a master that can be reached are not kept waiting for one that does not want to.
-        let hopeless = plan.cause.revokes() && attempt.is_refused;
-        if attempt.is_unfit || hopeless || too_late {
-            let outcome = match attempt.is_unfit {
+        let hopeless = plan.cause.revokes() && attempt.target.is_refused;
+        if attempt.target.is_unfit || hopeless || too_late {
+            let outcome = match attempt.target.is_unfit {
                 true => PlanOutcome::NoGoodReplica,
                 false => PlanOutcome::ReplicaTimeout,
             };
@@ -196,7 +199,7 @@ impl GroupsCore {
             self.go_back(scene, plan, replica, &outcome, effects);
             return true;
         }
-        if let Some(not_before) = attempt.not_before.filter(|t| *t > scene.now) {
+        if let Some(not_before) = attempt.backoff.not_before.filter(|t| *t > scene.now) {
             wake_at(soft, not_before);
             return true;
         }
@@ -214,12 +217,12 @@ impl GroupsCore {
             return;
         };
         let expected = soft.expected(plan, replica, scene.now);
-        let not_after = soft.work.attempt.as_ref().and_then(Attempt::may_order_until);
+        let not_after = soft.work.promoting().and_then(Promoting::may_order_until);
         // A replica that stands still takes the order when it wakes: the others may hold more by then.
         let not_after = not_after.or_else(|| may_choose(plan).then(|| scene.now.plus(ORDER_STANDS_MS)));
         let order = (Operation::Promote { expected }, not_after);
         if self.execute_until(scene, replica, order, effects) {
-            if let Some(attempt) = self.attempt_mut(scene.name) {
+            if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.promotion_sent();
             }
             self.announce_waiting(scene, replica, effects);
@@ -233,7 +236,7 @@ impl GroupsCore {
         replica: &HostPort,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let Some(attempt) = self.attempt_mut(scene.name) else {
+        let Some(attempt) = self.promoting_mut(scene.name) else {
             return;
         };
         if !attempt.waiting_announced {
@@ -253,8 +256,10 @@ impl GroupsCore {
         instance: &HostPort,
         effects: &mut Vec<GroupsEffect>,
     ) -> bool {
-        let attempt = self.attempt(scene.name);
-        if attempt.is_some_and(|a| a.recut.contains(instance)) {
+        let Some(tenure) = self.groups.get(scene.name).and_then(|soft| soft.work.tenure()) else {
+            return false;
+        };
+        if tenure.recut.contains(instance) {
             if let Some(of) = self.state.members.get(&self.me).map(|m| m.myid.clone()) {
                 self.execute(scene, instance, Operation::CutConnections { of }, effects);
                 return true;
@@ -266,13 +271,11 @@ impl GroupsCore {
         let Some(of) = self.state.members.get(&former).map(|m| m.myid.clone()) else {
             return false;
         };
-        let done = |g: &GroupSoft| g.work.attempt.as_ref().is_none_or(|a| a.cut.contains(instance));
-        if self.groups.get(scene.name).is_none_or(done) {
+        if tenure.cut.contains(instance) {
             return false;
         }
         // What it was permitted before it was replaced may be on its way: then it would come behind this.
-        let started = self.attempt(scene.name).map_or(scene.now, |a| a.started);
-        let from = started.plus(PERMITS_LAST_MS);
+        let from = tenure.started.plus(PERMITS_LAST_MS);
         if let Some(soft) = self.groups.get_mut(scene.name).filter(|_| scene.now < from) {
             wake_at(soft, from);
             return true;
@@ -306,7 +309,7 @@ pub(super) fn close(
 }
 
 fn has_alternative(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> bool {
-    let since = soft.work.attempt.as_ref().map_or(scene.now, |a| a.started);
+    let since = soft.work.tenure().map_or(scene.now, |tenure| tenure.started);
     let failed: Vec<HostPort> = plan.failed.iter().chain([replica]).cloned().collect();
     scene
         .choose(soft, &plan.old_address, &failed, since)
@@ -315,8 +318,8 @@ fn has_alternative(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &H
 }
 
 /// A successor finds the replica promoted already: the probe that this node itself made since then says so.
-fn notice_promotion(attempt: &mut Attempt, facts: Option<&InstanceFacts>, scene: &Scene<'_>) {
-    let since = attempt.target.as_ref().map_or(scene.now, |(_, since)| *since);
+fn notice_promotion(attempt: &mut Promoting, facts: Option<&InstanceFacts>, scene: &Scene<'_>) {
+    let since = attempt.target.since;
     let is_handed = matches!(
         attempt.handover,
         Handover::Look { .. } | Handover::Handed { .. } | Handover::Over
@@ -326,9 +329,10 @@ fn notice_promotion(attempt: &mut Attempt, facts: Option<&InstanceFacts>, scene:
         return;
     }
     let report = facts.filter(|f| f.connected).and_then(|f| f.report.as_ref());
-    if attempt.promoted_at.is_none() && report.is_some_and(|r| r.role == ReportedRole::Master && r.at > since)
+    if attempt.target.promoted_at.is_none()
+        && report.is_some_and(|r| r.role == ReportedRole::Master && r.at > since)
     {
-        attempt.promoted_at = Some(scene.wall);
+        attempt.target.promoted_at = Some(scene.wall);
     }
 }
 
@@ -341,7 +345,7 @@ pub(super) fn advance(
     now: MonoTime,
     wall: WallTime,
 ) -> bool {
-    let Some(attempt) = soft.work.attempt.as_mut() else {
+    let Some(attempt) = soft.work.promoting_mut() else {
         return false;
     };
     let what = &order.what;
@@ -354,43 +358,36 @@ pub(super) fn advance(
     let replica = order.guard.plan.as_ref().and_then(|plan| plan.replica.as_ref());
     let is_order = !what.is_read() && !matches!(what, Operation::CutConnections { .. });
     if is_order && matches!(result, OperationResult::Unanswered(_)) {
-        attempt.recut.insert(instance.clone());
+        attempt.tenure.recut.insert(instance.clone());
     }
     super::revoked::advance(attempt, replica, (what, result), (order.sent, now), wall);
     match (what, result) {
-        (_, OperationResult::Denied(_)) => retry(attempt, now),
+        (_, OperationResult::Denied(_)) => attempt.backoff.retry(now),
         (
             Operation::CutConnections { .. },
             OperationResult::Unreachable(_) | OperationResult::Unanswered(_),
-        ) => fail(attempt, now),
-        // Without the right to list or kill connections the fence is what is left: see the module's invariants.
-        (Operation::CutConnections { .. }, _) => {
-            let own = attempt.recut.remove(instance);
-            if !own {
-                attempt.cut.insert(instance.clone());
-            }
-        }
+        ) => attempt.backoff.fail(now),
         (
             Operation::PauseWrites { .. } | Operation::ResumeWrites,
             OperationResult::Unreachable(_) | OperationResult::Unanswered(_),
-        ) => retry(attempt, now),
+        ) => attempt.backoff.retry(now),
         (Operation::Promote { .. }, result) => return attempt.promotion_ended(result, now, wall),
         // Who does not say whether it was promoted is no better than who cannot be told to be.
         (Operation::ReadRole, OperationResult::Unreachable(_) | OperationResult::Unanswered(_))
-            if attempt.is_unresolved =>
+            if attempt.target.is_unresolved =>
         {
-            fail(attempt, now);
+            attempt.backoff.fail(now);
         }
         _ => {}
     }
     false
 }
 
-impl Attempt {
+impl Promoting {
     /// From here on it may be done at any time, until the answer is here.
     fn promotion_sent(&mut self) {
-        self.before_promotion = self.is_unresolved;
-        self.is_unresolved = true;
+        self.target.before_promotion = self.target.is_unresolved;
+        self.target.is_unresolved = true;
     }
 
     /// Takes the answer. Returns whether it confirmed the promotion.
@@ -398,31 +395,31 @@ impl Attempt {
         // An answer says how it is now: what was sent before has been done, or was lost, unless nothing was asked.
         let resolved = match result {
             OperationResult::Done { .. } | OperationResult::Refused(_) | OperationResult::Unfit(_) => false,
-            OperationResult::Unreachable(_) | OperationResult::Denied(_) => self.before_promotion,
+            OperationResult::Unreachable(_) | OperationResult::Denied(_) => self.target.before_promotion,
             OperationResult::Unanswered(_) => true,
         };
-        self.is_unresolved = resolved;
+        self.target.is_unresolved = resolved;
         match result {
             OperationResult::Done {
                 role: Some(RoleReport::Master { .. }),
                 report,
             } => {
-                self.promoted_at = Some(wall);
-                self.promoted_shows.clone_from(report);
+                self.target.promoted_at = Some(wall);
+                self.target.promoted_shows.clone_from(report);
                 return true;
             }
             OperationResult::Denied(_) => {}
             OperationResult::Refused(_) => {
                 // The server will not change its mind: give it up for another candidate at once.
-                self.is_refused = true;
-                self.first_failure = Some(MonoTime(now.0.saturating_sub(GIVE_UP_REPLICA_MS)));
-                retry(self, now);
+                self.target.is_refused = true;
+                self.backoff.first_failure = Some(MonoTime(now.0.saturating_sub(GIVE_UP_REPLICA_MS)));
+                self.backoff.retry(now);
             }
             OperationResult::Unfit(_) => {
-                self.is_unfit = true;
-                self.first_failure = self.first_failure.or(Some(now));
+                self.target.is_unfit = true;
+                self.backoff.first_failure = self.backoff.first_failure.or(Some(now));
             }
-            _ => fail(self, now),
+            _ => self.backoff.fail(now),
         }
         false
     }
@@ -437,18 +434,4 @@ pub(super) fn offset_of(
         _ => report.and_then(|r| r.slave_repl_offset.or(r.master_repl_offset)),
     };
     offset.and_then(|o| u64::try_from(o).ok())
-}
-
-fn fail(attempt: &mut Attempt, now: MonoTime) {
-    attempt.first_failure = attempt.first_failure.or(Some(now));
-    retry(attempt, now);
-}
-
-/// 0.1 s doubling to 5 s.
-pub(super) fn retry(attempt: &mut Attempt, now: MonoTime) {
-    attempt.tries = attempt.tries.saturating_add(1);
-    let pause = 100u64
-        .saturating_mul(1 << attempt.tries.saturating_sub(1).min(6))
-        .min(5_000);
-    attempt.not_before = Some(now.plus(pause));
 }

@@ -6,7 +6,8 @@ use sentinel_proto::types::{HostPort, WallTime};
 
 use super::attempt::Attempt;
 use super::coordinated::{Claim, Handover, MASTER_POLL_MS};
-use super::drive::{offset_of, retry};
+use super::drive::offset_of;
+use super::promoting::Promoting;
 use super::types::{Operation, OperationResult};
 
 use crate::groups::GroupSoft;
@@ -38,9 +39,9 @@ fn stand(report: &InstanceReport) -> Option<Stand> {
     }
 }
 
-fn accepted(attempt: &mut Attempt, report: Option<&InstanceReport>, now: MonoTime) -> Handover {
+fn accepted(attempt: &mut Promoting, report: Option<&InstanceReport>, now: MonoTime) -> Handover {
     let offset = report.and_then(|r| r.master_repl_offset);
-    attempt.handed_id = report.and_then(|r| r.replid.clone());
+    attempt.old.handed_id = report.and_then(|r| r.replid.clone());
     Handover::Accepted {
         since: now,
         offset: offset.and_then(|o| u64::try_from(o).ok()),
@@ -53,7 +54,7 @@ fn accepted(attempt: &mut Attempt, report: Option<&InstanceReport>, now: MonoTim
 /// Takes the result of an operation of the hand-over on the chosen replica (`by_replica`) or on the master. `None` = not one of
 /// it; else whether the replica said that it is a master.
 pub(super) fn advance(
-    attempt: &mut Attempt,
+    attempt: &mut Promoting,
     by_replica: bool,
     what: &Operation,
     result: &OperationResult,
@@ -65,7 +66,7 @@ pub(super) fn advance(
     }
     match (what, result) {
         (Operation::HandOver { .. }, OperationResult::Done { report, .. }) => {
-            attempt.revoked_at = attempt.revoked_at.or(Some(wall));
+            attempt.old.revoked_at = attempt.old.revoked_at.or(Some(wall));
             attempt.handover = accepted(attempt, report.as_deref(), now);
         }
         (Operation::HandOver { .. }, OperationResult::Refused(_)) => {
@@ -73,7 +74,7 @@ pub(super) fn advance(
         }
         (Operation::HandOver { .. }, _) => {
             attempt.handover = Handover::Look { refused: false };
-            retry(attempt, now);
+            attempt.backoff.retry(now);
         }
         (Operation::ReadReplication, result) if by_replica => return claimed(attempt, result, wall),
         (
@@ -82,11 +83,11 @@ pub(super) fn advance(
                 report: Some(report), ..
             },
         ) => looked(attempt, what, report, now),
-        (Operation::ReadReplication | Operation::CallOff, _) => retry(attempt, now),
+        (Operation::ReadReplication | Operation::CallOff, _) => attempt.backoff.retry(now),
         (Operation::ResumeWrites, OperationResult::Unreachable(_) | OperationResult::Unanswered(_))
             if attempt.handover == Handover::Resume =>
         {
-            retry(attempt, now);
+            attempt.backoff.retry(now);
         }
         (Operation::ResumeWrites, _) if attempt.handover == Handover::Resume => {
             attempt.handover = Handover::Undone;
@@ -97,9 +98,9 @@ pub(super) fn advance(
     Some(false)
 }
 
-fn looked(attempt: &mut Attempt, what: &Operation, report: &InstanceReport, now: MonoTime) {
+fn looked(attempt: &mut Promoting, what: &Operation, report: &InstanceReport, now: MonoTime) {
     let Some(stand) = stand(report) else {
-        return retry(attempt, now);
+        return attempt.backoff.retry(now);
     };
     attempt.handover = match (attempt.handover, stand) {
         (Handover::Look { refused: false }, Stand::Master) => Handover::Idle,
@@ -111,11 +112,11 @@ fn looked(attempt: &mut Attempt, what: &Operation, report: &InstanceReport, now:
         (same, _) => same,
     };
     if *what == Operation::CallOff && stand == Stand::Trying {
-        retry(attempt, now);
+        attempt.backoff.retry(now);
     }
 }
 
-fn polled(attempt: &mut Attempt, result: &OperationResult, wall: WallTime) -> Option<bool> {
+fn polled(attempt: &mut Promoting, result: &OperationResult, wall: WallTime) -> Option<bool> {
     let (Handover::Accepted { .. } | Handover::Handed { .. }) = attempt.handover else {
         return None;
     };
@@ -125,9 +126,9 @@ fn polled(attempt: &mut Attempt, result: &OperationResult, wall: WallTime) -> Op
     if matches!(role, Some(RoleReport::Master { .. })) {
         // Another process may have been started in its place.
         if let Handover::Accepted { claim, .. } = &mut attempt.handover {
-            if attempt.handed_id.is_some() {
+            if attempt.old.handed_id.is_some() {
                 *claim = Claim::Made;
-                attempt.not_before = None;
+                attempt.backoff.not_before = None;
                 return Some(false);
             }
         }
@@ -146,7 +147,7 @@ fn polled(attempt: &mut Attempt, result: &OperationResult, wall: WallTime) -> Op
 }
 
 /// A master in the place of the chosen replica is that replica if its stream branched off where the master's ended.
-fn claimed(attempt: &mut Attempt, result: &OperationResult, wall: WallTime) -> Option<bool> {
+fn claimed(attempt: &mut Promoting, result: &OperationResult, wall: WallTime) -> Option<bool> {
     let Handover::Accepted { offset, claim, .. } = &mut attempt.handover else {
         return None;
     };
@@ -167,7 +168,7 @@ fn claimed(attempt: &mut Attempt, result: &OperationResult, wall: WallTime) -> O
     }
     let branched = report.second_repl_offset.and_then(|o| u64::try_from(o).ok());
     let has_all = offset.is_none_or(|offset| branched.is_some_and(|first| first > offset));
-    if report.replid2 != attempt.handed_id || !has_all {
+    if report.replid2 != attempt.old.handed_id || !has_all {
         *claim = Claim::False;
         return Some(false);
     }
@@ -177,15 +178,14 @@ fn claimed(attempt: &mut Attempt, result: &OperationResult, wall: WallTime) -> O
 
 /// Takes the result of a release. An old master that refuses because it still is one is demoted like any other.
 pub(super) fn released(soft: &mut GroupSoft, instance: &HostPort, result: &OperationResult, now: MonoTime) {
-    let Some(attempt) = soft.work.attempt.as_mut() else {
-        return;
+    let releases = match &mut soft.work.attempt {
+        Some(Attempt::Promoting(promoting)) => &mut promoting.releases,
+        Some(Attempt::Reconfiguring(reconfiguring)) => &mut reconfiguring.releases,
+        Some(Attempt::Choosing(..)) | None => return,
     };
-    match result {
-        OperationResult::Done { .. } | OperationResult::Refused(_) | OperationResult::Unfit(_) => {
-            attempt.released.insert(instance.clone());
-        }
-        OperationResult::Unreachable(_) | OperationResult::Unanswered(_) | OperationResult::Denied(_) => {
-            attempt.release_not_before = Some(now.plus(RELEASE_PAUSE_MS));
-        }
+    if result.is_answer() {
+        releases.done.insert(instance.clone());
+    } else {
+        releases.not_before = Some(now.plus(RELEASE_PAUSE_MS));
     }
 }

@@ -74,9 +74,9 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return false;
         };
-        let current = soft.work.attempt.as_ref().is_some_and(|a| {
-            (a.failover_epoch, a.generation) == (plan.failover_epoch, plan.executor_generation)
-        });
+        let known = soft.work.attempt.take().filter(|attempt| attempt.is_for(plan));
+        let current = known.is_some();
+        soft.work.attempt = known.map(|attempt| attempt.follow(plan, scene.now));
         if !current {
             // Who proposed it in this process saw it being opened, however late it was committed.
             let is_own = soft.work.plan_proposed == Some(plan.failover_epoch);
@@ -89,9 +89,6 @@ impl GroupsCore {
             soft.work.attempt = Some(Attempt::new(plan, opened.map(|(_, at)| at), scene.now));
             soft.work.repairs.clear();
         }
-        let Some(attempt) = soft.work.attempt.as_mut() else {
-            return false;
-        };
         let crash = match (&plan.phase, current) {
             (Phase::Opened | Phase::Chosen { .. }, false) if self.armed.contains(&Crash::AfterOpen) => {
                 Some(Crash::AfterOpen)
@@ -102,32 +99,8 @@ impl GroupsCore {
             }
             _ => None,
         };
-        if let Some(crash) = crash {
-            effects.push(GroupsEffect::Crash(crash));
-            return false;
-        }
-        if let Some(replica) = plan.phase.replica() {
-            if attempt
-                .target
-                .as_ref()
-                .is_none_or(|(target, _)| target != replica)
-            {
-                attempt.target = Some((replica.clone(), scene.now));
-                attempt.tries = 0;
-                attempt.first_failure = None;
-                attempt.not_before = None;
-                attempt.promoted_at = None;
-                attempt.promoted_shows = None;
-                attempt.way_back = None;
-                (attempt.is_unfit, attempt.is_refused) = (false, false);
-                attempt.switch_proposed = false;
-                if current {
-                    // Chosen just now.
-                    attempt.is_unresolved = false;
-                }
-            }
-        }
-        true
+        effects.extend(crash.map(GroupsEffect::Crash));
+        crash.is_none()
     }
 
     fn end_attempt(&mut self, name: &MasterName) {
@@ -172,12 +145,7 @@ impl GroupsCore {
         let shown = plan
             .zip(soft.work.attempt.as_ref())
             .map(|(plan, attempt)| Executing {
-                state: match &plan.phase {
-                    Phase::Opened => "select_slave",
-                    Phase::Chosen { .. } if !attempt.waiting_announced => "send_slaveof_noone",
-                    Phase::Chosen { .. } => "wait_promotion",
-                    Phase::Switched { .. } => "reconf_slaves",
-                },
+                state: attempt.state(),
                 forced: plan.cause.revokes(),
                 coordinated: plan.cause == PlanCause::Coordinated,
             });

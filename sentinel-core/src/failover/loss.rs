@@ -6,6 +6,7 @@
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
+use super::attempt::Attempt;
 use super::types::OperationResult;
 use super::work::{Scene, Work};
 use crate::data::{ChangeMark, Position, Room};
@@ -67,7 +68,7 @@ fn took_writes(soft: &mut GroupSoft, group: &Group, instance: &HostPort, before:
     let is_as_loaded = |mark: &ChangeMark| mark.changes == 0;
     let is_untouched = shown.is_some_and(|s| !s.has_aof && s.change.as_ref().is_some_and(is_as_loaded));
     if is_replaced && before.role == Some(ReportedRole::Master) && !is_untouched {
-        if let Some(attempt) = soft.work.attempt.as_mut() {
+        if let Some(Attempt::Reconfiguring(attempt)) = &mut soft.work.attempt {
             attempt.loss_bound_bytes = None;
         }
     }

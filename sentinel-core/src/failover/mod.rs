@@ -43,6 +43,7 @@ mod orders;
 mod park;
 mod pausing;
 mod permitted;
+mod promoting;
 mod reconf;
 pub mod request;
 mod revoke;

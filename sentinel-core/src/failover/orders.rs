@@ -109,6 +109,9 @@ impl GroupsCore {
         if !is_current {
             return;
         }
+        if let (Operation::CutConnections { .. }, Some(attempt)) = (&order.what, &mut soft.work.attempt) {
+            attempt.connections_cut(instance, result);
+        }
         match order.what {
             Operation::Follow { .. } => {
                 if let Some(group) = self.state.groups.get(&order.guard.master) {

@@ -26,35 +26,39 @@ impl GroupsCore {
         let Some(order) = self.groups.get(scene.name).and_then(|soft| order(soft, scene)) else {
             return;
         };
-        let Some(soft) = self.groups.get_mut(scene.name) else {
-            return;
-        };
-        let repair = soft.work.repairs.entry(address.clone()).or_default();
-        if let Some(not_before) = repair.not_before.filter(|at| *at > scene.now) {
-            return wake_at(soft, not_before);
+        let again = self.now_and_then(scene, address, order, effects);
+        if let Some((soft, again)) = self.groups.get_mut(scene.name).zip(again) {
+            wake_at(soft, again);
         }
-        repair.not_before = Some(scene.now.plus(AGAIN_MS));
-        wake_at(soft, scene.now.plus(AGAIN_MS));
-        self.execute(scene, address, order, effects);
     }
-}
 
-impl GroupsCore {
+    /// Gives an order, unless that server got one a moment ago. Returns when it may get the next.
+    fn now_and_then(
+        &mut self,
+        scene: &Scene<'_>,
+        server: &HostPort,
+        order: Operation,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Option<MonoTime> {
+        let repairs = &mut self.groups.get_mut(scene.name)?.work.repairs;
+        let repair = repairs.entry(server.clone()).or_default();
+        if repair.not_before > Some(scene.now) {
+            return repair.not_before;
+        }
+        let again = Some(scene.now.plus(AGAIN_MS));
+        repair.not_before = again;
+        self.execute(scene, server, order, effects);
+        again
+    }
+
     /// Whoever waits for servers that may come back with more has lost the master, and looks for it once a second: would that come back
     /// with less, its copy were there before anybody could judge it. So with `data-park` it follows nobody meanwhile. What it
     /// needs after that it gets like any replica that follows another server than the master.
     pub(super) fn shelter(&mut self, scene: &Scene<'_>, effects: &mut Vec<GroupsEffect>) {
         let exposed = |soft: &GroupSoft| exposed(soft, scene);
         for replica in self.groups.get(scene.name).map(exposed).unwrap_or_default() {
-            let Some(soft) = self.groups.get_mut(scene.name) else {
-                return;
-            };
-            let repair = soft.work.repairs.entry(replica.clone()).or_default();
-            if repair.not_before.is_none_or(|at| at <= scene.now) {
-                repair.not_before = Some(scene.now.plus(AGAIN_MS));
-                let itself = replica.clone();
-                self.execute(scene, &replica, Operation::Park { itself }, effects);
-            }
+            let itself = replica.clone();
+            self.now_and_then(scene, &replica, Operation::Park { itself }, effects);
         }
     }
 }
@@ -69,13 +73,13 @@ pub(super) fn skip_revocation(soft: &mut GroupSoft, scene: &Scene<'_>, plan: &Pl
     };
     let is_parked = master.run_id == *run_id && master.follows_itself();
     let is_better = scene.room(soft).better_than_master() == Some(replica);
-    let Some(attempt) = soft.work.attempt.as_mut() else {
+    let Some(attempt) = soft.work.promoting_mut() else {
         return;
     };
-    match attempt.revoke {
-        Revoke::Idle if is_parked && is_better => attempt.revoke = Revoke::Blind,
+    match attempt.old.revoke {
+        Revoke::Idle if is_parked && is_better => attempt.old.revoke = Revoke::Blind,
         // A restart ends the parking.
-        Revoke::Blind if !is_parked => attempt.revoke = Revoke::Idle,
+        Revoke::Blind if !is_parked => attempt.old.revoke = Revoke::Idle,
         Revoke::Idle | Revoke::Blind | Revoke::NoPause | Revoke::Paused(_) => {}
     }
 }

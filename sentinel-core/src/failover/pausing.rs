@@ -1,6 +1,6 @@
 //! For how long writes may be held back, where a pause may be in force that this node knows nothing of.
 
-use super::attempt::Attempt;
+use super::promoting::Promoting;
 use super::revoke::Revoke;
 use crate::time::MonoTime;
 
@@ -11,9 +11,10 @@ const REST_MS: u64 = 5_000;
 const MIN_PAUSE_MS: u64 = 2_000;
 
 /// Whether an unknown pause is in force on the old master.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Unknown {
     /// No.
+    #[default]
     No,
     /// Maybe, since nobody here knows when: this node, before it was started again, or a predecessor may have asked for it.
     Maybe,
@@ -45,20 +46,20 @@ pub(super) fn pausing(unknown: Unknown, longest: u64, now: MonoTime) -> Pausing 
     }
 }
 
-impl Attempt {
+impl Promoting {
     /// Nothing is compared any more. By the server's clock the pause may last a little longer than by this one's.
     pub(super) fn forget_pause(&mut self) {
-        if let Revoke::Paused(pause) = &self.revoke {
-            self.unknown_pause = Unknown::Since(pause.sent);
+        if let Revoke::Paused(pause) = &self.old.revoke {
+            self.old.unknown_pause = Unknown::Since(pause.sent);
         }
-        self.revoke = Revoke::Idle;
+        self.old.revoke = Revoke::Idle;
     }
 
     /// The end of a pause was asked for.
     pub(super) fn resumed(&mut self, refused: bool, now: MonoTime) {
-        self.paused_until = None;
-        self.revoke = Revoke::Idle;
-        self.unknown_pause = match (self.unknown_pause, refused) {
+        self.old.paused_until = None;
+        self.old.revoke = Revoke::Idle;
+        self.old.unknown_pause = match (self.old.unknown_pause, refused) {
             (Unknown::Since(since), true) => Unknown::Stays(since),
             (Unknown::Maybe, true) => Unknown::Stays(now),
             (same @ Unknown::Stays(_), true) => same,

@@ -15,7 +15,7 @@ use crate::data::{AttachRow, Return};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::{InstanceFacts, ReplicationLink, Report};
 use crate::lineage::Kinship;
-use crate::replicated::{Plan, PlanCause, PlanOutcome};
+use crate::replicated::{Plan, PlanOutcome};
 use crate::settle::{is_followed, settled_at};
 use crate::time::MonoTime;
 
@@ -137,12 +137,12 @@ impl GroupsCore {
         };
         let patience = self.reconf_timeout_ms;
         let counted = soft.work.counted_loss(plan.failover_epoch);
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.reconfiguring() else {
             return;
         };
-        let switched_since = *attempt.switched_since.get_or_insert(scene.now);
+        let switched_since = attempt.since;
         let loss = counted.or(attempt.loss_bound_bytes);
-        let handed_over = plan.cause == PlanCause::Coordinated && attempt.was_handed_over();
+        let handed_over = attempt.was_handed_over;
         let needs = needs(soft, scene);
         announce_all(soft, scene, &needs, patience, effects);
         let releasing = handed_over && self.release(scene, plan, effects);

@@ -25,9 +25,9 @@
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 
-use super::attempt::Attempt;
 use super::drive::{OFFSET_POLL_MS, close};
 use super::pausing::{Pausing, Unknown, pausing};
+use super::promoting::Promoting;
 use super::types::Operation;
 use super::work::{Scene, wake_at};
 use crate::data::Attachment;
@@ -55,9 +55,10 @@ const LOOK_PATIENCE_MS: u64 = 3_000;
 pub(super) const ASK_AGAIN_MS: u64 = 100;
 
 /// How far the revocation is.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum Revoke {
     /// Writes are not held back.
+    #[default]
     Idle,
     /// The server has no such command, or denies it to us.
     NoPause,
@@ -125,20 +126,20 @@ impl GroupsCore {
         };
         let reachable = old_master(soft, plan).is_some_and(|f| f.is_reachable(scene.now, MASTER_PATIENCE_MS));
         let is_answered = !soft.work.on_the_way.contains_key(&plan.old_address);
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return true;
         };
-        if attempt.recut.contains(&plan.old_address) && reachable {
+        if attempt.tenure.recut.contains(&plan.old_address) && reachable {
             return self.cut_former_executor(scene, plan, &plan.old_address, effects);
         }
-        let promoted = attempt.promoted_at.is_some();
+        let promoted = attempt.target.promoted_at.is_some();
         if attempt.has_branched_off(replica) {
             // Nothing will bring them together.
             attempt.give_up_comparison(plan);
             wake_at(soft, scene.now);
             return true;
         }
-        let pause = match &attempt.revoke {
+        let pause = match &attempt.old.revoke {
             Revoke::Blind => return false,
             Revoke::Idle | Revoke::NoPause if !is_answered => return true,
             Revoke::Idle | Revoke::NoPause if !reachable => return false,
@@ -146,7 +147,7 @@ impl GroupsCore {
             Revoke::NoPause => return self.step_down(scene, plan, effects),
             Revoke::Paused(pause) => pause,
         };
-        let (compared, stepped) = (pause.equal.as_ref() == Some(replica), attempt.stepped_down);
+        let (compared, stepped) = (pause.equal.as_ref() == Some(replica), attempt.old.stepped_down);
         let until = pause.until(if promoted || compared {
             TRUSTED
         } else {
@@ -163,7 +164,7 @@ impl GroupsCore {
             // It was, or another was: worth another pause, once this one is over.
             let (again, over) = (promoted || pause.equal.is_some(), pause.over());
             if may_lose(plan) {
-                attempt.revoke = Revoke::Blind;
+                attempt.old.revoke = Revoke::Blind;
             } else if stepped || !again {
                 attempt.way_back = Some(PlanOutcome::RevokeTimeout);
             } else if scene.now >= over {
@@ -188,12 +189,12 @@ impl GroupsCore {
     /// somebody else's server. It follows that one after the switch, like the others. Always to be waited for.
     fn step_down(&mut self, scene: &Scene<'_>, plan: &Plan, effects: &mut Vec<GroupsEffect>) -> bool {
         if !self.cut_former_executor(scene, plan, &plan.old_address, effects) {
-            let not_after = self.attempt(scene.name).and_then(Attempt::may_order_until);
+            let not_after = self.promoting(scene.name).and_then(Promoting::may_order_until);
             let itself = plan.old_address.clone();
             let order = (Operation::StepDown { itself }, not_after);
             let sent = self.execute_until(scene, &plan.old_address, order, effects);
-            if let Some(attempt) = self.attempt_mut(scene.name) {
-                attempt.may_have_stepped |= sent;
+            if let Some(attempt) = self.promoting_mut(scene.name) {
+                attempt.old.may_have_stepped |= sent;
             }
         }
         if let Some(soft) = self.groups.get_mut(scene.name) {
@@ -203,15 +204,15 @@ impl GroupsCore {
     }
 
     fn pause(&mut self, scene: &Scene<'_>, plan: &Plan, effects: &mut Vec<GroupsEffect>) -> bool {
-        let Some(attempt) = self.attempt_mut(scene.name) else {
+        let Some(attempt) = self.promoting_mut(scene.name) else {
             return true;
         };
-        let limit = if attempt.promoted_at.is_some() {
+        let limit = if attempt.target.promoted_at.is_some() {
             MAX_PAUSES_PROMOTED
         } else {
             MAX_PAUSES
         };
-        if attempt.pauses >= limit {
+        if attempt.old.pauses >= limit {
             attempt.way_back = Some(PlanOutcome::RevokeTimeout);
             if let Some(soft) = self.groups.get_mut(scene.name) {
                 wake_at(soft, scene.now);
@@ -225,11 +226,7 @@ impl GroupsCore {
             return true;
         };
         let longest = PAUSE_MS.min(scene.group.options.failover_timeout_ms);
-        let unknown = soft
-            .work
-            .attempt
-            .as_ref()
-            .map_or(Unknown::No, |a| a.unknown_pause);
+        let unknown = soft.work.promoting().map_or(Unknown::No, |a| a.old.unknown_pause);
         let ms = match pausing(unknown, longest, scene.now) {
             Pausing::For(ms) => ms,
             Pausing::EndFirst => {
@@ -242,9 +239,9 @@ impl GroupsCore {
             }
         };
         if self.execute(scene, &plan.old_address, Operation::PauseWrites { ms }, effects) {
-            if let Some(attempt) = self.attempt_mut(scene.name) {
-                attempt.pauses = attempt.pauses.saturating_add(1);
-                attempt.paused_until = Some(scene.now.plus(ms));
+            if let Some(attempt) = self.promoting_mut(scene.name) {
+                attempt.old.pauses = attempt.old.pauses.saturating_add(1);
+                attempt.old.paused_until = Some(scene.now.plus(ms));
             }
         }
         true
@@ -260,14 +257,14 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
-        if let Some(not_before) = attempt.not_before.filter(|t| *t > scene.now) {
+        if let Some(not_before) = attempt.backoff.not_before.filter(|t| *t > scene.now) {
             return wake_at(soft, not_before);
         }
-        attempt.not_before = Some(scene.now.plus(OFFSET_POLL_MS));
-        let attempt_stepped = attempt.stepped_down;
+        attempt.backoff.not_before = Some(scene.now.plus(OFFSET_POLL_MS));
+        let attempt_stepped = attempt.old.stepped_down;
         wake_at(soft, scene.now.plus(OFFSET_POLL_MS));
         // ROLE is shorter, but says nothing of a replica whose master is one.
         let question = match promoted || attempt_stepped {
@@ -294,50 +291,50 @@ impl GroupsCore {
         let master_is_down = !answering && master.is_none_or(|f| f.sdown_since.is_some());
         let reachable = master.is_some_and(|f| f.is_reachable(scene.now, MASTER_PATIENCE_MS));
         wake_at(soft, scene.now.plus(ASK_AGAIN_MS));
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
-        if attempt.switch_proposed {
+        if attempt.target.switch_proposed {
             // Whatever was proposed under this generation is void from then on.
             self.propose(scene, renewed(scene, plan), effects);
             return;
         }
         if let Some(instance) = to_be_cut(attempt, plan, replica, answering) {
-            if attempt.not_before.is_none_or(|t| t <= scene.now) {
+            if attempt.backoff.not_before.is_none_or(|t| t <= scene.now) {
                 self.cut_former_executor(scene, plan, instance, effects);
             }
             return;
         }
-        if (attempt.stepped_down || attempt.may_have_stepped) && answering {
+        if (attempt.old.stepped_down || attempt.old.may_have_stepped) && answering {
             self.execute(scene, &plan.old_address, Operation::StepUp, effects);
             return;
         }
-        if attempt.paused_until.is_some_and(|until| until > scene.now) && reachable {
+        if attempt.old.paused_until.is_some_and(|until| until > scene.now) && reachable {
             self.execute(scene, &plan.old_address, Operation::ResumeWrites, effects);
             return;
         }
-        if master_is_down && (attempt.promoted_at.is_some() || attempt.is_unresolved) {
+        if master_is_down && (attempt.target.promoted_at.is_some() || attempt.target.is_unresolved) {
             // There is nobody to go back to.
             attempt.begin_again(scene.now);
             return;
         }
-        if let Some(not_before) = attempt.not_before.filter(|t| *t > scene.now) {
+        if let Some(not_before) = attempt.backoff.not_before.filter(|t| *t > scene.now) {
             return wake_at(soft, not_before);
         }
-        attempt.not_before = Some(scene.now.plus(ASK_AGAIN_MS));
+        attempt.backoff.not_before = Some(scene.now.plus(ASK_AGAIN_MS));
         // Nor may a promotion arrive later that a predecessor sent.
         if self.cut_former_executor(scene, plan, replica, effects) {
             return;
         }
-        let Some(attempt) = self.attempt_mut(scene.name) else {
+        let Some(attempt) = self.promoting_mut(scene.name) else {
             return;
         };
-        if attempt.promoted_at.is_some() && !attempt.is_left {
+        if attempt.target.promoted_at.is_some() && !attempt.target.is_left {
             self.take_back(scene, plan, replica, effects);
-        } else if attempt.is_unresolved && !attempt.is_left {
+        } else if attempt.target.is_unresolved && !attempt.target.is_left {
             self.execute(scene, replica, Operation::ReadRole, effects);
         } else {
-            attempt.not_before = None;
+            attempt.backoff.not_before = None;
             let command = close(scene, plan, outcome.clone(), None);
             self.propose(scene, command, effects);
         }
@@ -356,10 +353,10 @@ impl GroupsCore {
             return;
         };
         let attachment = scene.room(soft).attach(replica).0;
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
-        let since = *attempt.taking_back_since.get_or_insert(scene.now);
+        let since = *attempt.target.taking_back_since.get_or_insert(scene.now);
         match attachment {
             Attachment::Do | Attachment::DoWithLoss => {
                 let master = plan.old_address.clone();
@@ -369,8 +366,8 @@ impl GroupsCore {
                 self.execute(scene, replica, Operation::ReadAll, effects);
             }
             _ => {
-                attempt.is_left = true;
-                attempt.not_before = None;
+                attempt.target.is_left = true;
+                attempt.backoff.not_before = None;
                 wake_at(soft, scene.now);
             }
         }
@@ -379,22 +376,22 @@ impl GroupsCore {
 
 /// Whose connections a predecessor of this executor may still use.
 fn to_be_cut<'a>(
-    attempt: &Attempt,
+    attempt: &Promoting,
     plan: &'a Plan,
     replica: &'a HostPort,
     master_answers: bool,
 ) -> Option<&'a HostPort> {
-    let is_to_be = |server: &&HostPort| attempt.recut.contains(*server);
+    let is_to_be = |server: &&HostPort| attempt.tenure.recut.contains(*server);
     let master = Some(&plan.old_address).filter(|_| master_answers);
     master.filter(is_to_be).or(Some(replica).filter(is_to_be))
 }
 
-impl Attempt {
+impl Promoting {
     /// What the old master had and this replica lacks, in bytes; `None` = not compared.
     pub(super) fn compared_loss(&self, replica: &HostPort) -> Option<u64> {
-        match &self.revoke {
-            Revoke::Paused(pause) if self.stepped_down && pause.equal.as_ref() == Some(replica) => {
-                self.written_late
+        match &self.old.revoke {
+            Revoke::Paused(pause) if self.old.stepped_down && pause.equal.as_ref() == Some(replica) => {
+                self.old.written_late
             }
             _ => None,
         }
@@ -402,44 +399,44 @@ impl Attempt {
 
     /// Whether this replica was seen to have all that the master has, and will have.
     pub(super) fn is_compared_with(&self, replica: &HostPort) -> bool {
-        matches!(&self.revoke, Revoke::Paused(pause) if pause.equal.as_ref() == Some(replica))
+        matches!(&self.old.revoke, Revoke::Paused(pause) if pause.equal.as_ref() == Some(replica))
     }
 
     /// Whether the paused master has writes that this replica, a master by now, does not have.
     fn has_branched_off(&self, replica: &HostPort) -> bool {
-        let is_paused = matches!(self.revoke, Revoke::Paused(_));
-        is_paused && self.has_branched_off && !self.is_compared_with(replica)
+        let is_paused = matches!(self.old.revoke, Revoke::Paused(_));
+        is_paused && self.target.has_branched_off && !self.is_compared_with(replica)
     }
 
     fn give_up_comparison(&mut self, plan: &Plan) {
         match may_lose(plan) {
-            true => self.revoke = Revoke::Blind,
+            true => self.old.revoke = Revoke::Blind,
             false => self.way_back = Some(PlanOutcome::RevokeTimeout),
         }
     }
 
     /// Until when an order may be sent that rests on a pause; `None` = on none.
     pub(super) fn may_order_until(&self) -> Option<MonoTime> {
-        match &self.revoke {
-            Revoke::Paused(pause) if !self.stepped_down => Some(pause.until(TRUSTED)),
+        match &self.old.revoke {
+            Revoke::Paused(pause) if !self.old.stepped_down => Some(pause.until(TRUSTED)),
             _ => None,
         }
     }
 
     /// Where the master's stream ended when it became a replica.
     pub(super) fn note_step_down(&mut self, report: Option<&InstanceReport>, sent: MonoTime) {
-        self.stepped_down = true;
+        self.old.stepped_down = true;
         let offset = report.and_then(|r| r.master_repl_offset);
         let offset = offset.and_then(|o| u64::try_from(o).ok());
-        match (&self.revoke, offset) {
+        match (&self.old.revoke, offset) {
             // Zero, but for an order that was on its way for longer than the pause.
             (Revoke::Paused(pause), Some(offset)) => {
-                self.written_late = Some(offset.saturating_sub(pause.offset));
+                self.old.written_late = Some(offset.saturating_sub(pause.offset));
             }
-            (Revoke::Paused(_), None) => self.written_late = None,
+            (Revoke::Paused(_), None) => self.old.written_late = None,
             (_, Some(offset)) => {
-                self.written_late = Some(0);
-                self.revoke = Revoke::Paused(Pause {
+                self.old.written_late = Some(0);
+                self.old.revoke = Revoke::Paused(Pause {
                     sent,
                     answered: sent,
                     ms: PAUSE_MS,
@@ -448,21 +445,18 @@ impl Attempt {
                     equal: None,
                 });
             }
-            (_, None) => self.revoke = Revoke::Blind,
+            (_, None) => self.old.revoke = Revoke::Blind,
         }
     }
 
     /// The same plan under other circumstances, with its whole time.
     pub(super) fn begin_again(&mut self, now: MonoTime) {
         self.way_back = None;
-        self.has_branched_off = false;
-        self.is_left = false;
-        self.taking_back_since = None;
+        self.target.has_branched_off = false;
+        self.target.is_left = false;
+        self.target.taking_back_since = None;
         self.forget_pause();
-        self.started = now;
-        self.tries = 0;
-        self.first_failure = None;
-        self.not_before = None;
+        self.restart_clock(now);
     }
 }
 

@@ -4,9 +4,9 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::attempt::Attempt;
 use super::drive::offset_of;
 use super::pausing::Unknown;
+use super::promoting::Promoting;
 use super::revoke::{Pause, Revoke};
 use super::types::{Operation, OperationResult};
 use crate::replicated::PlanOutcome;
@@ -14,7 +14,7 @@ use crate::time::MonoTime;
 
 /// Takes the result of an operation of the revocation. `replica` is the chosen one.
 pub(super) fn advance(
-    attempt: &mut Attempt,
+    attempt: &mut Promoting,
     replica: Option<&HostPort>,
     (what, result): (&Operation, &OperationResult),
     (sent, now): (MonoTime, MonoTime),
@@ -31,31 +31,31 @@ pub(super) fn advance(
         }
         // One that cannot be demoted must not get a second master beside it.
         (Operation::StepDown { .. }, OperationResult::Denied(_) | OperationResult::Unreachable(_)) => {
-            attempt.may_have_stepped = false;
+            attempt.old.may_have_stepped = false;
         }
         (Operation::StepDown { .. }, OperationResult::Refused(_)) => {
-            attempt.may_have_stepped = false;
+            attempt.old.may_have_stepped = false;
             attempt.way_back = Some(PlanOutcome::RevokeTimeout);
         }
         (Operation::StepUp, OperationResult::Done { role, .. }) => {
             if matches!(role, Some(RoleReport::Master { .. })) {
-                (attempt.stepped_down, attempt.may_have_stepped) = (false, false);
-                attempt.revoke = Revoke::Idle;
+                (attempt.old.stepped_down, attempt.old.may_have_stepped) = (false, false);
+                attempt.old.revoke = Revoke::Idle;
             }
         }
         (Operation::TakeBack { .. }, OperationResult::Done { role, .. }) => {
             if matches!(role, Some(RoleReport::Replica { .. })) {
-                attempt.promoted_at = None;
-                attempt.is_unresolved = false;
-                attempt.not_before = None;
+                attempt.target.promoted_at = None;
+                attempt.target.is_unresolved = false;
+                attempt.backoff.not_before = None;
                 // What was seen of it before does not count.
-                attempt.target = replica.map(|replica| (replica.clone(), sent));
+                attempt.target.since = sent;
             }
         }
         (Operation::TakeBack { .. }, OperationResult::Refused(_)) => {
             // What a master is that should be none is put right between plans, too.
-            attempt.promoted_at = None;
-            attempt.is_unresolved = false;
+            attempt.target.promoted_at = None;
+            attempt.target.is_unresolved = false;
         }
         (Operation::ReadRole | Operation::ReadReplication, OperationResult::Done { role, report }) => {
             looked(attempt, replica, (role.as_ref(), report.as_deref()), wall);
@@ -66,7 +66,7 @@ pub(super) fn advance(
 
 /// The answer to CLIENT PAUSE, with what the server says about its stream.
 fn paused(
-    attempt: &mut Attempt,
+    attempt: &mut Promoting,
     result: &OperationResult,
     ms: u64,
     (sent, now): (MonoTime, MonoTime),
@@ -83,10 +83,10 @@ fn paused(
         }
         OperationResult::Done { report, .. } => {
             let offset = report.as_ref().and_then(|r| r.master_repl_offset);
-            attempt.unknown_pause = Unknown::No;
-            attempt.revoked_at = Some(wall);
-            attempt.paused_until = Some(now.plus(ms));
-            attempt.revoke = match offset.and_then(|o| u64::try_from(o).ok()) {
+            attempt.old.unknown_pause = Unknown::No;
+            attempt.old.revoked_at = Some(wall);
+            attempt.old.paused_until = Some(now.plus(ms));
+            attempt.old.revoke = match offset.and_then(|o| u64::try_from(o).ok()) {
                 Some(offset) => Revoke::Paused(Pause {
                     sent,
                     answered: now,
@@ -99,15 +99,15 @@ fn paused(
             };
         }
         OperationResult::Refused(_) => {
-            attempt.paused_until = None;
-            attempt.revoke = Revoke::NoPause;
+            attempt.old.paused_until = None;
+            attempt.old.revoke = Revoke::NoPause;
         }
         OperationResult::Denied(_) | OperationResult::Unreachable(_) => {
-            attempt.pauses = attempt.pauses.saturating_sub(1);
-            attempt.paused_until = None;
+            attempt.old.pauses = attempt.old.pauses.saturating_sub(1);
+            attempt.old.paused_until = None;
         }
-        OperationResult::Unanswered(_) if attempt.unknown_pause == Unknown::No => {
-            attempt.unknown_pause = Unknown::Since(sent);
+        OperationResult::Unanswered(_) if attempt.old.unknown_pause == Unknown::No => {
+            attempt.old.unknown_pause = Unknown::Since(sent);
         }
         OperationResult::Unanswered(_) | OperationResult::Unfit(_) => {}
     }
@@ -115,7 +115,7 @@ fn paused(
 
 /// What the chosen replica says about itself.
 fn looked(
-    attempt: &mut Attempt,
+    attempt: &mut Promoting,
     replica: Option<&HostPort>,
     (role, report): (Option<&RoleReport>, Option<&InstanceReport>),
     wall: WallTime,
@@ -125,14 +125,14 @@ fn looked(
     let is_replica =
         matches!(role, Some(RoleReport::Replica { .. })) || by_info == Some(ReportedRole::Replica);
     if is_replica {
-        attempt.promoted_at = None;
-        attempt.is_unresolved = false;
+        attempt.target.promoted_at = None;
+        attempt.target.is_unresolved = false;
     }
     // Where nothing is compared or taken back, who it is decides as well: its monitor knows.
-    if is_master && (attempt.way_back.is_some() || matches!(attempt.revoke, Revoke::Paused(_))) {
-        attempt.promoted_at = attempt.promoted_at.or(Some(wall));
+    if is_master && (attempt.way_back.is_some() || matches!(attempt.old.revoke, Revoke::Paused(_))) {
+        attempt.target.promoted_at = attempt.target.promoted_at.or(Some(wall));
     }
-    let Revoke::Paused(pause) = &mut attempt.revoke else {
+    let Revoke::Paused(pause) = &mut attempt.old.revoke else {
         return;
     };
     let has_all = match is_master {
@@ -141,11 +141,11 @@ fn looked(
     };
     if has_all {
         pause.equal = replica.cloned();
-        attempt.not_before = None;
+        attempt.backoff.not_before = None;
     } else if is_master && report.is_some_and(|r| r.second_repl_offset.is_some()) {
         // The master went on after it had branched off.
-        attempt.has_branched_off = true;
-        attempt.not_before = None;
+        attempt.target.has_branched_off = true;
+        attempt.backoff.not_before = None;
     }
 }
 

@@ -6,9 +6,9 @@
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
-use super::attempt::Attempt;
 use super::inquire::may_choose;
 use super::pausing::Unknown;
+use super::promoting::Promoting;
 use super::revoke::ASK_AGAIN_MS;
 use super::types::Operation;
 use super::work::{Scene, wake_at};
@@ -43,12 +43,12 @@ impl GroupsCore {
         effects: &mut Vec<GroupsEffect>,
     ) -> bool {
         let Some(attempt) = self
-            .attempt(scene.name)
+            .promoting(scene.name)
             .filter(|a| a.is_open() && !a.is_compared_with(replica))
         else {
             return false;
         };
-        let started = attempt.started;
+        let started = attempt.tenure.started;
         let mut chosen = plan
             .timeline
             .iter()
@@ -70,8 +70,8 @@ impl GroupsCore {
         let mut refused = selection.refused.iter().filter(|r| r.replica == *replica);
         let refused = refused.next().map(|r| r.reason);
         if refused.is_some_and(is_another) {
-            if let Some(attempt) = self.attempt_mut(scene.name) {
-                attempt.is_unfit = true;
+            if let Some(attempt) = self.promoting_mut(scene.name) {
+                attempt.target.is_unfit = true;
             }
             // It is given up there.
             self.give_up(scene, plan, replica, effects);
@@ -106,7 +106,7 @@ impl GroupsCore {
     ) -> bool {
         let facts = self.groups.get(scene.name).and_then(|g| g.instances.get(replica));
         let is_master = facts.is_some_and(|f| f.role() == Some(ReportedRole::Master));
-        let is_unresolved = !is_master && self.attempt(scene.name).is_some_and(|a| !a.is_open());
+        let is_unresolved = !is_master && self.promoting(scene.name).is_some_and(|a| !a.is_open());
         if is_unresolved {
             self.execute(scene, replica, Operation::ReadRole, effects);
             if let Some(soft) = self.groups.get_mut(scene.name) {
@@ -117,10 +117,10 @@ impl GroupsCore {
     }
 }
 
-impl Attempt {
+impl Promoting {
     /// Whether the chosen replica has no order yet that may be carried out: this node saw the plan being opened and sent nothing, or
     /// what was sent came to nothing. A promoted server has an id that nobody knows, so it looks like a stranger for a moment.
     pub(super) fn is_open(&self) -> bool {
-        !self.is_unresolved || self.unknown_pause == Unknown::No && !self.waiting_announced
+        !self.target.is_unresolved || self.old.unknown_pause == Unknown::No && !self.waiting_announced
     }
 }

@@ -22,7 +22,7 @@ impl GroupsCore {
             return;
         };
         let loss = scene.room(soft).loss_bound(&plan.old_address, replica);
-        let Some(attempt) = soft.work.attempt.as_mut() else {
+        let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
         if plan.cause.revokes() {
@@ -31,8 +31,8 @@ impl GroupsCore {
             attempt.loss_bound_bytes = loss;
         }
         let steps = [
-            (Step::Revoked, attempt.revoked_at),
-            (Step::Promoted, attempt.promoted_at),
+            (Step::Revoked, attempt.old.revoked_at),
+            (Step::Promoted, attempt.target.promoted_at),
         ];
         let steps = steps
             .into_iter()
@@ -41,8 +41,8 @@ impl GroupsCore {
         let conclusion = switch_to(soft, scene, replica, steps);
         let command = conclude(scene, plan, conclusion);
         if self.propose(scene, command, effects) {
-            if let Some(attempt) = self.attempt_mut(scene.name) {
-                attempt.switch_proposed = true;
+            if let Some(attempt) = self.promoting_mut(scene.name) {
+                attempt.target.switch_proposed = true;
             }
         }
     }
@@ -69,7 +69,10 @@ fn switch_to(
         return Conclusion::Switch { address, steps };
     };
     // Since its promotion it has an id of its own, which its monitor may not have heard of yet.
-    let news = soft.work.attempt.as_ref().and_then(|a| a.promoted_shows.as_ref());
+    let news = soft
+        .work
+        .promoting()
+        .and_then(|a| a.target.promoted_shows.as_ref());
     let mut shown = Shown::clone(shown);
     if let Some(news) = news.filter(|_| shown.role != ReportedRole::Master) {
         shown.update(news, None, scene.now);

@@ -135,6 +135,16 @@ pub enum OperationResult {
     Denied(String),
 }
 
+impl OperationResult {
+    /// The server itself said it, whether yes or no.
+    pub(super) fn is_answer(&self) -> bool {
+        match self {
+            Self::Done { .. } | Self::Refused(_) | Self::Unfit(_) => true,
+            Self::Unreachable(_) | Self::Unanswered(_) | Self::Denied(_) => false,
+        }
+    }
+}
+
 /// What must still be true of the applied state when the operation is sent, and when its result is taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guard {

@@ -31,7 +31,7 @@ impl GroupsCore {
             return false;
         };
         if !is_well {
-            let attempt = soft.work.attempt.as_mut();
+            let attempt = soft.work.promoting_mut();
             if let Some(attempt) = attempt.filter(|a| a.way_back == Some(PlanOutcome::MasterReturned)) {
                 attempt.begin_again(scene.now);
             }
@@ -49,7 +49,7 @@ impl GroupsCore {
                 self.propose(scene, command, effects);
             }
             (_, Some(replica)) if may_undo(scene, soft, plan) => {
-                if let Some(attempt) = soft.work.attempt.as_mut() {
+                if let Some(attempt) = soft.work.promoting_mut() {
                     attempt.way_back = Some(outcome.clone());
                 }
                 self.go_back(scene, plan, replica, &outcome, effects);
@@ -139,7 +139,7 @@ fn may_undo(scene: &Scene<'_>, soft: &GroupSoft, plan: &Plan) -> bool {
     let serves = |f: &InstanceFacts| {
         f.is_reachable(scene.now, MASTER_PATIENCE_MS) && f.role() == Some(ReportedRole::Master)
     };
-    let is_proposed = soft.work.attempt.as_ref().is_none_or(|a| a.switch_proposed);
+    let is_proposed = soft.work.promoting().is_none_or(|a| a.target.switch_proposed);
     !is_proposed && master.is_some_and(serves) && scene.room(soft).is_recorded_process(&plan.old_address)
 }
 
@@ -148,15 +148,15 @@ fn is_promoted(soft: &GroupSoft, plan: &Plan) -> Option<bool> {
     let Phase::Chosen { replica } = &plan.phase else {
         return Some(false);
     };
-    let attempt = soft.work.attempt.as_ref()?;
-    if attempt.waiting_announced || attempt.promoted_at.is_some() {
+    let attempt = soft.work.promoting()?;
+    if attempt.waiting_announced || attempt.target.promoted_at.is_some() {
         return Some(true);
     }
-    if attempt.unknown_pause == Unknown::No {
+    if attempt.old.unknown_pause == Unknown::No {
         return Some(false);
     }
     // The order of this node before it was started again would have been carried out by now.
     let report = soft.instances.get(replica)?.report.as_ref();
-    let report = report.filter(|r| r.at > attempt.started)?;
+    let report = report.filter(|r| r.at > attempt.tenure.started)?;
     Some(report.role == ReportedRole::Master)
 }

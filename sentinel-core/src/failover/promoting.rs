@@ -1,0 +1,155 @@
+//! What the executor remembers between the choice and the switch: of the chosen replica, and of the master that it is to replace.
+
+use sentinel_proto::info::InstanceReport;
+use sentinel_proto::types::{HostPort, WallTime};
+
+use super::attempt::{Releases, Tenure};
+use super::coordinated::Handover;
+use super::pausing::Unknown;
+use super::revoke::Revoke;
+use crate::replicated::{Plan, PlanCause, PlanOutcome};
+use crate::time::MonoTime;
+
+/// See the module's description.
+#[derive(Debug, Clone)]
+pub(super) struct Promoting {
+    pub(super) tenure: Tenure,
+    pub(super) target: Target,
+    pub(super) old: OldMaster,
+    pub(super) backoff: Backoff,
+    /// The plan is to end like this, once everything is as it was.
+    pub(super) way_back: Option<PlanOutcome>,
+    pub(super) is_coordinated: bool,
+    pub(super) handover: Handover,
+    pub(super) releases: Releases,
+    pub(super) waiting_announced: bool,
+    pub(super) loss_bound_bytes: Option<u64>,
+    replica: HostPort,
+}
+
+/// The chosen replica. Nothing of it is true of the next one.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Target {
+    /// What was seen of it before does not count.
+    pub(super) since: MonoTime,
+    /// It is not what was chosen any more.
+    pub(super) is_unfit: bool,
+    /// It refused the promotion.
+    pub(super) is_refused: bool,
+    /// A promotion may be on its way, or done, without an answer: the plan must not be closed.
+    pub(super) is_unresolved: bool,
+    /// The same, before the promotion that is on its way was sent.
+    pub(super) before_promotion: bool,
+    /// ROLE said master after the promotion was sent, at this wall time.
+    pub(super) promoted_at: Option<WallTime>,
+    /// What it showed of its stream right after that.
+    pub(super) promoted_shows: Option<Box<InstanceReport>>,
+    /// It is a master by now, and the old one has writes that it does not have.
+    pub(super) has_branched_off: bool,
+    /// Since when it is to be made a replica again.
+    pub(super) taking_back_since: Option<MonoTime>,
+    /// It stays a master, for what it holds.
+    pub(super) is_left: bool,
+    /// A switch to it may be committed at any time.
+    pub(super) switch_proposed: bool,
+}
+
+/// A master that can still be reached: see [`super::revoke`].
+#[derive(Debug, Clone, Default)]
+pub(super) struct OldMaster {
+    pub(super) revoke: Revoke,
+    pub(super) revoked_at: Option<WallTime>,
+    /// Pauses of writes that were asked for.
+    pub(super) pauses: u32,
+    pub(super) unknown_pause: Unknown,
+    /// It may hold writes back until then, as far as this node asked for it.
+    pub(super) paused_until: Option<MonoTime>,
+    /// It was told to be a replica.
+    pub(super) may_have_stepped: bool,
+    /// It is one, and takes no writes.
+    pub(super) stepped_down: bool,
+    /// What it took after it had been compared, in bytes; `None` = not known.
+    pub(super) written_late: Option<u64>,
+    /// The id of the stream that it hands over.
+    pub(super) handed_id: Option<String>,
+}
+
+/// When the next order may be given.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Backoff {
+    tries: u32,
+    pub(super) first_failure: Option<MonoTime>,
+    pub(super) not_before: Option<MonoTime>,
+}
+
+impl Backoff {
+    /// 0.1 s doubling to 5 s.
+    pub(super) fn retry(&mut self, now: MonoTime) {
+        let pause = 100u64.saturating_mul(1 << self.tries.min(6)).min(5_000);
+        self.tries = self.tries.saturating_add(1);
+        self.not_before = Some(now.plus(pause));
+    }
+
+    /// The same, and it counts against the replica.
+    pub(super) fn fail(&mut self, now: MonoTime) {
+        self.first_failure = self.first_failure.or(Some(now));
+        self.retry(now);
+    }
+}
+
+impl Promoting {
+    /// The choice was applied just now: nobody has sent anything.
+    pub(super) fn new(
+        tenure: Tenure,
+        unknown_pause: Unknown,
+        plan: &Plan,
+        replica: &HostPort,
+        now: MonoTime,
+    ) -> Self {
+        Self {
+            tenure,
+            target: Target {
+                since: now,
+                ..Target::default()
+            },
+            old: OldMaster {
+                unknown_pause,
+                ..OldMaster::default()
+            },
+            backoff: Backoff::default(),
+            way_back: None,
+            is_coordinated: plan.cause == PlanCause::Coordinated,
+            handover: Handover::Idle,
+            releases: Releases::default(),
+            waiting_announced: false,
+            loss_bound_bytes: None,
+            replica: replica.clone(),
+        }
+    }
+
+    /// A former executor, or this node before it was started again, may have sent any order.
+    pub(super) fn inherited(mut self) -> Self {
+        self.target.is_unresolved = true;
+        self.handover = Handover::Look { refused: false };
+        self
+    }
+
+    /// The plan names this replica, which may be another one than before.
+    pub(super) fn turn_to(&mut self, replica: &HostPort, now: MonoTime) {
+        if self.replica != *replica {
+            self.replica = replica.clone();
+            self.target = Target {
+                since: now,
+                ..Target::default()
+            };
+            self.backoff = Backoff::default();
+            self.way_back = None;
+        }
+    }
+
+    /// It has all of failover-timeout once more.
+    pub(super) fn restart_clock(&mut self, now: MonoTime) {
+        self.tenure.started = now;
+        self.backoff = Backoff::default();
+    }
+}
