@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::actors::gateway::{Gateway, GatewayPorts};
-use crate::actors::messages::{EventSink, StateApplied, ToQuorum, ToSupervisor};
+use crate::actors::messages::{EventSink, StateApplied, ToQuorum, ToSupervisor, Tuned};
 use crate::actors::monitor::{KillScriptPort, MonitorPorts};
 use crate::actors::peers::{PeerNews, PeersActor, PeersPorts};
 use crate::actors::quorum::{AskFailover, ExecutePort, ProposePort, Quorum, QuorumPorts};
@@ -21,6 +21,7 @@ use crate::actors::why::{self, AskWhy, WhyPort};
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::peers::Peers;
+use crate::read::tuning::Tuning;
 use crate::read::view::NodeView;
 use crate::scripts::ReconfigSink;
 use crate::service::supervise::Pulse;
@@ -147,6 +148,14 @@ fn announce(supervisor: &Recipient<StateApplied>, recovered: &Arc<State>) {
     });
 }
 
+async fn tell_times(tuning: Arc<Tuning>, actor: Recipient<Tuned>) {
+    let mut changes = tuning.changes();
+    while changes.changed().await.is_ok() {
+        // An actor that has ended needs no more news.
+        let _ = actor.send(Tuned(tuning.groups(), tuning.periods())).await;
+    }
+}
+
 type Inboxes = (
     Recipient<ToQuorum>,
     (Recipient<AskFailover>, Recipient<AskWhy>),
@@ -176,8 +185,9 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
             quorum: quorum.clone().recipient(),
             events: Arc::clone(&parts.events),
             kill_script: Arc::clone(&parts.kill_script),
-            view: Arc::clone(&view),
+            names: view.names.clone(),
         };
+        actix::spawn(tell_times(Arc::clone(&view.tuning), quorum.clone().recipient()));
         let questions = (quorum.clone().recipient(), quorum.clone().recipient());
         inner = Some((ports.quorum.clone(), questions));
         let links = quorum.recipient();

@@ -135,7 +135,7 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let patience = self.reconf_timeout_ms;
+        let patience = self.times.reconf_timeout_ms;
         let counted = soft.work.counted_loss(plan.failover_epoch);
         let Some(attempt) = soft.work.reconfiguring() else {
             return;
@@ -182,7 +182,7 @@ impl GroupsCore {
         handed_over: bool,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let patience = self.reconf_timeout_ms;
+        let patience = self.times.reconf_timeout_ms;
         let parallel = usize::try_from(scene.group.options.parallel_syncs)
             .unwrap_or(1)
             .max(1);

@@ -33,7 +33,7 @@ pub struct GroupsCore {
     pub(crate) proposed_epoch: u64,
     pub(crate) attended: Attended,
     pub(crate) tilt: Tilt,
-    pub(crate) reconf_timeout_ms: u64,
+    pub(crate) times: Times,
     pub(crate) armed: BTreeSet<Crash>,
     pub(crate) next_operation: u64,
     refresh_at: MonoTime,
@@ -56,7 +56,7 @@ impl GroupsCore {
             proposed_epoch: 0,
             attended: Attended::default(),
             tilt: Tilt::default(),
-            reconf_timeout_ms: Times::default().reconf_timeout_ms,
+            times: Times::default(),
             armed: BTreeSet::new(),
             next_operation: 1,
             refresh_at: now,
@@ -73,12 +73,6 @@ impl GroupsCore {
     #[must_use]
     pub fn groups(&self) -> &BTreeMap<MasterName, GroupSoft> {
         &self.groups
-    }
-
-    /// Other times, by which the next input is judged already.
-    pub fn set_times(&mut self, times: Times) {
-        self.tilt.set_times(times.tilt);
-        self.reconf_timeout_ms = times.reconf_timeout_ms;
     }
 
     /// Takes one input at `now`; `wall` goes into proposals.
@@ -183,6 +177,10 @@ impl GroupsCore {
             GroupsInput::Arm(crashes) => {
                 self.armed = crashes;
                 Touched::All
+            }
+            GroupsInput::Times(times) => {
+                self.times = times;
+                Touched::None
             }
             GroupsInput::Timer => Touched::Some(self.agenda.due(now)),
         }

@@ -32,7 +32,6 @@ impl Default for TiltTimes {
 
 #[derive(Debug, Default)]
 pub(crate) struct Tilt {
-    times: TiltTimes,
     expected_wake: Option<MonoTime>,
     until: Option<MonoTime>,
 }
@@ -46,10 +45,6 @@ impl Tilt {
         self.until
     }
 
-    pub(super) fn set_times(&mut self, times: TiltTimes) {
-        self.times = times;
-    }
-
     pub(super) fn expect(&mut self, wake: MonoTime) {
         self.expected_wake = Some(wake);
     }
@@ -61,7 +56,7 @@ impl GroupsCore {
         let TiltTimes {
             trigger_ms,
             period_ms,
-        } = self.tilt.times;
+        } = self.times.tilt;
         let late = |expected: MonoTime| now.ms_since(expected) > trigger_ms;
         let was_on = self.tilt.is_on();
         if self.tilt.expected_wake.is_some_and(late) {

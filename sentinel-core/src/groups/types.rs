@@ -67,6 +67,8 @@ pub enum GroupsInput {
     },
     /// Replaces the armed crashes.
     Arm(BTreeSet<Crash>),
+    /// `SENTINEL DEBUG` changed them.
+    Times(Times),
     /// The deadline passed.
     Timer,
 }

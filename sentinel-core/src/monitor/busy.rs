@@ -24,7 +24,7 @@ impl MonitorCore {
     /// When it is to be sent; `None` = not as things are.
     pub(super) fn kill_script_at(&self) -> Option<MonoTime> {
         let is_busy = self.facts.class == EvidenceClass::Busy;
-        let may_be = is_busy && !self.facts.script_kill_sent && !self.in_tilt;
+        let may_be = is_busy && !self.facts.script_kill_sent && !self.conditions().in_tilt;
         let since = self.facts.silent_since.filter(|_| may_be)?;
         let at = since.plus(self.assignment.down_after_ms);
         Some(at.max(self.kill_not_before))

@@ -10,7 +10,6 @@ use sentinel_proto::types::HostPort;
 
 use super::judge::judge;
 use super::links;
-use super::periods::Periods;
 use super::reports::classify;
 use super::told::Told;
 use super::types::{
@@ -20,9 +19,6 @@ use super::unanswered::Unanswered;
 use crate::instance::InstanceFacts;
 use crate::names::Names;
 use crate::time::MonoTime;
-
-/// In TILT no verdict changes; this often is looked whether it is over.
-const TILT_POLL_MS: u64 = 100;
 
 /// After this long the replicas have copied the emptiness: there is nothing left to save.
 const EMPTIED_MS: u64 = 10_000;
@@ -42,8 +38,6 @@ pub struct MonitorCore {
     pub(super) assignment: Assignment,
     /// The role last heard, or given since: as in Sentinel, where a switch makes a new entry.
     role_taken: ReportedRole,
-    pub(super) periods: Periods,
-    pub(super) in_tilt: bool,
     assigned_at: MonoTime,
     pub(super) link: Link,
     pub(super) kill_not_before: MonoTime,
@@ -102,8 +96,6 @@ impl MonitorCore {
             facts,
             role_taken: assignment.role,
             assignment,
-            periods: Periods::default(),
-            in_tilt: false,
             assigned_at: now,
             link: Link::Waiting { retry_at: now },
             kill_not_before: now,
@@ -230,7 +222,7 @@ impl MonitorCore {
             .filter(|_| self.facts.silent_since.is_none())
             .map(|since| since.plus(self.suspicion_ms()));
         let verdict = match self.facts.sdown_since {
-            _ if self.in_tilt => Some(now.plus(TILT_POLL_MS)),
+            _ if self.conditions().in_tilt => None,
             Some(_) => None,
             None => {
                 let judgement = judge(&self.facts, &self.assignment, self.own_delay_ms(), now);
@@ -271,7 +263,11 @@ impl MonitorCore {
         if assignment.role != self.assignment.role {
             self.role_taken = assignment.role;
         }
+        let is_retimed = assignment.conditions.periods != self.conditions().periods;
         self.assignment = assignment;
+        if is_retimed {
+            self.schedule.next_info = self.schedule.next_info.min(now.plus(self.info_period_ms()));
+        }
         if afresh {
             self.assigned_at = now;
             self.facts.sdown_since = None;
@@ -402,7 +398,7 @@ impl MonitorCore {
         if self.schedule.next_info <= now {
             let due = self
                 .info_at
-                .is_none_or(|at| now.ms_since(at) >= self.periods.info_ms);
+                .is_none_or(|at| now.ms_since(at) >= self.conditions().periods.info_ms);
             let stranger = self.facts.origin.is_none();
             // Whether somebody writes to a replica that became a master decides what may be done about it.
             let is_turned = self.assignment.role == ReportedRole::Replica
@@ -430,7 +426,7 @@ impl MonitorCore {
     }
 
     fn judge(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        if self.in_tilt {
+        if self.conditions().in_tilt {
             return;
         }
         let verdict = judge(&self.facts, &self.assignment, self.own_delay_ms(), now);

@@ -26,9 +26,6 @@ pub struct Periods {
     pub info_ms: u64,
     /// Between two probes; shorter ones follow from `down-after-milliseconds`.
     pub probe_ms: u64,
-    /// This node has too much to do ([`crate::overload`]): masters that are well are probed half as often, but
-    /// once a second, and INFO is asked for half as often.
-    pub is_sparing: bool,
 }
 
 impl Default for Periods {
@@ -37,23 +34,25 @@ impl Default for Periods {
         Self {
             info_ms: 10_000,
             probe_ms: MAX_PROBE_PERIOD_MS,
-            is_sparing: false,
         }
     }
 }
 
-impl MonitorCore {
-    /// Longer or shorter gaps, from now on.
-    pub fn set_periods(&mut self, periods: Periods, now: MonoTime) {
-        if self.periods != periods {
-            self.periods = periods;
-            self.schedule.next_info = self.schedule.next_info.min(now.plus(self.info_period_ms()));
-        }
-    }
-
+/// How this node is, whatever the instance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Conditions {
+    /// How often to ask.
+    pub periods: Periods,
     /// In TILT nothing becomes, or ceases to be, subjectively down.
-    pub fn set_tilt(&mut self, in_tilt: bool) {
-        self.in_tilt = in_tilt;
+    pub in_tilt: bool,
+    /// This node has too much to do ([`crate::overload`]): masters that are well are probed half as often, but
+    /// once a second, and INFO is asked for half as often.
+    pub is_overloaded: bool,
+}
+
+impl MonitorCore {
+    pub(super) fn conditions(&self) -> &Conditions {
+        &self.assignment.conditions
     }
 
     pub(super) fn is_attentive(&self) -> bool {
@@ -67,11 +66,13 @@ impl MonitorCore {
             // As in Sentinel. Nobody waits for the verdict on a replica: once its master is suspect it is asked often.
             ReportedRole::Replica => down_after_ms.clamp(1, MAX_PROBE_PERIOD_MS),
         };
-        let period = period.min(self.periods.probe_ms);
+        let period = period.min(self.conditions().periods.probe_ms);
         match self.is_attentive() {
             true => period.min(SUSPECT_PROBE_PERIOD_MS),
             // What is said of replicas rests on reports of the last second or two.
-            false if self.periods.is_sparing => period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period)),
+            false if self.conditions().is_overloaded => {
+                period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period))
+            }
             false => period,
         }
     }
@@ -131,10 +132,10 @@ impl MonitorCore {
             || self.is_about_to_change_its_id()
         {
             INFO_WATCH_PERIOD_MS
-        } else if self.periods.is_sparing {
-            self.periods.info_ms.saturating_mul(2)
+        } else if self.conditions().is_overloaded {
+            self.conditions().periods.info_ms.saturating_mul(2)
         } else {
-            self.periods.info_ms
+            self.conditions().periods.info_ms
         }
     }
 }

@@ -93,18 +93,19 @@ fn without_a_majority_the_script_goes_on_and_is_killed_as_soon_as_there_is_one()
 fn in_tilt_no_verdict_changes() {
     let mut world = World::new(assignment(1_000));
     world.run(3_000);
-    world.core.set_tilt(true);
+    world.under(|node| node.in_tilt = true);
     world.mode = Mode::Stopped;
     world.run(5_000);
     assert_eq!(world.events, vec![]);
-    world.core.set_tilt(false);
+    world.under(|node| node.in_tilt = false);
+    assert_eq!(world.core.next_wake(), Some(world.now));
     world.give(MonitorInput::Timer);
     assert!(world.sdown_after(0).is_some());
-    world.core.set_tilt(true);
+    world.under(|node| node.in_tilt = true);
     world.mode = Mode::Fine;
     world.run(5_000);
     assert_eq!(world.events.len(), 1, "{:?}", world.events);
-    world.core.set_tilt(false);
+    world.under(|node| node.in_tilt = false);
     world.run(1_000);
     assert_eq!(world.events.len(), 2, "{:?}", world.events);
 }

@@ -148,6 +148,7 @@ mod tests {
             reboot_down_after_ms: 0,
             lineage: Arc::default(),
             attention: Attention::Calm,
+            conditions: crate::monitor::Conditions::default(),
         };
         MonitorCore::new(at(own), assignment, NOW)
     }

@@ -4,6 +4,7 @@ use sentinel_proto::types::MasterName;
 use super::super::types::LinkFailure;
 use super::*;
 use crate::fixture::at;
+use crate::monitor::Conditions;
 
 /// A monitor with a model instance: answers each effect after a round trip of 1 ms, or not at all.
 struct World {
@@ -48,6 +49,7 @@ fn assignment(down_after_ms: u64) -> Assignment {
         group: Arc::new([6379, 6380].map(at).into()),
         lineage: Arc::default(),
         attention: Attention::Calm,
+        conditions: Conditions::default(),
     }
 }
 
@@ -68,6 +70,12 @@ impl World {
         world.run(50);
         world.events.clear();
         world
+    }
+
+    fn under(&mut self, change: impl FnOnce(&mut Conditions)) {
+        let mut assignment = self.core.assignment().clone();
+        change(&mut assignment.conditions);
+        self.give(MonitorInput::Assigned(assignment));
     }
 
     fn give(&mut self, input: MonitorInput) {
@@ -623,11 +631,7 @@ mod restarts;
 fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_its_end() {
     let probes_in_two_seconds = |is_sparing| {
         let mut world = World::new(assignment(1_200));
-        let periods = Periods {
-            is_sparing,
-            ..Periods::default()
-        };
-        world.core.set_periods(periods, world.now);
+        world.under(|node| node.is_overloaded = is_sparing);
         world.run(1_200);
         let before = world.probes;
         world.run(2_400);

@@ -9,6 +9,7 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, MasterName};
 
+use super::periods::Conditions;
 use crate::lineage::Lineage;
 use crate::names::Names;
 use crate::time::MonoTime;
@@ -62,6 +63,8 @@ pub struct Assignment {
     pub lineage: Arc<Lineage>,
     /// How closely to look.
     pub attention: Attention,
+    /// How this node is.
+    pub conditions: Conditions,
 }
 
 /// Why a link could not be made or ended.
@@ -132,7 +135,7 @@ pub enum RoleAnswer {
 /// What a monitor is told.
 #[derive(Debug, Clone)]
 pub enum MonitorInput {
-    /// The committed state or the attention changed.
+    /// The committed state, the attention or the conditions changed.
     Assigned(Assignment),
     /// The probe link is up, handshake done.
     LinkUp {

@@ -33,11 +33,6 @@ impl ScriptQueue {
         Self::default()
     }
 
-    /// Other times: for running jobs, too, and for retries planned from now on.
-    pub fn set_times(&mut self, times: ScriptTimes) {
-        self.times = times;
-    }
-
     /// Takes an input; what is to be done is appended to `effects`. Inputs about unknown jobs are ignored.
     pub fn step(&mut self, now: MonoTime, input: ScriptInput, effects: &mut Vec<ScriptEffect>) {
         match input {
@@ -49,6 +44,7 @@ impl ScriptQueue {
                 exit_status,
                 signal,
             } => self.ended(now, job, (exit_status, signal), effects),
+            ScriptInput::Times(times) => self.times = times,
             ScriptInput::Tick => {}
         }
         self.kill_late(now, effects);

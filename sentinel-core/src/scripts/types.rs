@@ -76,6 +76,8 @@ pub enum ScriptInput {
         /// `WTERMSIG`; 0 when it exited.
         signal: i32,
     },
+    /// Other times: for running jobs, too, and for retries planned from now on.
+    Times(ScriptTimes),
     /// Time passed.
     Tick,
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use actix::Message;
-use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{Assignment, Attention, MonitorInput};
+use sentinel_core::groups::{GroupsInput, Times};
+use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
 use sentinel_core::replicated::State;
 use sentinel_proto::event::Event;
 use sentinel_proto::{HostPort, MasterName};
@@ -46,6 +46,11 @@ pub struct Stop;
 #[rtype(result = "()")]
 pub struct ToQuorum(pub GroupsInput);
 
+/// To the quorum actor: what `SENTINEL DEBUG` has set.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct Tuned(pub Times, pub Periods);
+
 /// To the quorum actor: the link to an instance; `None` = it is gone.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
@@ -64,6 +69,8 @@ pub struct LinkChanged {
 pub enum ToSupervisor {
     /// Look so closely at all instances of a group.
     Attention(MasterName, Attention),
+    /// For all monitors.
+    Conditions(Conditions),
     /// A link to a server of a group began or ceased to hear hellos.
     Hearing(MasterName),
     /// Publish a hello on all replicas of a group that are connected.

@@ -5,7 +5,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context as TaskContext, Poll};
 
 use actix::fut::ActorFuture;
@@ -13,16 +12,15 @@ use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler,
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{
-    Attention, LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput, Periods,
-};
+use sentinel_core::monitor::{Attention, LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_proto::{EvidenceClass, MasterName};
 
 use super::messages::{Assign, EventSink, Observed, SayHello, ShowFlag, Stop, ToQuorum};
 use super::timer::Timer;
 use crate::clock::SharedClock;
+use crate::names::Resolver;
 use crate::read::counted::Mailbox;
-use crate::read::view::{InstanceView, LastAnswer, NodeView, ReportedRole};
+use crate::read::view::{InstanceView, LastAnswer, ReportedRole};
 use crate::redis::link::LinkHandle;
 use crate::redis::probe::{Probe, ProbeRequest};
 
@@ -40,8 +38,8 @@ pub struct MonitorPorts {
     pub events: EventSink,
     /// `SCRIPT KILL`.
     pub kill_script: KillScriptPort,
-    /// Periods, TILT, host names.
-    pub view: Arc<NodeView>,
+    /// Host names.
+    pub names: Resolver,
 }
 
 /// Sends SCRIPT KILL to a server of that master, as long as a majority stands behind this node and the master may be acted on;
@@ -64,16 +62,6 @@ pub struct Monitor {
     /// The snapshot does not show what the core knows.
     unshown: bool,
     last_answer: Arc<LastAnswer>,
-    /// The version of the times, and whether there was too much to do, when the core was told its periods.
-    periods_of: Option<(u64, bool)>,
-}
-
-fn periods(view: &NodeView) -> Periods {
-    Periods {
-        info_ms: view.tuning.ms("INFO-PERIOD"),
-        probe_ms: view.tuning.ms("PING-PERIOD"),
-        is_sparing: view.is_overloaded.load(Ordering::Relaxed),
-    }
 }
 
 impl Monitor {
@@ -102,7 +90,6 @@ impl Monitor {
             emptied: false,
             unshown: true,
             last_answer,
-            periods_of: None,
         }
     }
 
@@ -110,13 +97,8 @@ impl Monitor {
         let now = self.clock.mono();
         // Not kept: most steps have none, and there are as many monitors as instances.
         let mut effects = Vec::new();
-        let view = &self.ports.view;
-        let as_of = (view.tuning.version(), view.is_overloaded.load(Ordering::Relaxed));
-        if self.periods_of.replace(as_of) != Some(as_of) {
-            self.core.set_periods(periods(view), now);
-        }
-        self.core.set_tilt(self.ports.view.in_tilt());
-        let names = self.ports.view.names.names();
+        // Told with the next input: at a start thousands of names change, one by one, for thousands of monitors.
+        let names = self.ports.names.names();
         if !Arc::ptr_eq(&names, self.core.names()) {
             self.core.step(now, MonitorInput::Names(names), &mut effects);
         }
@@ -200,7 +182,7 @@ impl Monitor {
                 self.listed = Some(replicas);
                 self.unsent = true;
             }
-            MonitorEffect::LookUp(host) => self.ports.view.names.reported(&host),
+            MonitorEffect::LookUp(host) => self.ports.names.reported(&host),
         }
     }
 

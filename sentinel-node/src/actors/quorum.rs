@@ -16,6 +16,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish};
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
+use sentinel_core::monitor::Conditions;
 use sentinel_core::overload::Load;
 use sentinel_core::replicated::Command;
 use sentinel_core::time::MonoTime;
@@ -23,7 +24,7 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::{Event, HostPort, MasterName};
 use tokio::sync::oneshot;
 
-use super::messages::{EventSink, LinkChanged, ToQuorum, ToSupervisor};
+use super::messages::{EventSink, LinkChanged, ToQuorum, ToSupervisor, Tuned};
 use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
@@ -71,8 +72,9 @@ pub struct Quorum {
     view: Arc<NodeView>,
     links: BTreeMap<InstanceKey, LinkHandle>,
     timer: Timer,
-    /// The version of the times that the core knows.
-    tuning: u64,
+    conditions: Conditions,
+    /// Those that the monitors know.
+    told: Conditions,
     effects: Vec<GroupsEffect>,
     load: Load,
     /// Clients that wait for whether somebody could be promoted.
@@ -93,7 +95,8 @@ impl Quorum {
             ports,
             view,
             links: BTreeMap::new(),
-            tuning: 0,
+            conditions: Conditions::default(),
+            told: Conditions::default(),
             effects: Vec::new(),
             load: Load::default(),
             asked: BTreeMap::new(),
@@ -105,16 +108,16 @@ impl Quorum {
     fn input(&mut self, input: GroupsInput, ctx: &mut Context<Self>) {
         let (now, wall) = (self.clock.mono(), self.clock.wall());
         let mut effects = std::mem::take(&mut self.effects);
-        let version = self.view.tuning.version();
-        if std::mem::replace(&mut self.tuning, version) != version {
-            self.core.set_times(self.view.tuning.groups());
-        }
         self.core.step(now, wall, input, &mut effects);
         let mut changed = BTreeSet::new();
         for effect in effects.drain(..) {
             self.run(effect, &mut changed, ctx);
         }
         self.effects = effects;
+        // After a full mailbox again with the next input.
+        if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
+            self.told = self.conditions;
+        }
         if !changed.is_empty() || self.core.groups().len() != self.shown {
             self.publish(&changed);
         }
@@ -135,6 +138,7 @@ impl Quorum {
         self.view.lag_ms.store(self.load.lag_ms(), Ordering::Relaxed);
         if changed {
             let is_over = self.load.is_over();
+            self.conditions.is_overloaded = is_over;
             self.view.is_overloaded.store(is_over, Ordering::Relaxed);
             (self.ports.events)(match is_over {
                 true => Event::overloaded(self.load.lag_ms()),
@@ -157,6 +161,7 @@ impl Quorum {
                 changed.insert(master);
             }
             GroupsEffect::Tilt(since) => {
+                self.conditions.in_tilt = since.is_some();
                 self.view
                     .tilt_since
                     .store(since.map_or(0, |t| t.0), Ordering::Release);
@@ -190,10 +195,10 @@ impl Quorum {
         }
     }
 
-    fn tell_supervisor(&self, message: ToSupervisor) {
-        if self.ports.supervisor.try_send(message).is_err() {
-            Mailbox::Supervisor.was_full();
-        }
+    /// Returns whether it had room for it.
+    fn tell_supervisor(&self, message: ToSupervisor) -> bool {
+        let sent = self.ports.supervisor.try_send(message);
+        sent.inspect_err(|_| Mailbox::Supervisor.was_full()).is_ok()
     }
 
     fn execute(
@@ -273,6 +278,15 @@ impl Handler<ToQuorum> for Quorum {
 
     fn handle(&mut self, message: ToQuorum, ctx: &mut Context<Self>) {
         self.input(message.0, ctx);
+    }
+}
+
+impl Handler<Tuned> for Quorum {
+    type Result = ();
+
+    fn handle(&mut self, Tuned(times, periods): Tuned, ctx: &mut Context<Self>) {
+        self.conditions.periods = periods;
+        self.input(GroupsInput::Times(times), ctx);
     }
 }
 

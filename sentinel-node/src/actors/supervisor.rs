@@ -14,7 +14,7 @@ use actix::{Actor, Addr, AsyncContext as _, Context, Handler, Recipient};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{Assignment, Attention, MonitorCore, MonitorInput};
+use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorCore, MonitorInput};
 use sentinel_core::replicated::{Group, State};
 use sentinel_core::watching::{watchers_differ, watches_here};
 use sentinel_proto::event::{Event, InstanceRef};
@@ -68,6 +68,13 @@ struct Child {
     incarnation: u64,
 }
 
+impl Child {
+    fn assign(&self) {
+        let (assignment, settings) = (self.assignment.clone(), self.settings.clone());
+        deliver(&self.monitor, Assign { assignment, settings });
+    }
+}
+
 /// The actor.
 pub struct Supervisor {
     parts: SupervisorParts,
@@ -75,6 +82,7 @@ pub struct Supervisor {
     /// Boxed: a map has room for more than it holds.
     children: BTreeMap<InstanceKey, Box<Child>>,
     attention: BTreeMap<MasterName, Attention>,
+    conditions: Conditions,
     /// Counts the hellos of a group: which replica is next.
     turns: BTreeMap<MasterName, usize>,
     /// One more connection for hellos, of groups whose probes hear none.
@@ -94,6 +102,7 @@ impl Supervisor {
             state: Arc::default(),
             children: BTreeMap::new(),
             attention: BTreeMap::new(),
+            conditions: Conditions::default(),
             turns: BTreeMap::new(),
             listeners: BTreeMap::new(),
             me: None,
@@ -176,9 +185,8 @@ impl Supervisor {
             match self.children.get_mut(&key) {
                 Some(child) if child.incarnation == group.incarnation => {
                     if child.assignment != assignment || child.settings != settings {
-                        child.assignment = assignment.clone();
-                        child.settings = settings.clone();
-                        deliver(&child.monitor, Assign { assignment, settings });
+                        (child.assignment, child.settings) = (assignment, settings);
+                        child.assign();
                     }
                 }
                 _ => {
@@ -301,6 +309,7 @@ impl Supervisor {
             group: Arc::clone(members),
             lineage: Arc::clone(&group.lineage),
             attention: self.attention.get(&group.name).copied().unwrap_or_default(),
+            conditions: self.conditions,
         }
     }
 
@@ -394,6 +403,10 @@ where
     M::Result: Send,
     Monitor: Handler<M>,
 {
+    // A task for each of thousands of messages would leave holes all over the heap.
+    let Err(SendError::Full(message)) = monitor.try_send(message) else {
+        return;
+    };
     let sending = monitor.send(message);
     actix::spawn(async move {
         // A monitor that has ended needs no more news.
@@ -427,6 +440,13 @@ impl Handler<ToSupervisor> for Supervisor {
                 self.attention.insert(name.clone(), attention);
                 if let Some(group) = self.state.groups.get(&name).cloned() {
                     self.reconcile(&group);
+                }
+            }
+            ToSupervisor::Conditions(conditions) => {
+                self.conditions = conditions;
+                for child in self.children.values_mut() {
+                    child.assignment.conditions = conditions;
+                    child.assign();
                 }
             }
             ToSupervisor::Hearing(name) => {

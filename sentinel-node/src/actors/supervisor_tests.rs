@@ -40,7 +40,7 @@ fn supervisor() -> Supervisor {
             quorum: sink.clone().recipient(),
             events,
             kill_script: Arc::new(|_, _| std::future::ready(false).boxed()),
-            view,
+            names: view.names.clone(),
         },
         links: sink.recipient(),
         hellos: Arc::new(|_| {}),

@@ -13,8 +13,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use sentinel_core::groups::{TiltTimes, Times};
+use sentinel_core::monitor::Periods;
 use sentinel_core::scripts::ScriptTimes;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 /// Names in the order of the reply, and defaults in milliseconds.
 const TIMES: [(&str, u64); 13] = [
@@ -34,22 +35,10 @@ const TIMES: [(&str, u64); 13] = [
 ];
 
 /// The times in force; 0 = the default, for a time that is set is never 0.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Tuning {
     values: [AtomicU64; TIMES.len()],
-    /// Grows with each change.
-    version: AtomicU64,
-    script_times_changed: Notify,
-}
-
-impl Default for Tuning {
-    fn default() -> Self {
-        Self {
-            values: TIMES.map(|_| AtomicU64::new(0)),
-            version: AtomicU64::new(0),
-            script_times_changed: Notify::new(),
-        }
-    }
+    changes: watch::Sender<()>,
 }
 
 impl Tuning {
@@ -67,10 +56,21 @@ impl Tuning {
         (value != 0).then_some(value)
     }
 
-    /// Whoever has seen this number knows the times.
+    /// Says "changed" at once, and after each change.
     #[must_use]
-    pub fn version(&self) -> u64 {
-        self.version.load(Ordering::Acquire)
+    pub fn changes(&self) -> watch::Receiver<()> {
+        let mut changes = self.changes.subscribe();
+        changes.mark_changed();
+        changes
+    }
+
+    /// How often instances are asked.
+    #[must_use]
+    pub fn periods(&self) -> Periods {
+        Periods {
+            info_ms: self.ms("INFO-PERIOD"),
+            probe_ms: self.ms("PING-PERIOD"),
+        }
     }
 
     /// The times by which groups are judged.
@@ -102,16 +102,8 @@ impl Tuning {
         let name = name.to_ascii_uppercase();
         let cell = self.cell(&name);
         let found = cell.map(|cell| cell.store(ms, Ordering::Relaxed)).is_some();
-        self.version.fetch_add(1, Ordering::Release);
-        if name.starts_with("SCRIPT-") {
-            self.script_times_changed.notify_one();
-        }
+        self.changes.send_replace(());
         found
-    }
-
-    /// Waits until the limits of scripts may have changed. For one task: a change wakes only one.
-    pub async fn script_times_changed(&self) {
-        self.script_times_changed.notified().await;
     }
 
     /// All times in the order of the reply.

@@ -49,7 +49,7 @@ impl Runner {
 
     /// `ended`: SIGCHLD. Scripts that run when this returns go on, as after the end of Sentinel.
     pub(super) async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Arc<[String]>>, mut ended: Signal) {
-        let view = Arc::clone(&self.view);
+        let mut tuned = self.view.tuning.changes();
         loop {
             let due = self.queue.poll_timeout();
             let pause = due.map(|at| Duration::from_millis(at.ms_since(self.clock.mono())));
@@ -65,8 +65,7 @@ impl Runner {
                     }
                 }
                 _ = ended.recv() => {}
-                // They hold for what runs already, too.
-                () = view.tuning.script_times_changed() => self.step(ScriptInput::Tick),
+                Ok(()) = tuned.changed() => self.step(ScriptInput::Times(self.view.tuning.scripts())),
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {
                     self.step(ScriptInput::Tick);
                 }
@@ -82,7 +81,6 @@ impl Runner {
 
     fn step(&mut self, input: ScriptInput) {
         let now = self.clock.mono();
-        self.queue.set_times(self.view.tuning.scripts());
         self.queue.step(now, input, &mut self.effects);
         for effect in std::mem::take(&mut self.effects) {
             match effect {

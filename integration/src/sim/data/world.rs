@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use sentinel_core::failover::Operation;
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
-use sentinel_core::monitor::{Assignment, Attention, LinkFailure, MonitorCore, MonitorEffect, MonitorInput};
+use sentinel_core::monitor::{
+    Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
+};
 use sentinel_core::replicated::{Command, GroupOptions, State, apply};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole;
@@ -438,12 +440,10 @@ impl World {
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        let in_tilt = memory.in_tilt;
         let Some(watch) = memory.watches.get_mut(&server) else {
             return;
         };
         let mut effects = Vec::new();
-        watch.core.set_tilt(in_tilt);
         watch.core.step(now, input, &mut effects);
         let due = watch.core.poll_timeout(now);
         for effect in effects {
@@ -528,6 +528,7 @@ impl World {
                 if let Some(memory) = self.nodes[node].memory.as_mut() {
                     memory.in_tilt = since.is_some();
                 }
+                self.reassign(node);
             }
             GroupsEffect::Propose(_, by, command) => self.propose(node, Some(by), command),
             GroupsEffect::Execute {
@@ -594,6 +595,10 @@ impl World {
                 group: Arc::clone(&members),
                 lineage: Arc::clone(&group.lineage),
                 attention: memory.attention,
+                conditions: Conditions {
+                    in_tilt: memory.in_tilt,
+                    ..Conditions::default()
+                },
             };
             match memory.watches.get_mut(&server) {
                 Some(watch) if watch.assignment == assignment => continue,
