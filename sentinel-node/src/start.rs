@@ -167,12 +167,11 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
     let now = parts.clock.mono();
     let (view, clock) = (Arc::clone(&parts.view), Arc::clone(&parts.clock));
     let recovered = Arc::clone(&parts.recovered);
-    let peers = parts.peers.clone();
     let mut inner = None;
     let supervisor = Supervisor::create(|ctx: &mut Context<Supervisor>| {
         let supervisor = ctx.address();
         let quorum_ports = QuorumPorts {
-            broadcast: Arc::new(move |opinions| peers.broadcast(&opinions)),
+            peers: parts.peers.clone(),
             propose: Arc::clone(&parts.propose),
             execute: Arc::clone(&parts.execute),
             supervisor: supervisor.recipient(),

@@ -222,6 +222,8 @@ impl World {
                     self.flags.remove(&replica);
                 }
                 GroupsEffect::Broadcast(_)
+                | GroupsEffect::Digest(_)
+                | GroupsEffect::Confirmed(..)
                 | GroupsEffect::Attention(..)
                 | GroupsEffect::Changed(_)
                 | GroupsEffect::Tilt(_) => {}

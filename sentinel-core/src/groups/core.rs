@@ -9,12 +9,12 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 use super::agenda::Agenda;
 use super::attention::Attended;
 use super::proposing::{Proposer, Proposing};
+use super::refresh::Refresh;
 use super::tilt::Tilt;
 use super::types::{GroupSoft, GroupsEffect, GroupsInput, Times};
 use crate::failover::Crash;
 use crate::instance::InstanceFacts;
-use crate::odown::OPINION_REFRESH_MS;
-use crate::quorum::{next_to_forget, show};
+use crate::quorum::next_to_forget;
 use crate::replicated::State;
 use crate::settle::Presence;
 use crate::time::MonoTime;
@@ -36,8 +36,7 @@ pub struct GroupsCore {
     pub(crate) times: Times,
     pub(crate) armed: BTreeSet<Crash>,
     pub(crate) next_operation: u64,
-    refresh_at: MonoTime,
-    is_odd_turn: bool,
+    pub(super) refresh: Refresh,
     agenda: Agenda,
 }
 
@@ -59,8 +58,7 @@ impl GroupsCore {
             times: Times::default(),
             armed: BTreeSet::new(),
             next_operation: 1,
-            refresh_at: now,
-            is_odd_turn: false,
+            refresh: Refresh::default(),
             agenda: Agenda::default(),
         };
         for name in core.adopt(state, now) {
@@ -100,12 +98,8 @@ impl GroupsCore {
                 }
             }
         }
-        if now >= self.refresh_at {
-            self.refresh_at = now.plus(OPINION_REFRESH_MS);
-            self.is_odd_turn = !self.is_odd_turn;
-            changed.retain(|opinion| !self.is_repeated(&opinion.master));
-            changed.extend(self.own_opinions(now));
-            show(&changed, effects);
+        if now >= self.refresh.due {
+            self.refresh(now, &mut changed, effects);
         }
         if !changed.is_empty() {
             effects.push(GroupsEffect::Broadcast(changed));
@@ -117,7 +111,8 @@ impl GroupsCore {
     #[must_use]
     pub fn poll_timeout(&self, now: MonoTime) -> MonoTime {
         let next = self.agenda.next().into_iter().chain(self.tilt.until()).min();
-        next.map_or(self.refresh_at, |t| t.min(self.refresh_at)).max(now)
+        next.map_or(self.refresh.due, |t| t.min(self.refresh.due))
+            .max(now)
     }
 
     fn take(
@@ -136,14 +131,11 @@ impl GroupsCore {
                 raft_leader,
                 has_majority,
             } => self.take_role(raft_leader, has_majority),
-            GroupsInput::Peers(connected) => {
-                self.connected = connected;
-                self.presence.update(self.me, &self.state, &self.connected, now);
-                Touched::All
-            }
-            GroupsInput::Opinions(from, opinions) => {
-                show(&opinions, effects);
-                Touched::Some(self.take_opinions(now, from, opinions))
+            GroupsInput::Peers(connected) => self.take_peers(connected, now),
+            GroupsInput::Opinions(from, said) => Touched::Some(self.take_opinions(now, from, said, effects)),
+            GroupsInput::Digest(from, digest) => {
+                self.take_digest(from, &digest, now, effects);
+                Touched::None
             }
             GroupsInput::Hello(name, hello) => {
                 self.heard(&name, &hello, effects);
@@ -184,6 +176,12 @@ impl GroupsCore {
             }
             GroupsInput::Timer => Touched::Some(self.agenda.due(now)),
         }
+    }
+
+    fn take_peers(&mut self, connected: BTreeSet<NodeId>, now: MonoTime) -> Touched {
+        self.connected = connected;
+        self.presence.update(self.me, &self.state, &self.connected, now);
+        Touched::All
     }
 
     fn take_instance(
@@ -286,28 +284,6 @@ impl GroupsCore {
     /// This node is the raft_leader.
     pub(crate) fn leads(&self) -> bool {
         self.raft_leader == Some(self.me)
-    }
-
-    /// Whether peers hear the opinion about a group again in this turn. Where nothing is suspected every other turn does: that
-    /// is in time, too.
-    fn is_repeated(&self, name: &MasterName) -> bool {
-        let is_odd = name.as_str().bytes().fold(0, |sum, byte| sum ^ byte) & 1 == 1;
-        is_odd == self.is_odd_turn || self.groups.get(name).is_some_and(GroupSoft::is_suspect)
-    }
-
-    /// Those to be repeated, as they were formed, with the ages of now.
-    fn own_opinions(&self, now: MonoTime) -> Vec<Opinion> {
-        let groups = self.groups.iter().filter(|(name, _)| self.is_repeated(name));
-        let own = groups.filter_map(|(_, soft)| soft.opinions.get(&self.me));
-        let of_now = |(opinion, formed): &(Opinion, MonoTime)| {
-            let since = now.ms_since(*formed);
-            Opinion {
-                class_age_ms: opinion.class_age_ms.saturating_add(since),
-                silent_ms: opinion.silent_ms.map(|ms| ms.saturating_add(since)),
-                ..opinion.clone()
-            }
-        };
-        own.map(of_now).collect()
     }
 }
 

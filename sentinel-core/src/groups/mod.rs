@@ -22,6 +22,7 @@ pub(crate) mod choice;
 mod chronicle;
 mod core;
 pub(crate) mod proposing;
+mod refresh;
 mod tilt;
 mod types;
 

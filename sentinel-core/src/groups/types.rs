@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sentinel_proto::event::Event;
 use sentinel_proto::hello::Hello;
-use sentinel_proto::peer::Opinion;
+use sentinel_proto::peer::{Digest, Opinion};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 
 use super::chronicle::Chronicle;
@@ -36,6 +36,8 @@ pub enum GroupsInput {
     Hello(MasterName, Hello),
     /// Opinions of another sentinel.
     Opinions(NodeId, Vec<Opinion>),
+    /// Its digest of all opinions.
+    Digest(NodeId, Digest),
     /// Raft role of this node.
     Raft {
         /// Who leads; a lone node leads itself. `None` = not known.
@@ -96,6 +98,10 @@ impl Default for Times {
 pub enum GroupsEffect {
     /// Send to all peers at once.
     Broadcast(Vec<Opinion>),
+    /// Send to all peers that can read it.
+    Digest(Digest),
+    /// The calm opinions of this sentinel were still its own at that time.
+    Confirmed(NodeId, MonoTime),
     /// Look so closely at all instances of this group.
     Attention(MasterName, Attention),
     /// Publish.

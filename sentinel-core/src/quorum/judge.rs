@@ -4,7 +4,7 @@ use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
-use super::opinion::{differs, own_opinion};
+use super::opinion::{differs, own_opinion, show};
 use super::{Hold, holding, lineage, open, parking};
 use crate::groups::attention::attend;
 use crate::groups::choice::FRESH_REPORT_MS;
@@ -23,7 +23,9 @@ impl GroupsCore {
         now: MonoTime,
         from: NodeId,
         opinions: Vec<Opinion>,
+        effects: &mut Vec<GroupsEffect>,
     ) -> Vec<MasterName> {
+        show(&opinions, effects);
         let mut touched = Vec::new();
         for opinion in opinions {
             let counts = counts(&self.state, self.me, from, &opinion.master) && from != self.me;

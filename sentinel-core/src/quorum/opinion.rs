@@ -76,14 +76,11 @@ pub(crate) fn show(opinions: &[Opinion], effects: &mut Vec<GroupsEffect>) {
 
 /// Whether peers must hear of it at once; ages alone can wait for the refresh.
 pub(super) fn differs(a: &Opinion, b: &Opinion) -> bool {
-    let key = |o: &Opinion| {
-        (
-            o.down,
-            o.class,
-            o.config_epoch,
-            o.promotable_replicas,
-            o.holds_candidate,
-        )
-    };
-    key(a) != key(b) || a.address != b.address
+    gist(a) != gist(b)
+}
+
+/// What an opinion says, without its ages.
+pub(crate) fn gist(o: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
+    let candidates = (o.promotable_replicas, o.holds_candidate);
+    (o.down, o.class, o.config_epoch, candidates, &o.address)
 }

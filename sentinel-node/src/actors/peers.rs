@@ -16,7 +16,7 @@ use std::sync::Arc;
 use actix::{Actor, Context, Handler, Message, Recipient};
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::replicated::Member;
-use sentinel_proto::peer::{JoinAnswer, Opinion, Statement};
+use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::runtime;
 use tokio::sync::{mpsc, watch};
@@ -45,7 +45,7 @@ pub struct PeersPorts {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 enum News {
-    Opinions(NodeId, Vec<Opinion>),
+    Said(Box<GroupsInput>),
     Sdown(Member, bool),
     Changed,
 }
@@ -79,6 +79,12 @@ impl PeerBridge {
             },
         )
     }
+
+    fn tell(&self, news: News) {
+        if self.news.try_send(news).is_err() {
+            Mailbox::Peers.was_full();
+        }
+    }
 }
 
 impl PeerPorts for PeerBridge {
@@ -98,9 +104,11 @@ impl PeerPorts for PeerBridge {
     fn copied(&self, _: HostPort) {}
 
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
-        if self.news.try_send(News::Opinions(from, opinions)).is_err() {
-            Mailbox::Peers.was_full();
-        }
+        self.tell(News::Said(Box::new(GroupsInput::Opinions(from, opinions))));
+    }
+
+    fn digest(&self, from: NodeId, digest: Digest) {
+        self.tell(News::Said(Box::new(GroupsInput::Digest(from, digest))));
     }
 
     fn changed(&self) {
@@ -109,9 +117,7 @@ impl PeerPorts for PeerBridge {
 
     fn sdown(&self, myid: &SentinelId, address: &HostPort, down: bool) {
         let member = Member::unproven(myid.clone(), address.clone());
-        if self.news.try_send(News::Sdown(member, down)).is_err() {
-            Mailbox::Peers.was_full();
-        }
+        self.tell(News::Sdown(member, down));
     }
 }
 
@@ -165,13 +171,7 @@ impl Handler<News> for PeersActor {
 
     fn handle(&mut self, news: News, _: &mut Self::Context) {
         match news {
-            News::Opinions(from, opinions) => {
-                let sent = self
-                    .ports
-                    .quorum
-                    .try_send(ToQuorum(GroupsInput::Opinions(from, opinions)));
-                count_if_full(sent.is_err());
-            }
+            News::Said(said) => count_if_full(self.ports.quorum.try_send(ToQuorum(*said)).is_err()),
             News::Sdown(member, down) => self.publish_sdown(&member, down),
             News::Changed => self.tell_connected(),
         }

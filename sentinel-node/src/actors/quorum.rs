@@ -20,7 +20,6 @@ use sentinel_core::monitor::Conditions;
 use sentinel_core::overload::Load;
 use sentinel_core::replicated::Command;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::peer::Opinion;
 use sentinel_proto::{Event, HostPort, MasterName};
 use tokio::sync::oneshot;
 
@@ -28,6 +27,7 @@ use super::messages::{EventSink, LinkChanged, ToQuorum, ToSupervisor, Tuned};
 use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
+use crate::peers::Peers;
 use crate::read::counted::{self, Mailbox};
 use crate::read::view::{GroupView, InstanceKey, NodeView};
 use crate::redis::link::LinkHandle;
@@ -45,8 +45,8 @@ pub type ExecutePort =
 /// Where the quorum actor reports.
 #[derive(Clone)]
 pub struct QuorumPorts {
-    /// Opinions to all peers at once; never blocks.
-    pub broadcast: Arc<dyn Fn(Vec<Opinion>) + Send + Sync>,
+    /// Opinions and their digests.
+    pub peers: Peers,
     /// Proposals.
     pub propose: ProposePort,
     /// Operations on Redis servers.
@@ -75,7 +75,6 @@ pub struct Quorum {
     conditions: Conditions,
     /// Those that the monitors know.
     told: Conditions,
-    effects: Vec<GroupsEffect>,
     load: Load,
     /// Clients that wait for whether somebody could be promoted.
     asked: BTreeMap<u64, oneshot::Sender<Result<HostPort, NoChoice>>>,
@@ -97,7 +96,6 @@ impl Quorum {
             links: BTreeMap::new(),
             conditions: Conditions::default(),
             told: Conditions::default(),
-            effects: Vec::new(),
             load: Load::default(),
             asked: BTreeMap::new(),
             questions: 0,
@@ -107,13 +105,12 @@ impl Quorum {
 
     fn input(&mut self, input: GroupsInput, ctx: &mut Context<Self>) {
         let (now, wall) = (self.clock.mono(), self.clock.wall());
-        let mut effects = std::mem::take(&mut self.effects);
+        let mut effects = Vec::new();
         self.core.step(now, wall, input, &mut effects);
         let mut changed = BTreeSet::new();
-        for effect in effects.drain(..) {
+        for effect in effects {
             self.run(effect, &mut changed, ctx);
         }
-        self.effects = effects;
         // After a full mailbox again with the next input.
         if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
             self.told = self.conditions;
@@ -149,7 +146,13 @@ impl Quorum {
 
     fn run(&mut self, effect: GroupsEffect, changed: &mut BTreeSet<MasterName>, ctx: &mut Context<Self>) {
         match effect {
-            GroupsEffect::Broadcast(opinions) => (self.ports.broadcast)(opinions),
+            GroupsEffect::Broadcast(opinions) => self.ports.peers.broadcast(&opinions),
+            GroupsEffect::Digest(digest) => self.ports.peers.broadcast_digest(&digest),
+            GroupsEffect::Confirmed(node, at) => {
+                let mut confirmed = BTreeMap::clone(&self.view.confirmed.load());
+                confirmed.insert(node, at);
+                self.view.confirmed.store(Arc::new(confirmed));
+            }
             GroupsEffect::Attention(master, attention) => {
                 self.tell_supervisor(ToSupervisor::Attention(master, attention));
             }

@@ -292,9 +292,13 @@ pub(super) fn opinions(reader: &Reader<'_>, group: &Group) -> Vec<model::Opinion
     let Some(soft) = reader.group_view(group) else {
         return Vec::new();
     };
-    soft.opinions
-        .iter()
-        .map(|(node, (opinion, at))| model::Opinion {
+    let confirmed = reader.view.confirmed.load();
+    let opinions = soft.opinions.iter().map(|(node, (opinion, at))| {
+        let again = confirmed.get(node).filter(|_| opinion.is_calm());
+        (node, opinion, at, again.map_or(0, |again| again.ms_since(*at)))
+    });
+    opinions
+        .map(|(node, opinion, at, stood_ms)| model::Opinion {
             sentinel: reader
                 .state
                 .members
@@ -303,11 +307,11 @@ pub(super) fn opinions(reader: &Reader<'_>, group: &Group) -> Vec<model::Opinion
             down: opinion.down,
             address: opinion.address.to_string(),
             evidence: opinion.class.name().to_owned(),
-            evidence_ms: opinion.class_age_ms,
+            evidence_ms: opinion.class_age_ms.saturating_add(stood_ms),
             silent_ms: opinion.silent_ms,
             refused_count: opinion.refused_count,
             promotable_replicas: opinion.promotable_replicas,
-            age_ms: reader.now.ms_since(*at),
+            age_ms: reader.now.ms_since(at.plus(stood_ms)),
         })
         .collect()
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use sentinel_core::membership::{Input, LineIs, Met, Published};
 use sentinel_proto::hello::{GroupHello, Hello};
-use sentinel_proto::peer::{JoinAnswer, Opinion, Statement};
+use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::mpsc;
 
@@ -168,6 +168,10 @@ impl PeerPorts for Listener {
 
     fn copied(&self, address: HostPort) {
         self.inputs.input(Input::Copied(address));
+    }
+
+    fn digest(&self, from: NodeId, digest: Digest) {
+        self.actors.digest(from, digest);
     }
 
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {

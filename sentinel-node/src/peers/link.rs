@@ -487,6 +487,12 @@ impl Core {
                     self.shared.ports.opinions(from, opinions);
                 }
             }
+            PeerBody::Digest(digest) => {
+                if let Some(from) = self.speaker() {
+                    self.link.last_opinions.store(now.0, Ordering::Relaxed);
+                    self.shared.ports.digest(from, digest);
+                }
+            }
             PeerBody::Raft(request) => self.serve_raft(id, request),
             PeerBody::Look(targets) => self.serve_look(id, targets),
             reply @ (PeerBody::RaftReply(_) | PeerBody::Sight(_) | PeerBody::Refused(_)) => {

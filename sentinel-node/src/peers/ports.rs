@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use raft_store::RaftHandle;
-use sentinel_proto::peer::{JoinAnswer, Opinion, Statement};
+use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 
 /// Somebody proved a key on a connection and said its statement.
@@ -62,6 +62,8 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     fn copied(&self, address: HostPort);
     /// Opinions pushed by somebody on the roll.
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>);
+    /// The same of a digest.
+    fn digest(&self, from: NodeId, digest: Digest);
     /// A member came, went, moved, or its s_down changed; the snapshot is in `NodeView::peers` already.
     fn changed(&self);
     /// A member became subjectively down (`true`) or is back.

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use sentinel_proto::peer::{JoinAnswer, Opinion, PeerBody, PeerFrame, PeerHello, Statement};
+use sentinel_proto::peer::{
+    DIGEST_SINCE, Digest, JoinAnswer, Opinion, PeerBody, PeerFrame, PeerHello, Statement,
+};
 use sentinel_proto::{HostPort, NodeId, PublicKey};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -268,6 +270,15 @@ impl Peers {
         for key in self.shared.book.load().all_keys() {
             if let Some(link) = self.shared.route(key) {
                 link.push_opinions(opinions);
+            }
+        }
+    }
+
+    /// Sends a digest to everybody on the roll who can read it.
+    pub fn broadcast_digest(&self, digest: &Digest) {
+        for key in self.shared.book.load().all_keys() {
+            if let Some(link) = self.shared.route(key).filter(|link| link.version >= DIGEST_SINCE) {
+                link.tell(PeerBody::Digest(digest.clone()));
             }
         }
     }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`NodeView::state`] | gateway | applied log |
 //! | [`NodeView::instances`] | supervisor (the map), each monitor (its entry) | probes |
-//! | [`NodeView::groups`] | quorum | opinions, ODOWN, what this node executes |
+//! | [`NodeView::groups`], [`NodeView::confirmed`] | quorum | opinions, ODOWN, what this node executes |
 //! | [`NodeView::peers`] | peers | connections to the other sentinels |
 //! | [`NodeView::members`] | members | the membership core, a few times a second |
 //! | [`NodeView::lone_met`] | the membership | connections to other lone sentinels |
@@ -51,6 +51,8 @@ pub struct NodeView {
     pub instances: ArcSwap<BTreeMap<InstanceKey, Arc<ArcSwap<InstanceView>>>>,
     /// Per-group soft state. The map is exchanged when names come or go, and an entry when that group changes.
     pub groups: ArcSwap<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>,
+    /// When each sentinel last said that its calm opinions in [`Self::groups`] still stand.
+    pub confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
     /// The other sentinels.
     pub peers: ArcSwap<BTreeMap<NodeId, Arc<PeerView>>>,
     /// The group of sentinels, and why it does not act where it does not. Empty until it is known for the first time.
@@ -89,6 +91,7 @@ impl NodeView {
             state: ArcSwap::new(state),
             instances: ArcSwap::default(),
             groups: ArcSwap::default(),
+            confirmed: ArcSwap::default(),
             peers: ArcSwap::default(),
             members: ArcSwap::default(),
             scripts: ArcSwap::default(),

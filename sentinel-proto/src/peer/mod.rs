@@ -7,10 +7,12 @@
 //! A large frame may be cut into pieces, so that small ones (heartbeats) pass between them: [`PIECE_BIT`] in the
 //! length marks a piece, [`LAST_PIECE_BIT`] the last one. At most one cut frame is under way in each direction.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::EvidenceClass;
-use crate::types::{HostPort, MasterName, PublicKey};
+use crate::types::{HostPort, MasterName, NodeId, PublicKey};
 
 mod sight;
 mod statement;
@@ -31,7 +33,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 2 | the first builds |
 /// | 3 | signed changes and the audit; a state may have parts that its reader does not know |
 /// | 4 | [`PeerBody::Look`]; the log is as before |
-pub const LOG_VERSION: u32 = 4;
+/// | 5 | [`PeerBody::Digest`]; the log is as before |
+pub const LOG_VERSION: u32 = 5;
+
+/// Who says an earlier [`LOG_VERSION`] cannot read a [`Digest`], and would close the connection.
+pub const DIGEST_SINCE: u32 = 5;
 
 /// The [`LOG_VERSION`] with which signed changes came.
 pub const SIGNATURES_SINCE: u32 = 3;
@@ -88,6 +94,17 @@ pub struct Opinion {
     pub holds_candidate: bool,
 }
 
+impl Opinion {
+    /// The speaker waits for no answer, and wants nothing done: a [`Digest`] keeps this from expiring.
+    #[must_use]
+    pub fn is_calm(&self) -> bool {
+        !self.down && self.silent_ms.is_none()
+    }
+}
+
+/// For each sentinel, the speaker included, a hash of all its opinions as the speaker has them. Sent each second.
+pub type Digest = BTreeMap<NodeId, u64>;
+
 /// Payload of a frame.
 ///
 /// Order on a connection: both say `Hello`, both answer with `Proof`, both say their `Statement`; nothing else is accepted
@@ -104,7 +121,7 @@ pub enum PeerBody {
     Ping,
     /// Echo of a ping.
     Pong,
-    /// All opinions that changed, or all of them each second.
+    /// Opinions that changed, or are repeated.
     Opinions(Vec<Opinion>),
     /// A request for `raft-store` (Raft RPC, forwarded proposal, authority check); opaque here.
     Raft(#[serde(with = "as_bytes")] Vec<u8>),
@@ -130,6 +147,8 @@ pub enum PeerBody {
     Look(Targets),
     /// The answer.
     Sight(Sight),
+    /// In place of opinions that have not changed.
+    Digest(Digest),
 }
 
 /// A frame: `id` pairs a request with its reply, 0 for one-way messages.

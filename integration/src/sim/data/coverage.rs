@@ -68,6 +68,8 @@ impl DataCoverage {
 
     pub(crate) fn groups(&mut self, effect: &GroupsEffect) {
         self.note(match effect {
+            // Of many masters; this world has one.
+            GroupsEffect::Digest(_) | GroupsEffect::Confirmed(..) => return,
             GroupsEffect::Broadcast(_) => "groups: broadcast",
             GroupsEffect::Attention(..) => "groups: attention",
             GroupsEffect::Event(_) => "groups: event",

@@ -556,7 +556,11 @@ impl World {
                 self.command(node, server, request);
             }
             GroupsEffect::Answer { number, answer } => self.failover_answered(node, number, answer),
-            GroupsEffect::Changed(_) | GroupsEffect::ReplicaFlag(..) | GroupsEffect::Crash(_) => {}
+            GroupsEffect::Changed(_)
+            | GroupsEffect::Digest(_)
+            | GroupsEffect::Confirmed(..)
+            | GroupsEffect::ReplicaFlag(..)
+            | GroupsEffect::Crash(_) => {}
         }
     }
 

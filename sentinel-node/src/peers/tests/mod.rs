@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use raft_store::transport::{Transport as _, TransportError};
-use sentinel_proto::peer::{JoinAnswer, Opinion, Statement};
+use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
@@ -127,6 +127,8 @@ impl PeerPorts for Recorder {
     fn copied(&self, address: HostPort) {
         self.0.send_modify(|seen| seen.copied.push(address));
     }
+    fn digest(&self, _: NodeId, _: Digest) {}
+
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
         self.0.send_modify(|seen| seen.opinions.push((from, opinions)));
     }
