@@ -8,10 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use actix::{
-    Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture,
-    WrapFuture,
-};
+use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish};
@@ -30,6 +27,7 @@ use crate::clock::SharedClock;
 use crate::peers::Peers;
 use crate::read::counted::{self, Mailbox};
 use crate::read::view::{GroupView, InstanceKey, NodeView};
+use crate::redis::hosts::Hosts;
 use crate::redis::link::LinkHandle;
 
 /// Messages that may wait.
@@ -71,6 +69,7 @@ pub struct Quorum {
     ports: QuorumPorts,
     view: Arc<NodeView>,
     links: BTreeMap<InstanceKey, LinkHandle>,
+    hosts: Hosts,
     timer: Timer,
     conditions: Conditions,
     /// Those that the monitors know.
@@ -94,6 +93,7 @@ impl Quorum {
             ports,
             view,
             links: BTreeMap::new(),
+            hosts: Hosts::default(),
             conditions: Conditions::default(),
             told: Conditions::default(),
             load: Load::default(),
@@ -173,12 +173,10 @@ impl Quorum {
                 }
             }
             GroupsEffect::Propose(master, proposer, command) => {
-                let answer = (self.ports.propose)(command).into_actor(self);
-                ctx.spawn(
-                    answer.map(move |answer, actor: &mut Self, ctx: &mut Context<Self>| {
-                        actor.input(GroupsInput::Proposed(master, proposer, answer), ctx);
-                    }),
-                );
+                let answer = (self.ports.propose)(command);
+                later(ctx, async move {
+                    GroupsInput::Proposed(master, proposer, answer.await)
+                });
             }
             GroupsEffect::Execute {
                 operation,
@@ -214,21 +212,21 @@ impl Quorum {
     ) {
         let key = (guard.master.clone(), instance.clone());
         let work: BoxFuture<'static, OperationResult> = match self.links.get(&key) {
-            Some(link) => (self.ports.execute)(link.clone(), what, guard.clone()),
+            Some(link) if what.is_read() => (self.ports.execute)(link.clone(), what, guard.clone()),
+            Some(link) => {
+                let order = (self.ports.execute)(link.clone(), what, guard.clone());
+                self.hosts.in_turn(&instance.host, order)
+            }
             None => Box::pin(async { OperationResult::Unreachable("not monitored here yet".to_owned()) }),
         };
-        ctx.spawn(
-            work.into_actor(self)
-                .map(move |result, actor: &mut Self, ctx: &mut Context<Self>| {
-                    let input = GroupsInput::Operated {
-                        operation,
-                        instance,
-                        guard,
-                        result,
-                    };
-                    actor.input(input, ctx);
-                }),
-        );
+        later(ctx, async move {
+            GroupsInput::Operated {
+                operation,
+                instance,
+                guard,
+                result: work.await,
+            }
+        });
     }
 
     /// Publishes the groups named, and forgets those that are gone.
@@ -264,6 +262,16 @@ impl Quorum {
         groups.retain(|name, _| self.core.groups().contains_key(name));
         self.view.groups.store(Arc::new(groups));
     }
+}
+
+/// An input that is still to come. In a task of its own: an actor polls all of its futures whenever it is woken, and when many masters
+/// die thousands are on their way.
+fn later(ctx: &Context<Quorum>, input: impl Future<Output = GroupsInput> + 'static) {
+    let actor = ctx.address();
+    actix::spawn(async move {
+        // An actor that has ended needs no more news.
+        let _ = actor.send(ToQuorum(input.await)).await;
+    });
 }
 
 impl Actor for Quorum {

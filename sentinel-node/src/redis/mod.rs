@@ -14,6 +14,7 @@ mod dialogue;
 mod fake;
 pub mod hello;
 pub mod hello_link;
+pub mod hosts;
 pub mod link;
 mod operate;
 mod own_fault;
