@@ -72,6 +72,9 @@ const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 /// From the bans of clippy.toml. Lower it when one goes.
 const EXEMPTIONS: usize = 10;
 
+/// The one file whose names are not ours: a later Redis may have more.
+const NAMED_BY_SERVERS: &str = "sentinel-proto/src/role.rs";
+
 const PURE_FILE_LINES: usize = 500;
 const FILE_LINES: usize = 800;
 const FUNCTION_LINES: usize = 70;
@@ -339,6 +342,77 @@ fn rooms_import_what_is_below_them() {
     }
     assert!(unknown.is_empty(), "rooms without a place in ROOMS: {unknown:?}");
     assert!(upward.is_empty(), "imports that run upward: {upward:?}");
+}
+
+/// The crates of the program, without their tests.
+fn product() -> Vec<(String, String)> {
+    let crates = ["sentinel-proto", "sentinel-core", "raft-store", "sentinel-node"];
+    let files = crates.into_iter().flat_map(sources);
+    let own = |text: &str| text.split("\nmod tests {").next().unwrap_or_default().to_owned();
+    files
+        .filter(|(path, _)| !path.contains("tests"))
+        .map(|(path, text)| (path, own(&text)))
+        .collect()
+}
+
+/// docs/GLOSSARY.md. The rooms named `quorum` are those of the quorum actor.
+#[test]
+fn no_name_is_a_bare_leader_quorum_or_epoch() {
+    let mut wrong = Vec::new();
+    for (path, text) in product() {
+        for line in text.replace("\\\n", "").lines() {
+            let code = code_of(line).replace("quorum::", "").replace("mod quorum", "");
+            if ["leader", "quorum", "epoch"]
+                .iter()
+                .any(|word| has_word(&code, word))
+            {
+                wrong.push(format!("{path}: {}", line.trim()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "say which one:\n{}", wrong.join("\n"));
+}
+
+/// Lines with a catch-all that gives a name to the rest of an enum, or makes a variant of any other name.
+fn catch_alls(text: &str) -> Vec<usize> {
+    let is_variant = |text: &str| {
+        let path = text.split(['(', ' ', ',']).next().unwrap_or_default();
+        path.contains("::") && path.split("::").all(|part| part.starts_with(char::is_uppercase))
+    };
+    let is_name = |text: &str| text.starts_with('"') && text.trim_end_matches(',').ends_with('"');
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let lines: Vec<&str> = text.lines().collect();
+    let mut found = Vec::new();
+    for (at, line) in lines.iter().enumerate() {
+        let Some(rest) = line.trim_start().strip_prefix("_ => ") else {
+            continue;
+        };
+        let before = lines[..at]
+            .iter()
+            .rev()
+            .take_while(|other| indent(other) >= indent(line));
+        let mut patterns = before
+            .filter(|other| indent(other) == indent(line))
+            .filter_map(|arm| Some(arm.trim().split_once(" => ")?.0));
+        // What is not known may be said to be so.
+        let guesses = is_variant(rest) && !["Error", "Unknown"].iter().any(|word| rest.contains(word));
+        if patterns.any(|pattern| is_variant(pattern) && is_name(rest) || is_name(pattern) && guesses) {
+            found.push(at + 1);
+        }
+    }
+    found
+}
+
+#[test]
+fn no_catch_all_maps_between_names_and_variants() {
+    assert_eq!(catch_alls("match a {\n A::B => \"b\",\n _ => \"c\",\n}"), [3]);
+    assert_eq!(catch_alls("match a {\n \"b\" => A::B,\n _ => A::C(1),\n}"), [3]);
+    let files = product()
+        .into_iter()
+        .filter(|(path, _)| path != NAMED_BY_SERVERS)
+        .map(|(path, text)| (path, catch_alls(&text)));
+    let wrong: Vec<_> = files.filter(|(_, lines)| !lines.is_empty()).collect();
+    assert!(wrong.is_empty(), "a forgotten one would become that: {wrong:?}");
 }
 
 #[test]

@@ -120,9 +120,9 @@ impl RaftHandle {
         let running = self.shared.running.load_full();
         let group = group(&running.engine)?;
         match group.observer.status().raft_leader {
-            Some(leader) if leader != group.me => {
+            Some(raft_leader) if raft_leader != group.me => {
                 group
-                    .remove_there(leader, nodes, expected_config_index, deadline)
+                    .remove_there(raft_leader, nodes, expected_config_index, deadline)
                     .await
             }
             _ => group
@@ -143,11 +143,11 @@ impl RaftHandle {
     ) -> Result<BTreeSet<NodeId>, ChangeError> {
         let running = self.shared.running.load_full();
         let group = group(&running.engine)?;
-        let leader = group.observer.status().raft_leader;
-        let Some(leader) = leader.filter(|leader| *leader != group.me) else {
+        let raft_leader = group.observer.status().raft_leader;
+        let Some(raft_leader) = raft_leader.filter(|raft_leader| *raft_leader != group.me) else {
             return Ok(BTreeSet::new());
         };
-        match group.ask(leader, Request::Hears(nodes), deadline).await? {
+        match group.ask(raft_leader, Request::Hears(nodes), deadline).await? {
             Reply::Hears(heard) => Ok(heard),
             _ => Err(another_answer()),
         }
@@ -279,7 +279,7 @@ impl GroupEngine {
 
     async fn remove_there(
         &self,
-        leader: NodeId,
+        raft_leader: NodeId,
         nodes: BTreeSet<NodeId>,
         config_index: u64,
         deadline: Duration,
@@ -291,14 +291,19 @@ impl GroupEngine {
             config_index,
             deadline_ms,
         };
-        match self.ask(leader, request, deadline).await? {
+        match self.ask(raft_leader, request, deadline).await? {
             Reply::Removed(removed) => removed.map_err(ChangeError::Refused),
             _ => Err(another_answer()),
         }
     }
 
-    async fn ask(&self, leader: NodeId, request: Request, deadline: Duration) -> Result<Reply, ChangeError> {
-        let answer = self.peers.call(leader.0, request, deadline).await;
+    async fn ask(
+        &self,
+        raft_leader: NodeId,
+        request: Request,
+        deadline: Duration,
+    ) -> Result<Reply, ChangeError> {
+        let answer = self.peers.call(raft_leader.0, request, deadline).await;
         answer.map_err(|error| match error {
             CallError::Refused(why) => ChangeError::Refused(why),
             CallError::Transport(TransportError::Unreachable) => {

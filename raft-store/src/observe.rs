@@ -216,9 +216,9 @@ impl Observer {
 
     /// The raft_leader, if this node heard from it within the lease.
     fn follows(&self, metrics: &Metrics) -> Option<u64> {
-        let (leader, at) = (*self.heard_leader.borrow())?;
+        let (raft_leader, at) = (*self.heard_leader.borrow())?;
         let fresh = now() < at + self.settings.lease();
-        (fresh && metrics.current_leader == Some(leader)).then_some(leader)
+        (fresh && metrics.current_leader == Some(raft_leader)).then_some(raft_leader)
     }
 
     fn unreachable(&self, voters: &BTreeSet<NodeId>, leading: bool, has_majority: bool) -> BTreeSet<NodeId> {

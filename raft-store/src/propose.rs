@@ -41,13 +41,14 @@ impl GroupEngine {
             if let Some(failed) = self.observer.status().failed {
                 return Proposal::NoMajority(format!("this node has stopped: {failed}"));
             }
-            let Some(leader) = self.find_leader(hint.take(), until).await else {
+            let Some(raft_leader) = self.find_leader(hint.take(), until).await else {
                 return Proposal::NoMajority(self.what_is_missing());
             };
-            let proposed = if leader == self.me.0 {
+            let proposed = if raft_leader == self.me.0 {
                 self.propose_here(command.clone(), left(until)).await
             } else {
-                self.propose_there(leader, command.clone(), left(until)).await
+                self.propose_there(raft_leader, command.clone(), left(until))
+                    .await
             };
             match proposed {
                 Proposed::Applied { index, outcome } => {
@@ -59,11 +60,11 @@ impl GroupEngine {
                     };
                 }
                 Proposed::Unknown(why) => return Proposal::Unknown(why),
-                Proposed::NotAccepted { raft_leader } => {
+                Proposed::NotAccepted { raft_leader: named } => {
                     if left(until) < PAUSE {
                         return Proposal::NoMajority(self.what_is_missing());
                     }
-                    hint = raft_leader.filter(|node| *node != leader);
+                    hint = named.filter(|node| *node != raft_leader);
                     if hint.is_none() {
                         tokio::time::sleep(PAUSE).await;
                     }
@@ -90,18 +91,18 @@ impl GroupEngine {
         }
     }
 
-    async fn propose_there(&self, leader: u64, command: Command, deadline: Duration) -> Proposed {
+    async fn propose_there(&self, raft_leader: u64, command: Command, deadline: Duration) -> Proposed {
         // The answer must have time to travel.
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX) / 10 * 9;
         let request = Request::Propose { command, deadline_ms };
-        match self.peers.call(leader, request, deadline).await {
+        match self.peers.call(raft_leader, request, deadline).await {
             Ok(Reply::Proposed(proposed)) => proposed,
             Ok(_) => Proposed::Unknown("the answer is to another request".to_owned()),
             Err(CallError::Refused(_) | CallError::Transport(TransportError::Unreachable)) => {
                 Proposed::NotAccepted { raft_leader: None }
             }
-            Err(CallError::Transport(e)) => Proposed::Unknown(format!("raft_leader {leader}: {e}")),
-            Err(CallError::Garbled(e)) => Proposed::Unknown(format!("raft_leader {leader}: {e}")),
+            Err(CallError::Transport(e)) => Proposed::Unknown(format!("raft_leader {raft_leader}: {e}")),
+            Err(CallError::Garbled(e)) => Proposed::Unknown(format!("raft_leader {raft_leader}: {e}")),
         }
     }
 
@@ -109,8 +110,8 @@ impl GroupEngine {
         if hint.is_some() {
             return hint;
         }
-        if let Some(NodeId(leader)) = self.observer.status().raft_leader {
-            return Some(leader);
+        if let Some(NodeId(raft_leader)) = self.observer.status().raft_leader {
+            return Some(raft_leader);
         }
         let mut statuses = self.status.clone();
         let found = statuses.wait_for(|s| s.raft_leader.is_some());
@@ -163,13 +164,13 @@ impl GroupEngine {
     /// The index up to which everything was committed when this was called, or later; applied here.
     pub(crate) async fn confirmed(&self, how: Confirm, deadline: Duration) -> Result<u64, String> {
         let until = now() + deadline;
-        let Some(leader) = self.find_leader(None, until).await else {
+        let Some(raft_leader) = self.find_leader(None, until).await else {
             return Err(self.what_is_missing());
         };
-        let index = if leader == self.me.0 {
+        let index = if raft_leader == self.me.0 {
             self.read_index(how, left(until)).await
         } else {
-            self.ask_read_index(leader, how, left(until)).await
+            self.ask_read_index(raft_leader, how, left(until)).await
         }?;
         if self.wait_applied(index, until).await {
             Ok(index)
@@ -178,22 +179,27 @@ impl GroupEngine {
         }
     }
 
-    async fn ask_read_index(&self, leader: u64, how: Confirm, deadline: Duration) -> Result<u64, String> {
+    async fn ask_read_index(
+        &self,
+        raft_leader: u64,
+        how: Confirm,
+        deadline: Duration,
+    ) -> Result<u64, String> {
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX) / 10 * 9;
         let request = match how {
             Confirm::AtOnce => Request::ReadIndex { deadline_ms },
             Confirm::Soon => Request::ReadIndexSoon { deadline_ms },
         };
-        match self.peers.call(leader, request, deadline).await {
+        match self.peers.call(raft_leader, request, deadline).await {
             Ok(Reply::ReadIndex(index)) => index,
             Ok(_) => Err("the answer is to another request".to_owned()),
             // An earlier build does not know that question.
             Err(CallError::Refused(why)) if how == Confirm::Soon && why.starts_with("request: ") => {
-                Box::pin(self.ask_read_index(leader, Confirm::AtOnce, deadline)).await
+                Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, deadline)).await
             }
-            Err(CallError::Transport(e)) => Err(format!("raft_leader {leader}: {e}")),
+            Err(CallError::Transport(e)) => Err(format!("raft_leader {raft_leader}: {e}")),
             Err(CallError::Refused(why) | CallError::Garbled(why)) => {
-                Err(format!("raft_leader {leader}: {why}"))
+                Err(format!("raft_leader {raft_leader}: {why}"))
             }
         }
     }

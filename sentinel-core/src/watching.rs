@@ -75,9 +75,9 @@ pub fn caretaker(
     connected: &BTreeSet<NodeId>,
     master: &MasterName,
 ) -> Option<NodeId> {
-    let leader = raft_leader?;
-    if counts(state, me, leader, master) {
-        return Some(leader);
+    let raft_leader = raft_leader?;
+    if counts(state, me, raft_leader, master) {
+        return Some(raft_leader);
     }
     state
         .watchers(master)
@@ -162,8 +162,8 @@ mod tests {
     fn the_raft_leader_goes_first_and_then_the_first_watcher_in_reach() {
         let mut state = three_nodes(options());
         let (me, all) = (NodeId(3), nodes(&[1, 2]));
-        let of = |state: &State, leader: u64, connected: &BTreeSet<NodeId>| {
-            caretaker(state, me, Some(NodeId(leader)), connected, &name())
+        let of = |state: &State, raft_leader: u64, connected: &BTreeSet<NodeId>| {
+            caretaker(state, me, Some(NodeId(raft_leader)), connected, &name())
         };
         assert_eq!(
             of(&state, 1, &nodes(&[])),

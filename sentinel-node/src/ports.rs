@@ -172,7 +172,7 @@ pub fn crash(_: Crash) {
 
 /// `SENTINEL SIMULATE-FAILURE`.
 #[must_use]
-pub fn simulate(quorum: Recipient<ToQuorum>) -> SimulatePort {
+pub fn simulate(quorum_actor: Recipient<ToQuorum>) -> SimulatePort {
     Arc::new(move |crashes: Vec<SimulatedFailure>| {
         let armed: BTreeSet<Crash> = crashes
             .into_iter()
@@ -183,7 +183,7 @@ pub fn simulate(quorum: Recipient<ToQuorum>) -> SimulatePort {
                 SimulatedFailure::AfterSwitch => Crash::AfterSwitch,
             })
             .collect();
-        if quorum.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {
+        if quorum_actor.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {
             Mailbox::Quorum.was_full();
         }
     })
@@ -191,10 +191,10 @@ pub fn simulate(quorum: Recipient<ToQuorum>) -> SimulatePort {
 
 /// Hellos that classic sentinels publish to this node: about the group of that name.
 #[must_use]
-pub fn heard(quorum: Recipient<ToQuorum>) -> HeardPort {
+pub fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
     Arc::new(move |hello| {
         let input = GroupsInput::Hello(hello.master_name.clone(), hello);
-        if quorum.try_send(ToQuorum(input)).is_err() {
+        if quorum_actor.try_send(ToQuorum(input)).is_err() {
             Mailbox::Quorum.was_full();
         }
     })
@@ -203,7 +203,7 @@ pub fn heard(quorum: Recipient<ToQuorum>) -> HeardPort {
 /// Hellos on the watched servers: all to the membership, and those of classic sentinels (others have other fields) as being
 /// about the group for which the server is watched.
 #[must_use]
-pub fn hellos(quorum: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
+pub fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
     Arc::new(move |news| {
         members.hello(&news);
         let HelloNews::Heard(HelloHeard { master, payload, .. }) = news else {
@@ -213,7 +213,7 @@ pub fn hellos(quorum: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
             return;
         };
         let input = GroupsInput::Hello(master, hello);
-        if quorum.try_send(ToQuorum(input)).is_err() {
+        if quorum_actor.try_send(ToQuorum(input)).is_err() {
             Mailbox::Quorum.was_full();
         }
     })
@@ -228,11 +228,11 @@ const CHOICE_WITHIN: Duration = Duration::from_millis(600);
 pub fn forced_choice(
     view: Arc<NodeView>,
     raft: RaftHandle,
-    quorum: Recipient<AskFailover>,
+    quorum_actor: Recipient<AskFailover>,
 ) -> ForcedChoicePort {
     Arc::new(move |mut wish: Wish| {
         let executor = executor(&view, raft.status().raft_leader, &wish.master);
-        let (me, quorum) = (view.node(), quorum.clone());
+        let (me, quorum_actor) = (view.node(), quorum_actor.clone());
         wish.target = wish
             .target
             .map(|target| spelled_as_known(&view, &wish.master, target));
@@ -249,7 +249,7 @@ pub fn forced_choice(
                     }),
                 };
             }
-            let asked = quorum.send(AskFailover(wish.clone()));
+            let asked = quorum_actor.send(AskFailover(wish.clone()));
             match tokio::time::timeout(CHOICE_WITHIN, asked).await {
                 Ok(Ok(Ok(target))) => Ok(ForcedChoice {
                     executor,

@@ -220,8 +220,8 @@ fn proposals(
         clock: Arc::clone(clock),
         shown: view.shown(),
         forced_choice: ports::forced_choice(Arc::clone(view), raft.clone(), actors.ask_failover.clone()),
-        simulate: ports::simulate(actors.quorum.clone()),
-        heard: ports::heard(actors.quorum.clone()),
+        simulate: ports::simulate(actors.quorum_actor.clone()),
+        heard: ports::heard(actors.quorum_actor.clone()),
         members,
     }
 }

@@ -63,7 +63,7 @@ pub struct ActorParts {
 /// The running actors.
 pub struct Actors {
     /// The quorum actor.
-    pub quorum: Recipient<ToQuorum>,
+    pub quorum_actor: Recipient<ToQuorum>,
     /// The same, for clients who want a failover.
     pub ask_failover: Recipient<AskFailover>,
     ask_why: Recipient<AskWhy>,
@@ -95,9 +95,9 @@ impl Actors {
         let thread = std::thread::Builder::new().name("actors".to_owned()).spawn(body);
         let thread = thread.context("cannot start the thread of the actors")?;
         let (ports, system) = started.await.context("the actors did not start")?;
-        let (quorum, (ask_failover, ask_why), supervisor) = ports;
+        let (quorum_actor, (ask_failover, ask_why), supervisor) = ports;
         Ok(Self {
-            quorum,
+            quorum_actor,
             ask_failover,
             ask_why,
             supervisor,
@@ -179,32 +179,35 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
             crash: Arc::new(crate::ports::crash),
         };
         let core = GroupsCore::new(view.node(), Arc::clone(&recovered), now);
-        let quorum = Quorum::new(core, Arc::clone(&clock), quorum_ports, Arc::clone(&view)).start();
+        let quorum_actor = Quorum::new(core, Arc::clone(&clock), quorum_ports, Arc::clone(&view)).start();
         let ports = MonitorPorts {
-            quorum: quorum.clone().recipient(),
+            quorum_actor: quorum_actor.clone().recipient(),
             events: Arc::clone(&parts.events),
             kill_script: Arc::clone(&parts.kill_script),
             names: view.names.clone(),
         };
-        actix::spawn(tell_times(Arc::clone(&view.tuning), quorum.clone().recipient()));
-        let questions = (quorum.clone().recipient(), quorum.clone().recipient());
-        inner = Some((ports.quorum.clone(), questions));
-        let links = quorum.recipient();
+        actix::spawn(tell_times(
+            Arc::clone(&view.tuning),
+            quorum_actor.clone().recipient(),
+        ));
+        let questions = (quorum_actor.clone().recipient(), quorum_actor.clone().recipient());
+        inner = Some((ports.quorum_actor.clone(), questions));
+        let links = quorum_actor.recipient();
         Supervisor::new(SupervisorParts {
             clock,
             runtime: parts.runtime.clone(),
             view: Arc::clone(&view),
-            hellos: crate::ports::hellos(ports.quorum.clone(), parts.members.clone()),
+            hellos: crate::ports::hellos(ports.quorum_actor.clone(), parts.members.clone()),
             ports,
             links,
             outgoing: parts.outgoing.clone(),
         })
     });
-    let (quorum, questions) = inner?;
+    let (quorum_actor, questions) = inner?;
     announce(&supervisor.clone().recipient(), &recovered);
     let ports = GatewayPorts {
         supervisor: supervisor.clone().recipient(),
-        quorum: quorum.clone(),
+        quorum_actor: quorum_actor.clone(),
         events: Arc::clone(&parts.events),
         reconfigured: parts.reconfigured,
     };
@@ -217,9 +220,9 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
         parts.applied,
     );
     let ports = PeersPorts {
-        quorum: quorum.clone(),
+        quorum_actor: quorum_actor.clone(),
         events: parts.events,
     };
     PeersActor::start_with(&parts.runtime, view, ports, parts.news);
-    Some((quorum, questions, supervisor.recipient()))
+    Some((quorum_actor, questions, supervisor.recipient()))
 }

@@ -115,7 +115,7 @@ impl FromStr for GroupHello {
 
     fn from_str(text: &str) -> Result<Self, HelloError> {
         // A name may hold commas; it stands before the last two fields.
-        let (rest, quorum) = text.rsplit_once(',').ok_or(HelloError)?;
+        let (rest, odown_quorum) = text.rsplit_once(',').ok_or(HelloError)?;
         let (rest, settled) = rest.rsplit_once(',').ok_or(HelloError)?;
         let fields: Vec<&str> = rest.splitn(8, ',').collect();
         let [GROUP_HELLO, host, port, id, key, gid, rank, name] = fields.as_slice() else {
@@ -134,7 +134,7 @@ impl FromStr for GroupHello {
                 "1" => true,
                 _ => return Err(HelloError),
             },
-            odown_quorum: quorum.parse().map_err(|_| HelloError)?,
+            odown_quorum: odown_quorum.parse().map_err(|_| HelloError)?,
         })
     }
 }

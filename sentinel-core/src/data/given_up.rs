@@ -24,7 +24,7 @@ pub struct GivenUp {
     /// Processes that do so whatever they show, until they follow the master.
     pub processes: BTreeMap<HostPort, String>,
     /// `current_epoch` when it was said: failovers up to this one left nothing to wait for.
-    pub epoch: u64,
+    pub current_epoch: u64,
 }
 
 /// What an operator's word about the master takes from what the servers show.
@@ -74,8 +74,8 @@ impl Truth {
 
 impl Lineage {
     /// The master's data is the truth: nobody else is waited for, and all that is remembered beside it is given up.
-    pub fn accept_loss(&mut self, master: &HostPort, truth: &Truth, epoch: u64) {
-        let mut given_up = self.everything(master, epoch);
+    pub fn accept_loss(&mut self, master: &HostPort, truth: &Truth, current_epoch: u64) {
+        let mut given_up = self.everything(master, current_epoch);
         given_up.by.clone_from(&truth.run_id);
         given_up.ids.extend(truth.ids.iter().cloned());
         given_up.ids.remove(&truth.id);
@@ -90,18 +90,18 @@ impl Lineage {
     }
 
     /// A failover with `ACCEPT-LOSS` switched to this server.
-    pub fn accept_loss_of_others(&mut self, promoted: &HostPort, epoch: u64) {
-        let mut given_up = self.everything(promoted, epoch);
+    pub fn accept_loss_of_others(&mut self, promoted: &HostPort, current_epoch: u64) {
+        let mut given_up = self.everything(promoted, current_epoch);
         if let Some(record) = self.servers.get(promoted) {
             given_up.by.clone_from(&record.run_id);
         }
         self.given_up = Some(given_up);
     }
 
-    fn everything(&mut self, but: &HostPort, epoch: u64) -> GivenUp {
+    fn everything(&mut self, but: &HostPort, current_epoch: u64) -> GivenUp {
         let mut given_up = GivenUp {
             ids: self.line.ids().cloned().collect(),
-            epoch,
+            current_epoch,
             ..GivenUp::default()
         };
         for (address, record) in self.servers.iter_mut().filter(|(address, _)| *address != but) {
@@ -150,8 +150,8 @@ impl Room<'_> {
             .lineage
             .given_up
             .as_ref()
-            .map(|given_up| given_up.epoch);
-        let counts = |plan: &&Plan| word.is_none_or(|epoch| epoch < plan.failover_epoch);
+            .map(|given_up| given_up.current_epoch);
+        let counts = |plan: &&Plan| word.is_none_or(|current_epoch| current_epoch < plan.failover_epoch);
         self.last_switch().filter(counts).is_some_and(names)
     }
 }

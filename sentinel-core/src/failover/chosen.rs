@@ -31,7 +31,7 @@ impl GroupSoft {
             return;
         }
         let foreseen = self.work.foreseen.take();
-        let foreseen = foreseen.filter(|(epoch, chosen)| *epoch == failover_epoch && is_noted(chosen));
+        let foreseen = foreseen.filter(|(of, chosen)| *of == failover_epoch && is_noted(chosen));
         self.work.chosen = Some(foreseen.map_or_else(|| self.looks(replica), |(_, chosen)| chosen));
     }
 

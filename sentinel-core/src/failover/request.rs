@@ -34,12 +34,12 @@ pub fn executor(
     if group.plan.is_some() {
         return Err(NoChoice::PlanOpen);
     }
-    let leader = raft_leader.ok_or(NoChoice::NoRaftLeader)?;
+    let raft_leader = raft_leader.ok_or(NoChoice::NoRaftLeader)?;
     if watches_here(state, me, master) {
         return Ok(me);
     }
-    if state.watches(leader, master) {
-        return Ok(leader);
+    if state.watches(raft_leader, master) {
+        return Ok(raft_leader);
     }
     let is_eligible = |node: NodeId| counts(state, me, node, master) && reached.contains(&node);
     let (node, _) = best_sighted(opinions, is_eligible).ok_or(NoChoice::NoGoodReplica)?;

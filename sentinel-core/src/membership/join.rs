@@ -71,9 +71,9 @@ impl MembershipCore {
             return JoinAnswer::Yes { rank: raft.rank };
         }
         match self.raft_leader() {
-            Some((address, leader)) => JoinAnswer::See {
+            Some((address, raft_leader)) => JoinAnswer::See {
                 address,
-                key: leader.fingerprint(),
+                key: raft_leader.fingerprint(),
             },
             None => JoinAnswer::No(JoinRefusal::NoRaftLeader),
         }
@@ -81,8 +81,8 @@ impl MembershipCore {
 
     /// Where the raft_leader is, if that is another node.
     pub(super) fn raft_leader(&self) -> Option<(HostPort, PublicKey)> {
-        let leader = self.raft.raft_leader.filter(|node| *node != self.raft.raft_id)?;
-        let member = self.raft.state.members.get(&leader)?;
+        let raft_leader = self.raft.raft_leader.filter(|node| *node != self.raft.raft_id)?;
+        let member = self.raft.state.members.get(&raft_leader)?;
         let connected = self.peers.get(&member.key).map(|peer| &peer.address);
         Some((connected.unwrap_or(&member.address).clone(), member.key))
     }

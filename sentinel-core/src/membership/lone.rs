@@ -57,8 +57,8 @@ impl MembershipCore {
         // A quorum lowered at run time is no word that nobody else is to come: the file's is, or SENTINEL RAFT FOUND.
         let enough = |name: &MasterName| !self.own.watches.contains(name) || self.own.enough.contains(name);
         let alone = self.raft.state.groups.values().any(|group| {
-            let quorum = group.options.odown_quorum;
-            quorum == 1 && enough(&group.name) && self.hears_only_itself(&group.name, now)
+            let odown_quorum = group.options.odown_quorum;
+            odown_quorum == 1 && enough(&group.name) && self.hears_only_itself(&group.name, now)
         });
         (alone && !self.expects_anybody() && now.ms_since(self.started) >= SILENCE_MS)
             .then_some(FoundedBy::Silence)

@@ -320,20 +320,20 @@ impl MembershipCore {
         if !missing.is_empty() {
             return Some(Reason::WaitsForExpected(missing.into_iter().collect()));
         }
-        let quorum = self
+        let odown_quorum = self
             .raft
             .state
             .groups
             .values()
             .map(|g| g.options.odown_quorum)
             .max()?;
-        Some(Reason::Alone { odown_quorum: quorum })
+        Some(Reason::Alone { odown_quorum })
     }
 
     /// The raft_leader says that no majority confirms it.
     fn has_idle_leader(&self) -> bool {
-        let leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
-        let group = leader.and_then(|peer| peer.statement.group.as_ref());
+        let raft_leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
+        let group = raft_leader.and_then(|peer| peer.statement.group.as_ref());
         group.is_some_and(|group| !group.leads)
     }
 

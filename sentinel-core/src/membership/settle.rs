@@ -62,8 +62,8 @@ impl MembershipCore {
             |node: &NodeId| about.hear_themselves.contains(node) || self.mutant(Mutant::SettleUnheard);
         let (hearing, deaf): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
             connected.iter().copied().partition(|n| hears(n));
-        let quorum = usize::try_from(odown_quorum).unwrap_or(usize::MAX);
-        if hearing.len() < quorum {
+        let needed = usize::try_from(odown_quorum).unwrap_or(usize::MAX);
+        if hearing.len() < needed {
             let deaf = self.addresses(deaf.iter());
             let have = hearing.len();
             return Err(if deaf.is_empty() {
@@ -77,7 +77,7 @@ impl MembershipCore {
             });
         }
         let voters = raft.config.voters().len();
-        if voters < quorum.min(MAX_VOTERS) {
+        if voters < needed.min(MAX_VOTERS) {
             return Err(Reason::TooFewVoters { voters, odown_quorum });
         }
         let (expected, classic) = (self.expected_for(name, about), about.classic.len());

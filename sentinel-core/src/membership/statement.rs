@@ -79,7 +79,7 @@ impl MembershipCore {
 
     fn group_statement(&self, now: MonoTime) -> GroupStatement {
         let raft = &self.raft;
-        let leader = self.raft_leader();
+        let raft_leader = self.raft_leader();
         let known = raft.raft_leader.is_some();
         GroupStatement {
             term: if known { 0 } else { raft.term },
@@ -94,11 +94,11 @@ impl MembershipCore {
             leads: raft.leads,
             raft_leader: match raft.leads {
                 true => Some(self.address.clone()),
-                false => leader.as_ref().map(|(address, _)| address.clone()),
+                false => raft_leader.as_ref().map(|(address, _)| address.clone()),
             },
             raft_leader_key: match raft.leads {
                 true => Some(self.own.key.fingerprint()),
-                false => leader.map(|(_, key)| key.fingerprint()),
+                false => raft_leader.map(|(_, key)| key.fingerprint()),
             },
             settle_in_log: raft.settle_in_log,
             dissolved: raft.dissolve_in_log,

@@ -63,13 +63,15 @@ fn no_candidate(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
 
 fn quorum_out_of_reach(state: &State, group: &Group) -> Option<Finding> {
     let watchers = state.watchers(&group.name).count();
-    let quorum = group.options.odown_quorum;
-    let is_reachable = usize::try_from(quorum).is_ok_and(|quorum| quorum <= watchers);
+    let odown_quorum = group.options.odown_quorum;
+    let is_reachable = usize::try_from(odown_quorum).is_ok_and(|odown_quorum| odown_quorum <= watchers);
     (!is_reachable).then(|| {
         Finding::new(
             "quorum",
             &group.name,
-            format!("{quorum} sentinels have to agree that the master is down, and {watchers} watch it"),
+            format!(
+                "{odown_quorum} sentinels have to agree that the master is down, and {watchers} watch it"
+            ),
             "they never will, so it is never failed over",
             format!(
                 "SENTINEL SET {} quorum {}, or start more sentinels",

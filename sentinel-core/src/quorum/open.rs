@@ -36,7 +36,7 @@ pub(super) fn consider(
 ) {
     let (leads, tilt) = (core.leads(), core.in_tilt());
     let bar = bar(core, group, wall);
-    let epoch = core
+    let failover_epoch = core
         .proposed_epoch
         .max(core.state.current_epoch)
         .saturating_add(1);
@@ -76,12 +76,12 @@ pub(super) fn consider(
     };
     set_hold(soft, None, name, effects);
     if let Some(replica) = selection.as_ref().and_then(|s| s.chosen.as_ref()) {
-        soft.foresee(replica, epoch);
+        soft.foresee(replica, failover_epoch);
     }
     let command = Command::OpenFailover {
         master: name.clone(),
         config_epoch: group.config_epoch,
-        failover_epoch: epoch,
+        failover_epoch,
         executor,
         cause: PlanCause::ObjectivelyDown {
             agreeing: soft.agreeing,
@@ -92,8 +92,8 @@ pub(super) fn consider(
         choice: selection.and_then(|s| s.chosen.map(|chosen| (chosen, s.refused))),
         at: wall,
     };
-    core.proposed_epoch = epoch;
-    soft.work.plan_proposed = Some(epoch);
+    core.proposed_epoch = failover_epoch;
+    soft.work.plan_proposed = Some(failover_epoch);
     soft.propose(name, command, now, effects);
 }
 

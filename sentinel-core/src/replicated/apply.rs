@@ -271,7 +271,11 @@ fn conclude(state: &mut State, command: &Command) -> Applied {
                 lineage.line.enter(branch.clone());
             }
             lineage.servers.insert(address.clone(), Record::clone(process));
-            if let Some(given_up) = lineage.given_up.as_mut().filter(|g| g.epoch == *failover_epoch) {
+            if let Some(given_up) = lineage
+                .given_up
+                .as_mut()
+                .filter(|g| g.current_epoch == *failover_epoch)
+            {
                 given_up.by.clone_from(&process.run_id);
             }
             Ok(changes)

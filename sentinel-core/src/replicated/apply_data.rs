@@ -90,13 +90,13 @@ fn accept_loss(
     address: &HostPort,
     truth: &Truth,
 ) -> Result<Vec<Change>, Rejection> {
-    let epoch = state.current_epoch;
+    let current_epoch = state.current_epoch;
     master_is(state, master, address)?;
     let group = group_mut(state, master)?;
     if group.plan.is_some() {
         return Err(Rejection::PlanOpen);
     }
-    Arc::make_mut(&mut group.lineage).accept_loss(address, truth, epoch);
+    Arc::make_mut(&mut group.lineage).accept_loss(address, truth, current_epoch);
     Ok(vec![Change::LossAccepted(master.clone())])
 }
 

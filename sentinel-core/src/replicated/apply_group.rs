@@ -173,13 +173,13 @@ fn set_address(
     // An address change by an operator is a new configuration: it gets an epoch of its own, so that "one address per
     // config epoch" holds and opinions about the old address no longer count.
     state.current_epoch = state.current_epoch.saturating_add(1);
-    let epoch = state.current_epoch;
+    let current_epoch = state.current_epoch;
     let group = group_mut(state, master)?;
     group.address = address.clone();
-    group.config_epoch = epoch;
+    group.config_epoch = current_epoch;
     group.replicas.remove(address);
     Ok(vec![
-        Change::EpochRaised(epoch),
+        Change::EpochRaised(current_epoch),
         Change::AddressSet {
             master: master.clone(),
             from: expected.clone(),

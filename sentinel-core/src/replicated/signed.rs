@@ -142,7 +142,7 @@ fn tell_order(state: &State, command: &Command) -> Option<Told> {
             let how = match cause {
                 PlanCause::Coordinated => " COORDINATED",
                 PlanCause::Named { accept_loss: true } => " ACCEPT-LOSS",
-                _ => "",
+                PlanCause::ObjectivelyDown { .. } | PlanCause::Forced | PlanCause::Named { .. } => "",
             };
             Told::of(
                 master,

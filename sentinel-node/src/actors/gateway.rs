@@ -54,7 +54,7 @@ pub struct GatewayPorts {
     /// Each applied entry; starts and stops monitors.
     pub supervisor: Recipient<StateApplied>,
     /// Each applied state, each change of the Raft role.
-    pub quorum: Recipient<ToQuorum>,
+    pub quorum_actor: Recipient<ToQuorum>,
     /// Events.
     pub events: EventSink,
     /// Client-reconfig scripts.
@@ -249,7 +249,9 @@ impl Gateway {
     /// end.
     fn tell(&self, all: Vec<News>) -> ResponseFuture<()> {
         let GatewayPorts {
-            supervisor, quorum, ..
+            supervisor,
+            quorum_actor,
+            ..
         } = self.ports.clone();
         Box::pin(async move {
             for News {
@@ -257,12 +259,12 @@ impl Gateway {
             } in all
             {
                 if let Some(me) = identity {
-                    let _ = quorum.send(ToQuorum(GroupsInput::Identity(me))).await;
+                    let _ = quorum_actor.send(ToQuorum(GroupsInput::Identity(me))).await;
                 }
                 if let Some(applied) = applied {
                     let state = Arc::clone(&applied.state);
-                    let quorum = quorum.send(ToQuorum(GroupsInput::State(state)));
-                    let _ = join!(supervisor.send(applied), quorum);
+                    let quorum_actor = quorum_actor.send(ToQuorum(GroupsInput::State(state)));
+                    let _ = join!(supervisor.send(applied), quorum_actor);
                 }
             }
         })
@@ -273,9 +275,9 @@ impl Gateway {
             raft_leader,
             has_majority,
         };
-        let quorum = self.ports.quorum.send(ToQuorum(role));
+        let quorum_actor = self.ports.quorum_actor.send(ToQuorum(role));
         Box::pin(async move {
-            let _ = quorum.await;
+            let _ = quorum_actor.await;
         })
     }
 }

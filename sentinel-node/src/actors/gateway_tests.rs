@@ -181,7 +181,7 @@ fn run_as(
         let (shown, events, calls) = (Arc::clone(&view), log.clone(), log.clone());
         let ports = GatewayPorts {
             supervisor: fake().recipient(),
-            quorum: fake().recipient(),
+            quorum_actor: fake().recipient(),
             events: Arc::new(move |event| {
                 let _ = events.send(Seen::Event(event.to_string(), shown.state.load().last_applied));
             }),
@@ -356,7 +356,7 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
         let fake = || Fake(log.clone()).start();
         let ports = GatewayPorts {
             supervisor: fake().recipient(),
-            quorum: fake().recipient(),
+            quorum_actor: fake().recipient(),
             events: Arc::new(|_| {}),
             reconfigured: Arc::new(|_| {}),
         };

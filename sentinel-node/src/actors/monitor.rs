@@ -33,7 +33,7 @@ const RESEND_MS: u64 = 10;
 #[derive(Clone)]
 pub struct MonitorPorts {
     /// Facts and listed replicas.
-    pub quorum: Recipient<ToQuorum>,
+    pub quorum_actor: Recipient<ToQuorum>,
     /// Events.
     pub events: EventSink,
     /// `SCRIPT KILL`.
@@ -205,14 +205,14 @@ impl Monitor {
         let facts = Box::new(self.core.facts().clone());
         let told = self
             .ports
-            .quorum
+            .quorum_actor
             .try_send(ToQuorum(GroupsInput::Instance(name.clone(), facts)));
         let listed = match &self.listed {
             None => Ok(()),
             Some(replicas) => {
                 let by = self.core.facts().address.clone();
                 self.ports
-                    .quorum
+                    .quorum_actor
                     .try_send(ToQuorum(GroupsInput::Listed(name, by, replicas.clone())))
             }
         };

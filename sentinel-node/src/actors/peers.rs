@@ -36,7 +36,7 @@ const NEWS: usize = 256;
 #[derive(Clone)]
 pub struct PeersPorts {
     /// Opinions and liveness.
-    pub quorum: Recipient<ToQuorum>,
+    pub quorum_actor: Recipient<ToQuorum>,
     /// `+sdown` and `-sdown` of sentinels.
     pub events: EventSink,
 }
@@ -153,7 +153,7 @@ impl PeersActor {
             .map(|peer| peer.node)
             .collect();
         let connected = ToQuorum(GroupsInput::Peers(connected));
-        count_if_full(self.ports.quorum.try_send(connected).is_err());
+        count_if_full(self.ports.quorum_actor.try_send(connected).is_err());
     }
 }
 
@@ -171,7 +171,7 @@ impl Handler<News> for PeersActor {
 
     fn handle(&mut self, news: News, _: &mut Self::Context) {
         match news {
-            News::Said(said) => count_if_full(self.ports.quorum.try_send(ToQuorum(*said)).is_err()),
+            News::Said(said) => count_if_full(self.ports.quorum_actor.try_send(ToQuorum(*said)).is_err()),
             News::Sdown(member, down) => self.publish_sdown(&member, down),
             News::Changed => self.tell_connected(),
         }

@@ -86,7 +86,7 @@ fn opinions_liveness_and_s_down_reach_their_actors() {
         let (bridge, news) = PeerBridge::new();
         let events = log.clone();
         let ports = PeersPorts {
-            quorum: Fake(log.clone()).start().recipient(),
+            quorum_actor: Fake(log.clone()).start().recipient(),
             events: Arc::new(move |event| {
                 let _ = events.send(Seen::Event(event.to_string()));
             }),

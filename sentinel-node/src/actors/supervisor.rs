@@ -380,7 +380,7 @@ impl Supervisor {
             link: None,
         };
         let sent = [
-            self.parts.ports.quorum.try_send(ToQuorum(gone)).is_ok(),
+            self.parts.ports.quorum_actor.try_send(ToQuorum(gone)).is_ok(),
             self.parts.links.try_send(change).is_ok(),
         ];
         if sent.contains(&false) {

@@ -37,7 +37,7 @@ fn supervisor() -> Supervisor {
         runtime: Handle::current(),
         view: Arc::clone(&view),
         ports: MonitorPorts {
-            quorum: sink.clone().recipient(),
+            quorum_actor: sink.clone().recipient(),
             events,
             kill_script: Arc::new(|_, _| std::future::ready(false).boxed()),
             names: view.names.clone(),

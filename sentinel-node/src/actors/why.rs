@@ -28,15 +28,15 @@ pub type WhyPort =
 
 /// The port of the actor.
 #[must_use]
-pub fn port(quorum: Recipient<AskWhy>, view: Arc<NodeView>) -> WhyPort {
+pub fn port(quorum_actor: Recipient<AskWhy>, view: Arc<NodeView>) -> WhyPort {
     Arc::new(move |name| {
         let all = || view.state.load().groups.keys().cloned().collect();
         let names: Vec<MasterName> = name.map_or_else(all, |name| vec![name]);
-        let quorum = quorum.clone();
+        let quorum_actor = quorum_actor.clone();
         async move {
             let mut explained = Vec::new();
             for few in names.chunks(AT_ONCE) {
-                let asked = quorum.send(AskWhy(few.to_vec()));
+                let asked = quorum_actor.send(AskWhy(few.to_vec()));
                 explained.extend(tokio::time::timeout(WITHIN, asked).await.ok()?.ok()?);
             }
             Some(explained)

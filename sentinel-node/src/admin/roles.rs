@@ -154,9 +154,9 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
         None => StatusCode::OK,
         Some(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let epoch = [(EPOCH_HEADER, group.config_epoch.to_string())];
+    let header = [(EPOCH_HEADER, group.config_epoch.to_string())];
     let reasons = verdict.map(str::to_owned).into_iter().collect();
-    (status, epoch, Json(health::answer(reasons))).into_response()
+    (status, header, Json(health::answer(reasons))).into_response()
 }
 
 pub(super) async fn primary(

@@ -65,7 +65,7 @@ fn head(status: &Status) -> String {
 }
 
 fn sentinels(status: &Status) -> Vec<Vec<String>> {
-    let leader = status.raft.get("leader").and_then(|value| value.as_str());
+    let raft_leader = status.raft.get("leader").and_then(|value| value.as_str());
     let mut rows = vec![row(["SENTINEL", "ADDRESS", "STATE", "LAST SEEN", "RAFT"])];
     for sentinel in &status.sentinels {
         let state = if sentinel.this {
@@ -77,7 +77,7 @@ fn sentinels(status: &Status) -> Vec<Vec<String>> {
         } else {
             "disconnected"
         };
-        let role = if leader == Some(sentinel.myid.as_str()) {
+        let role = if raft_leader == Some(sentinel.myid.as_str()) {
             "leader"
         } else {
             ""

@@ -127,7 +127,7 @@ fn told_role(context: &Context, server: &HostPort, has_data: Option<bool>) -> Re
 /// Whether a failover could be authorized: the sentinels that watch the master, and whether they may act on it.
 fn ck_quorum(reader: &Reader<'_>, group: &Group) -> Frame {
     let (usable, odown_quorum) = (reader.usable_sentinels(group), group.options.odown_quorum);
-    let enough = usize::try_from(odown_quorum).is_ok_and(|quorum| usable >= quorum);
+    let enough = usize::try_from(odown_quorum).is_ok_and(|needed| usable >= needed);
     match standstill(&reader.state, &group.name) {
         Some(why) if enough && (reader.has_majority() || why == Standstill::Lone) => {
             ErrorReply::noquorum(format!("{usable} usable Sentinels. {why}")).into()

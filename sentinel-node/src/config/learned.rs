@@ -64,8 +64,8 @@ impl Learned {
         let arg = |at: usize| args.get(at).map_or("", String::as_str);
         match sub {
             // sentinel.c `sentinelHandleConfiguration`: both only ever rise.
-            "config-epoch" => self.config_epoch = self.config_epoch.max(epoch(arg(1))),
-            "leader-epoch" => self.leader_epoch = self.leader_epoch.max(epoch(arg(1))),
+            "config-epoch" => self.config_epoch = self.config_epoch.max(parse_epoch(arg(1))),
+            "leader-epoch" => self.leader_epoch = self.leader_epoch.max(parse_epoch(arg(1))),
             "known-sentinel" => {
                 let address = address(line, arg(1), arg(2), hostnames)?;
                 let id = arg(3).to_owned();
@@ -98,7 +98,7 @@ pub(super) fn conclude(config: &mut Config) {
 }
 
 /// An epoch as Sentinel reads it. Never so high that no failover could follow it.
-pub(super) fn epoch(text: &str) -> u64 {
+pub(super) fn parse_epoch(text: &str) -> u64 {
     u64::try_from(lenient_number(text)).unwrap_or(0)
 }
 

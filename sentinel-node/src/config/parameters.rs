@@ -40,8 +40,11 @@ impl std::fmt::Debug for Parameters {
 /// One checked pair of CONFIG SET.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change<'a> {
-    Flag(&'a str, bool),
-    Text(&'a str, &'a str),
+    ResolveHostnames(bool),
+    AnnounceHostnames(bool),
+    AnnounceIp(&'a str),
+    User(&'a str),
+    Password(&'a str),
     AnnouncePort(u16),
     Level(LogLevel),
 }
@@ -81,11 +84,11 @@ impl Parameters {
     pub(crate) fn apply(&mut self, change: &Change<'_>) {
         let set = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         match *change {
-            Change::Flag("resolve-hostnames", flag) => self.resolve_hostnames = flag,
-            Change::Flag(_, flag) => self.announce_hostnames = flag,
-            Change::Text("announce-ip", text) => self.announce_ip = set(text),
-            Change::Text("sentinel-user", text) => self.sentinel_user = set(text),
-            Change::Text(_, text) => self.sentinel_pass = set(text),
+            Change::ResolveHostnames(flag) => self.resolve_hostnames = flag,
+            Change::AnnounceHostnames(flag) => self.announce_hostnames = flag,
+            Change::AnnounceIp(text) => self.announce_ip = set(text),
+            Change::User(text) => self.sentinel_user = set(text),
+            Change::Password(text) => self.sentinel_pass = set(text),
             Change::AnnouncePort(port) => self.announce_port = (port > 0).then_some(port),
             Change::Level(_) => {}
         }
@@ -99,18 +102,23 @@ pub(crate) fn changes(pairs: &[(String, String)]) -> Result<Vec<Change<'_>>, Err
 
 fn change<'a>(name: &'a str, value: &'a str) -> Result<Change<'a>, ErrorReply> {
     let invalid = || ErrorReply::config_invalid(name, value);
+    let flag = || match value.to_ascii_lowercase().as_str() {
+        "yes" => Ok(true),
+        "no" => Ok(false),
+        _ => Err(invalid()),
+    };
     Ok(match name {
-        "resolve-hostnames" | "announce-hostnames" => match value.to_ascii_lowercase().as_str() {
-            "yes" => Change::Flag(name, true),
-            "no" => Change::Flag(name, false),
-            _ => return Err(invalid()),
-        },
+        "resolve-hostnames" => Change::ResolveHostnames(flag()?),
+        "announce-hostnames" => Change::AnnounceHostnames(flag()?),
+        "announce-ip" => Change::AnnounceIp(value),
+        "sentinel-user" => Change::User(value),
+        "sentinel-pass" => Change::Password(value),
         "announce-port" => {
             let port = parse_integer(value.as_bytes()).and_then(|port| u16::try_from(port).ok());
             Change::AnnouncePort(port.ok_or_else(invalid)?)
         }
         "loglevel" => Change::Level(LogLevel::from_name(value).ok_or_else(invalid)?),
-        _ => Change::Text(name, value),
+        _ => return Err(invalid()),
     })
 }
 

@@ -163,12 +163,14 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
         let committed = value_of(&group.options, said)?;
         (committed != *said).then_some((said, committed))
     }) {
-        let used = match file {
-            // Not a matter of the group: each sentinel may have its own.
-            OptionChange::NotificationScript(_) | OptionChange::ClientReconfigScript(_) => {
-                "the file's script is run here unless deny-scripts-reconfig is no"
-            }
-            _ => "the group's value is used",
+        // Not a matter of the group: each sentinel may have its own.
+        let is_script = matches!(
+            file,
+            OptionChange::NotificationScript(_) | OptionChange::ClientReconfigScript(_)
+        );
+        let used = match is_script {
+            true => "the file's script is run here unless deny-scripts-reconfig is no",
+            false => "the group's value is used",
         };
         warnings.push(format!(
             "the file says '{}' for {}, the group has '{}': {used}",

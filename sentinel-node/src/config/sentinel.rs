@@ -6,7 +6,7 @@ use sentinel_core::replicated::options::{QUORUM, Takes, option_named};
 use sentinel_core::replicated::{GroupOptions, OptionChange};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use super::learned::{self, Learned, address, epoch};
+use super::learned::{self, Learned, address, parse_epoch};
 use super::lines::{ConfigError, Includes, Line, lenient_number};
 use super::plain;
 use super::types::{Config, MasterConfig, StaleReads};
@@ -135,7 +135,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
             config.sentinel.accept_moved_data = yes_no(line, value, "accept-moved-data option")?;
         }
         "current-epoch" => {
-            config.sentinel.current_epoch = config.sentinel.current_epoch.max(epoch(value));
+            config.sentinel.current_epoch = config.sentinel.current_epoch.max(parse_epoch(value));
         }
         // `state-config-file`: state lives in the log and the data directory.
         _ => {}
@@ -167,7 +167,7 @@ fn monitor(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         return Err(line.error(UNRECOGNIZED));
     };
     let odown_quorum = match lenient_number(odown_quorum) {
-        quorum @ 1.. => u32::try_from(quorum).unwrap_or(u32::MAX),
+        odown_quorum @ 1.. => u32::try_from(odown_quorum).unwrap_or(u32::MAX),
         _ => return Err(line.error("Quorum must be 1 or greater.")),
     };
     let address = address(line, host, port, config.sentinel.resolve_hostnames)?;

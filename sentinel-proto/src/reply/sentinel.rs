@@ -39,7 +39,8 @@ pub fn myid(id: &SentinelId) -> Frame {
 /// IS-MASTER-DOWN-BY-ADDR: whether it is down here, and the executor and epoch of the open plan (`*` and 0 = none).
 #[must_use]
 pub fn is_master_down(down: bool, executor: Option<(&SentinelId, u64)>) -> Frame {
-    let (id, failover_epoch) = executor.map_or(("*", 0), |(id, epoch)| (id.as_str(), epoch));
+    let (id, failover_epoch) =
+        executor.map_or(("*", 0), |(id, failover_epoch)| (id.as_str(), failover_epoch));
     Frame::Array(vec![
         Frame::Integer(i64::from(down)),
         Frame::bulk(id),
@@ -53,7 +54,7 @@ pub fn is_master_down(down: bool, executor: Option<(&SentinelId, u64)>) -> Frame
 /// says whether it is reached.
 #[must_use]
 pub fn ckquorum(usable: usize, odown_quorum: u32, majority_reached: bool) -> Frame {
-    let odown_quorum_reached = usize::try_from(odown_quorum).is_ok_and(|quorum| usable >= quorum);
+    let odown_quorum_reached = usize::try_from(odown_quorum).is_ok_and(|needed| usable >= needed);
     if odown_quorum_reached && majority_reached {
         return Frame::simple(format!(
             "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
