@@ -19,7 +19,7 @@ mod sentinel;
 mod session;
 mod table;
 mod table_acl;
-mod table_sentinel;
+pub(crate) mod table_sentinel;
 mod tracking;
 
 use bytes::Bytes;

@@ -5,6 +5,7 @@
 //!             [ '(' argument { ' ' argument } ')' ]
 //! ```
 
+use crate::command::table_sentinel;
 use crate::resp::Frame;
 
 /// By full name of the command, sorted.
@@ -37,34 +38,18 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("psubscribe", "pattern:block*(pattern:pattern)"),
     ("publish", "channel:string message:string"),
     ("punsubscribe", "pattern:pattern?*"),
-    ("sentinel|ckquorum", "master-name:string"),
-    ("sentinel|config", "set_or_get:oneof(set_param_value:block=SET*(parameter:string value:string) parameter:string=GET*)"),
-    ("sentinel|debug", "parameter_value:block*(parameter:string value:string)"),
-    ("sentinel|failover", "master-name:string coordinated:pure-token=COORDINATED?"),
-    ("sentinel|get-master-addr-by-name", "master-name:string"),
-    ("sentinel|get-primary-addr-by-name", "primary-name:string"),
-    ("sentinel|info-cache", "nodename:string*"),
-    ("sentinel|is-master-down-by-addr", "ip:string port:integer current-epoch:integer runid:string"),
-    ("sentinel|is-primary-down-by-addr", "ip:string port:integer current-epoch:integer runid:string"),
-    ("sentinel|master", "master-name:string"),
-    ("sentinel|monitor", "name:string ip:string port:integer quorum:integer"),
-    ("sentinel|primary", "primary-name:string"),
-    ("sentinel|remove", "master-name:string"),
-    ("sentinel|replicas", "master-name:string"),
-    ("sentinel|reset", "pattern:pattern"),
-    ("sentinel|sentinels", "master-name:string"),
-    ("sentinel|set", "master-name:string option_value:block*(option:string value:string)"),
-    ("sentinel|simulate-failure", "mode:oneof?*(crash-after-election:pure-token crash-after-promotion:pure-token help:pure-token)"),
-    ("sentinel|slaves", "master-name:string"),
     ("shutdown", "nosave_save:oneof?(nosave:pure-token=NOSAVE save:pure-token=SAVE) now:pure-token=NOW@7.0.0? force:pure-token=FORCE@7.0.0? abort:pure-token=ABORT@7.0.0?"),
     ("subscribe", "channel:string*"),
     ("unsubscribe", "channel:string?*"),
 ];
 
+fn rows() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+    ARGUMENTS.iter().chain(table_sentinel::ARGUMENTS)
+}
+
 /// The value of `arguments`; `None` for a command that takes none.
 pub(super) fn arguments(command: &str) -> Option<Frame> {
-    let at = ARGUMENTS.binary_search_by_key(&command, |(name, _)| name).ok()?;
-    let (_, text) = ARGUMENTS.get(at)?;
+    let (_, text) = rows().find(|(name, _)| *name == command)?;
     Some(Frame::Array(list(text)))
 }
 
@@ -133,7 +118,7 @@ mod tests {
     #[test]
     fn every_row_is_of_a_command_and_in_order() {
         assert!(ARGUMENTS.windows(2).all(|pair| pair[0].0 < pair[1].0));
-        for (name, _) in ARGUMENTS {
+        for (name, _) in rows() {
             assert!(find_by_full_name(name).is_some(), "{name}");
         }
     }

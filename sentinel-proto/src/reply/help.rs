@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+pub use crate::command::table_sentinel::HELP as SENTINEL;
 use crate::resp::Frame;
 
 /// A HELP list as a reply.
@@ -10,85 +11,6 @@ pub fn lines(help: &'static [&'static str]) -> Frame {
     let line = |line: &&'static str| Frame::Simple(Bytes::from_static(line.as_bytes()));
     Frame::Array(help.iter().map(line).collect())
 }
-
-/// SENTINEL HELP: Redis's list, then what this server adds.
-pub const SENTINEL: &[&str] = &[
-    "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "CKQUORUM <master-name>",
-    "    Check if the current Sentinel configuration is able to reach the quorum",
-    "    needed to failover a master and the majority needed to authorize the",
-    "    failover.",
-    "CONFIG SET param value [param value ...]",
-    "    Set a global Sentinel configuration parameter.",
-    "CONFIG GET <param> [param param param ...]",
-    "    Get global Sentinel configuration parameter.",
-    "DEBUG [<param> <value> ...]",
-    "    Show a list of configurable time parameters and their values (milliseconds).",
-    "    Or update current configurable parameters values (one or more).",
-    "GET-MASTER-ADDR-BY-NAME <master-name>",
-    "    Return the ip and port number of the master with that name.",
-    "FAILOVER <master-name>",
-    "    Manually failover a master node without asking for agreement from other",
-    "    Sentinels",
-    "FLUSHCONFIG",
-    "    Force Sentinel to rewrite its configuration on disk, including the current",
-    "    Sentinel state.",
-    "INFO-CACHE <master-name>",
-    "    Return last cached INFO output from masters and all its replicas.",
-    "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-    "    Check if the master specified by ip:port is down from current Sentinel's",
-    "    point of view.",
-    "MASTER <master-name>",
-    "    Show the state and info of the specified master.",
-    "MASTERS",
-    "    Show a list of monitored masters and their state.",
-    "MONITOR <name> <ip> <port> <quorum>",
-    "    Start monitoring a new master with the specified name, ip, port and quorum.",
-    "MYID",
-    "    Return the ID of the Sentinel instance.",
-    "PENDING-SCRIPTS",
-    "    Get pending scripts information.",
-    "REMOVE <master-name>",
-    "    Remove master from Sentinel's monitor list.",
-    "REPLICAS <master-name>",
-    "    Show a list of replicas for this master and their state.",
-    "RESET <pattern>",
-    "    Reset masters for specific master name matching this pattern.",
-    "SENTINELS <master-name>",
-    "    Show a list of Sentinel instances for this master and their state.",
-    "SET <master-name> <option> <value> [<option> <value> ...]",
-    "    Set configuration parameters for certain masters.",
-    "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [CRASH-AFTER-OPEN] [CRASH-AFTER-CHOOSE] [CRASH-AFTER-SWITCH] [HELP]",
-    "    Simulate a Sentinel crash.",
-    "PAUSE [<master-name>]",
-    "    Observe and answer, but do nothing about this master, or about all.",
-    "RESUME [<master-name>]",
-    "    End a pause.",
-    "DOWNTIME [<host> <port> <seconds> [<reason>]]",
-    "    Somebody works on this server: for so long it is not promoted, or as the master",
-    "    not replaced by itself. 0 ends that. Without arguments: show all of them.",
-    "DRAIN <host> <port>",
-    "    Move the master role away from a server that is to be stopped: OK when it",
-    "    may be, else TRYAGAIN and the reason.",
-    "BOOT-ROLE <host> <port> [DATA|EMPTY]",
-    "    Say what a server that starts is to be: master, replica and of whom, or wait",
-    "    and for what.",
-    "RAFT AUDIT [<count>]",
-    "    Show who changed what, the latest change first.",
-    "RAFT FOUND",
-    "    Found a group with this Sentinel alone, without waiting for others.",
-    "RAFT MEMBERS",
-    "    Show the group of Sentinels: its members, which masters it may act on, and",
-    "    the reason and the remedy where it does not.",
-    "RAFT REMOVE <myid> [DRYRUN]",
-    "    Remove a stopped Sentinel from the group, or only tell what that would do.",
-    "RAFT RESUME <master-name>",
-    "    Let this group act again on a master that another group acts on.",
-    "RAFT STATUS",
-    "    Show the state of the Raft log on this Sentinel.",
-    "HELP",
-    "    Print this help.",
-];
 
 /// CLIENT HELP: Redis's list.
 pub const CLIENT: &[&str] = &[
