@@ -58,8 +58,16 @@ fn short_grace() -> ClusterOptions {
     options
 }
 
+/// When R3 comes back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stale {
+    First,
+    Second,
+    AfterTheFailover,
+}
+
 /// R1 dies while nobody looks; R2 is made a master and written to; a power loss; R2 and the stale R3 come back.
-fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, stale_first: bool) {
+fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
     scenario(name, short_grace(), |cluster| {
         let (old, made, stale) = filled(cluster, has_aof)?;
         let nodes = cluster.end_sentinels()?;
@@ -77,8 +85,16 @@ fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, stale_first: bo
             cluster.server_at_mut(port)?.process()?.kill9()?;
         }
         cluster.start_sentinels(&nodes)?;
-        let order = if stale_first { [stale, made] } else { [made, stale] };
+        let order = if comes == Stale::First {
+            [stale, made]
+        } else {
+            [made, stale]
+        };
         for port in order {
+            if port == stale && comes == Stale::AfterTheFailover {
+                cluster.wait_new_master(old, PATIENCE)?;
+                cluster.recorded()?;
+            }
             cluster.server_at_mut(port)?.restart()?;
             holds_for("they look", Duration::from_secs(3), || Ok(()))?;
         }
@@ -119,8 +135,18 @@ fn named(cluster: &mut Cluster, made: u16, stale: u16) -> Result<()> {
 }
 
 #[test]
+fn helped_himself_and_the_other_one_is_late() {
+    helped_himself(
+        "helped_himself_and_the_other_one_is_late",
+        false,
+        false,
+        Stale::AfterTheFailover,
+    );
+}
+
+#[test]
 fn helped_himself_with_snapshots() {
-    helped_himself("helped_himself_with_snapshots", false, false, true);
+    helped_himself("helped_himself_with_snapshots", false, false, Stale::First);
 }
 
 #[test]
@@ -129,13 +155,13 @@ fn helped_himself_with_snapshots_and_the_file_rewritten() {
         "helped_himself_with_snapshots_and_the_file_rewritten",
         false,
         true,
-        true,
+        Stale::First,
     );
 }
 
 #[test]
 fn helped_himself_with_append_only_files() {
-    helped_himself("helped_himself_with_append_only_files", true, false, true);
+    helped_himself("helped_himself_with_append_only_files", true, false, Stale::First);
 }
 
 #[test]
@@ -144,7 +170,7 @@ fn helped_himself_with_append_only_files_and_the_file_rewritten() {
         "helped_himself_with_append_only_files_and_the_file_rewritten",
         true,
         true,
-        false,
+        Stale::Second,
     );
 }
 

@@ -220,10 +220,12 @@ impl GroupsCore {
         let not_after = soft.work.promoting().and_then(Promoting::may_order_until);
         // A replica that stands still takes the order when it wakes: the others may hold more by then.
         let not_after = not_after.or_else(|| may_choose(plan).then(|| scene.now.plus(ORDER_STANDS_MS)));
+        let concluded = super::switch::concluded(soft, scene, replica);
         let order = (Operation::Promote { expected }, not_after);
         if self.execute_until(scene, replica, order, effects) {
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.promotion_sent();
+                attempt.target.concluded = concluded.or(attempt.target.concluded.take());
             }
             self.announce_waiting(scene, replica, effects);
         }

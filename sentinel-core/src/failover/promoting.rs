@@ -7,6 +7,7 @@ use super::attempt::{Releases, Tenure};
 use super::coordinated::Handover;
 use super::pausing::Unknown;
 use super::revoke::Revoke;
+use crate::data::Branch;
 use crate::replicated::{Plan, PlanCause, PlanOutcome};
 use crate::time::MonoTime;
 
@@ -44,6 +45,8 @@ pub(super) struct Target {
     pub(super) promoted_at: Option<WallTime>,
     /// What it showed of its stream right after that.
     pub(super) promoted_shows: Option<Box<InstanceReport>>,
+    /// See [`super::switch::concluded`].
+    pub(super) concluded: Option<Branch>,
     /// It is a master by now, and the old one has writes that it does not have.
     pub(super) has_branched_off: bool,
     /// Since when it is to be made a replica again.

@@ -1,12 +1,14 @@
 //! The promotion is confirmed: the group's address moves.
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::drive::conclude;
 use super::work::Scene;
-use crate::data::{Shown, shown_line};
+use crate::data::{Branch, Shown, shown_line};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
+use crate::quorum::has_stranger;
 use crate::replicated::{Conclusion, Plan, Step};
 
 impl GroupsCore {
@@ -48,6 +50,23 @@ impl GroupsCore {
     }
 }
 
+/// How the id of a replica's snapshot belongs to the line, where it was chosen on that conclusion. Once it is a master nobody can draw it
+/// again, and the group would seem to have begun anew. Not where it may have copied a stranger.
+pub(super) fn concluded(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> Option<Branch> {
+    let id = &soft.instances.get(replica)?.shown.as_ref()?.id;
+    let is_gone = soft.instances.get(&scene.group.address)?.class == EvidenceClass::Refused;
+    let shown = shown_line(scene.group, &soft.instances);
+    if shown.knows(id) || !is_gone || has_stranger(scene.group, soft, scene.now, scene.wall) {
+        return None;
+    }
+    scene
+        .room(soft)
+        .line()
+        .beyond(&shown)
+        .into_iter()
+        .find(|branch| branch.id == *id)
+}
+
 /// The switch, with what is known of the process that was promoted, and of the ids that any server of the group showed: the old
 /// master may have been back for a moment, and given its replicas one that nobody else can explain. An id that goes back to
 /// nothing known is not entered: it may be one that a stranger has, too, whom the promoted server had copied.
@@ -78,6 +97,9 @@ fn switch_to(
         shown.update(news, None, scene.now);
     }
     let mut line = shown_line(scene.group, &soft.instances).into_owned();
+    if let Some(branch) = soft.work.promoting().and_then(|a| a.target.concluded.clone()) {
+        line.enter(branch);
+    }
     if let Some(branch) = shown.branch(&line) {
         line.enter(branch);
     }

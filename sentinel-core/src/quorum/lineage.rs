@@ -281,7 +281,7 @@ fn masters_by_hand<'a>(
 }
 
 /// Whether somebody else's server is at an address of the group's, or was when it was replaced.
-pub(super) fn has_stranger(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> bool {
+pub(crate) fn has_stranger(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> bool {
     let room = soft.room(group, now, wall);
     let facts = |address: &HostPort| soft.instances.get(address);
     let is_foreign = |address: &HostPort| {

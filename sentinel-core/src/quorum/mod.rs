@@ -35,6 +35,7 @@ pub use advice::refusal_text;
 pub(crate) use discovery::next_to_forget;
 pub use hold::Hold;
 pub(crate) use holding::HeldClock;
+pub(crate) use lineage::has_stranger;
 pub(crate) use open::{is_just_back, witness};
 pub(crate) use opinion::{gist, show};
 pub use remark::Remark;
