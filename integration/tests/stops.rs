@@ -1,0 +1,95 @@
+//! A master that is stopped for a part of down-after is left alone; one that is stopped for a fifth longer is replaced. `make soak`
+//! tries each a hundred times, also with the short times that only a quiet machine keeps.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::harness::time::{ms_since, now, pause, pause_ms};
+use integration::harness::{Cluster, ClusterOptions, limit_ms, runs, scenario};
+
+/// Returns for how many milliseconds it was stopped in each round that ended wrongly.
+fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds: u64) -> Result<Vec<f64>> {
+    let mut wrong = Vec::new();
+    for round in 0..rounds {
+        cluster.wait_ready()?;
+        // At every phase of the probes.
+        pause_ms(round * 37 % (down_after_ms / 6));
+        let master = cluster.master_port()?;
+        let process = cluster.server_at_mut(master)?.process()?;
+        let since = now();
+        process.freeze()?;
+        let length = Duration::from_millis(down_after_ms).mul_f64(percent / 100.0);
+        pause(length.saturating_sub(now().saturating_duration_since(since)));
+        process.thaw()?;
+        let stopped_ms = ms_since(since);
+        // A failover that has begun shows by then.
+        pause_ms(300);
+        cluster.wait_ready()?;
+        if (cluster.master_port()? != master) != (percent > 100.0) {
+            wrong.push(stopped_ms);
+        }
+    }
+    println!(
+        "{percent} % of {down_after_ms} ms: {} of {rounds} wrong {wrong:.0?}",
+        wrong.len()
+    );
+    Ok(wrong)
+}
+
+fn stops(name: &str, down_after_ms: u64, percents: &[f64]) {
+    let rounds = runs(usize::from(down_after_ms >= 2_000), 100) as u64;
+    if rounds == 0 {
+        return println!("skipped: part of make soak");
+    }
+    scenario(name, ClusterOptions::down_after(down_after_ms), |cluster| {
+        let mut wrong = Vec::new();
+        for percent in percents {
+            wrong.extend(wrong_rounds(cluster, down_after_ms, *percent, rounds)?);
+        }
+        ensure!(wrong.is_empty(), "stopped for {wrong:.0?} ms");
+        Ok(())
+    });
+}
+
+#[test]
+fn stops_within_200_ms_are_left_alone() {
+    stops("stops_within_200_ms_are_left_alone", 200, &[60.0, 90.0]);
+}
+
+#[test]
+fn stops_beyond_200_ms_are_failed_over() {
+    stops(
+        "stops_beyond_200_ms_are_failed_over",
+        200,
+        &[100.0 + limit_ms(20.0)],
+    );
+}
+
+#[test]
+fn stops_within_1_s_are_left_alone() {
+    stops("stops_within_1_s_are_left_alone", 1_000, &[60.0, 90.0]);
+}
+
+#[test]
+fn stops_beyond_1_s_are_failed_over() {
+    stops(
+        "stops_beyond_1_s_are_failed_over",
+        1_000,
+        &[100.0 + limit_ms(20.0)],
+    );
+}
+
+#[test]
+fn stops_within_2_s_are_left_alone() {
+    stops("stops_within_2_s_are_left_alone", 2_000, &[60.0, 90.0]);
+}
+
+#[test]
+fn stops_beyond_2_s_are_failed_over() {
+    stops(
+        "stops_beyond_2_s_are_failed_over",
+        2_000,
+        &[100.0 + limit_ms(20.0)],
+    );
+}
