@@ -87,7 +87,9 @@ pub(super) fn skip_revocation(soft: &mut GroupSoft, scene: &Scene<'_>, plan: &Pl
 /// Replicas that hold data, would copy the master if it came back now, and are not promoted for the sake of what may come back.
 fn exposed(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<HostPort> {
     let master = &scene.group.address;
-    let is_gone = |facts: &InstanceFacts| !facts.answers(scene.now, 1_000);
+    let is_gone = |facts: &InstanceFacts| {
+        !facts.answers(scene.now, 1_000) || matches!(facts.kinship, Kinship::Foreign(_))
+    };
     let is_down = soft.odown_since.is_some() && soft.instances.get(master).is_some_and(is_gone);
     if !scene.group.options.data_park || !is_down {
         return Vec::new();

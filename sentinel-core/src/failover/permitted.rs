@@ -3,7 +3,7 @@
 use sentinel_proto::types::HostPort;
 
 use super::reconf::{Need, need_by_report};
-use crate::data::{AttachRow, Attachment, Room, Standing};
+use crate::data::{AttachRow, Attachment, Room};
 use crate::groups::GroupSoft;
 use crate::lineage::{Kinship, Sign};
 
@@ -23,9 +23,9 @@ pub(super) fn traced(room: &Room<'_>, soft: &GroupSoft, replica: &HostPort, mast
     let is_by_history = |sign| matches!(sign, Sign::OtherHistory | Sign::NoHistory);
     let shows_others = facts.filter(|f| matches!(f.kinship, Kinship::Foreign(sign) if is_by_history(sign)));
     let report = shows_others.and_then(|f| f.report.as_ref());
-    let is_sound = matches!(room.server(replica).standing, Standing::Sound(_)) && room.is_traced(replica);
+    let is_placed = room.server(replica).position().is_some() && room.is_traced(replica);
     let need = report
-        .filter(|_| is_sound)
+        .filter(|_| is_placed)
         .map(|report| need_by_report(report, master));
     need.map_or(Need::Foreign, |need| permitted(room, replica, need))
 }

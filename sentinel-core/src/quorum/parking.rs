@@ -4,7 +4,7 @@
 use sentinel_proto::types::{MasterName, WallTime};
 
 use super::lineage::{branches, has_stranger};
-use crate::data::{Branch, Return, Shown};
+use crate::data::{Branch, Return, ReturnRow, Shown};
 use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::replicated::{Command, Group};
@@ -54,8 +54,12 @@ fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Opt
     let is_kept_waiting =
         matches!(decision, Some((Return::Replace, _))) && soft.awaits_others(group, now, wall);
     match decision {
+        // Parked, it would pass for one of the group's, and be overwritten. The replicas are sheltered from it instead.
+        Some((_, ReturnRow::ForeignReplaced)) => None,
         _ if is_kept_waiting && group.options.data_park => Some(parked(group, soft, shown, now, wall)),
         Some((Return::Park, _)) => Some(parked(group, soft, shown, now, wall)),
+        // It takes no writes as it is, and may be the one to serve again.
+        Some((_, ReturnRow::WrongRole)) => Some((None, Vec::new())),
         // Its end is near anyway.
         Some((Return::Replace | Return::Wait | Return::Ask, _)) => None,
         Some((Return::Keep, _)) => Some((None, Vec::new())),
