@@ -37,6 +37,15 @@ fn histories_break_no_invariant() {
     assert!(missing.is_empty(), "did not occur: {missing:?}");
 }
 
+/// Beyond those, and once broken: docs/SIMULATION.md says by what.
+#[test]
+fn rare_histories_stay_repaired() {
+    for seed in [7_002_332, 7_015_191, 7_019_191, 7_038_765, 7_052_194] {
+        let failures = run(seed, &[], &Options::default()).failures;
+        assert!(failures.is_empty(), "{failures:?}");
+    }
+}
+
 #[test]
 fn rules_out_of_force_are_noticed() {
     let is_soon = |known: &Known| !matches!(known, Known::Seed(seed) if *seed >= SOON);

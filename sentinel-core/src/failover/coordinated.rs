@@ -34,6 +34,7 @@ use super::well_again::stays;
 use super::work::{Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
+use crate::quorum::witness;
 use crate::replicated::{Plan, PlanOutcome};
 use crate::time::MonoTime;
 
@@ -95,6 +96,8 @@ struct Sight {
     master_reachable: bool,
     /// The old master is subjectively down here.
     master_down: bool,
+    /// A replica has received from it since: it is this node that is cut off.
+    is_witnessed: bool,
     /// It answers as what it was: a master, in the same process, or one that lost nothing.
     master_serves: bool,
     /// The chosen replica is subjectively down here, or another process answers in its place.
@@ -124,7 +127,7 @@ enum Next {
 
 fn next(handover: Handover, sight: Sight) -> Next {
     let out_of_time = sight.left_ms == 0;
-    let lost = !sight.master_reachable && (sight.master_down || out_of_time);
+    let lost = !sight.master_reachable && (sight.master_down && !sight.is_witnessed || out_of_time);
     match handover {
         Handover::Idle if sight.master_down || sight.left_ms < LEAST_MS => {
             Next::Close(PlanOutcome::RevokeTimeout)
@@ -391,6 +394,7 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
     let sight = Sight {
         master_reachable,
         master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),
+        is_witnessed: witness(scene.group, soft, scene.now).is_some(),
         master_serves: master_reachable
             && master.and_then(InstanceFacts::role) == Some(ReportedRole::Master)
             && stays(scene, soft, plan),

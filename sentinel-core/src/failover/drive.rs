@@ -322,10 +322,7 @@ fn has_alternative(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &H
 /// A successor finds the replica promoted already: the probe that this node itself made since then says so.
 fn notice_promotion(attempt: &mut Promoting, facts: Option<&InstanceFacts>, scene: &Scene<'_>) {
     let since = attempt.target.since;
-    let is_handed = matches!(
-        attempt.handover,
-        Handover::Look { .. } | Handover::Handed { .. } | Handover::Over
-    );
+    let is_handed = matches!(attempt.handover, Handover::Handed { .. } | Handover::Over);
     if attempt.is_coordinated && !is_handed {
         // Nobody has promoted it as long as the master does not say that it is none any more: it was made one by hand.
         return;
