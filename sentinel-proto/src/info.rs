@@ -105,6 +105,8 @@ pub struct InstanceReport {
     pub rdb_last_save_time: Option<i64>,
     /// `rdb_last_load_keys_loaded`: keys of the snapshot that was last loaded. `[7.0]`
     pub rdb_last_load_keys_loaded: Option<u64>,
+    /// Keys of the snapshot that had expired, and were left out.
+    pub rdb_last_load_keys_expired: Option<u64>,
     /// `expired_keys`: keys that this process removed because their time was over.
     pub expired_keys: Option<u64>,
     /// `aof_enabled`.
@@ -199,6 +201,7 @@ impl InstanceReport {
             "rdb_changes_since_last_save" => self.rdb_changes_since_last_save = value.parse().ok(),
             "rdb_last_save_time" => self.rdb_last_save_time = value.parse().ok(),
             "rdb_last_load_keys_loaded" => self.rdb_last_load_keys_loaded = value.parse().ok(),
+            "rdb_last_load_keys_expired" => self.rdb_last_load_keys_expired = value.parse().ok(),
             "expired_keys" => self.expired_keys = value.parse().ok(),
             "aof_enabled" => self.aof_enabled = flag(value),
             "rdb_last_bgsave_status" => self.last_bgsave_ok = Some(value == "ok"),

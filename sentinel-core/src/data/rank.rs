@@ -64,9 +64,20 @@ impl Room<'_> {
     /// Both were lost together, and the master came back from a snapshot. That this has the replica's recorded position says little:
     /// an append-only file goes on from there until the end.
     pub(super) fn appended_beyond_snapshot(&self, y: &HostPort, m: &HostPort) -> bool {
-        let was_in_sync = self.record(y).is_some_and(|record| record.in_sync);
-        let is_snapshot = self.shown(m).is_some_and(|shown| !shown.has_aof);
-        was_in_sync && is_snapshot && !self.is_recorded_process(y) && self.hides_more(y, m)
+        let was_in_sync = |x: &HostPort| self.record(x).is_some_and(|record| record.in_sync);
+        // A replica keeps what has expired.
+        let had = |s: &Shown| {
+            [s.keys, s.expired_at_load, s.expired_keys]
+                .into_iter()
+                .flatten()
+                .fold(0, u64::saturating_add)
+        };
+        let is_smaller = self
+            .shown(m)
+            .is_some_and(|s| !s.has_aof && had(s) < self.keys_of_kin(y));
+        // Who went on running shows where the stream ended: nothing has to be guessed.
+        let saw_the_end = |z: &HostPort| was_in_sync(z) && self.is_recorded_process(z);
+        was_in_sync(y) && is_smaller && !self.others(m).any(saw_the_end) && self.hides_more(y, m)
     }
 
     /// Whether it is a master by hand that nobody wrote to, and the other one received for longer: it has no more than that one, whatever

@@ -68,6 +68,8 @@ pub struct Shown {
     pub change: Option<ChangeMark>,
     /// `rdb_last_load_keys_loaded`.
     pub loaded_keys: Option<u64>,
+    /// `rdb_last_load_keys_expired`.
+    pub expired_at_load: Option<u64>,
     /// `expired_keys`.
     pub expired_keys: Option<u64>,
     /// `aof_enabled`.
@@ -148,6 +150,7 @@ impl Shown {
             keys: info.keys,
             change: ChangeMark::of(info),
             loaded_keys: info.rdb_last_load_keys_loaded,
+            expired_at_load: info.rdb_last_load_keys_expired,
             expired_keys: info.expired_keys,
             has_aof: info.aof_enabled == Some(true),
             config_file: info.config_file.clone().unwrap_or_default(),

@@ -53,7 +53,10 @@ impl GroupsCore {
 /// How the id of a replica's snapshot belongs to the line, where it was chosen on that conclusion. Once it is a master nobody can draw it
 /// again, and the group would seem to have begun anew. Not where it may have copied a stranger.
 pub(super) fn concluded(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> Option<Branch> {
-    let id = &soft.instances.get(replica)?.shown.as_ref()?.id;
+    let recorded = scene.group.lineage.servers.get(replica)?.keys;
+    let own = soft.instances.get(replica)?.shown.as_ref();
+    // With fewer it may have copied a master that began anew: who has the data of before is to keep it.
+    let id = &own.filter(|own| own.keys >= Some(recorded))?.id;
     let is_gone = soft.instances.get(&scene.group.address)?.class == EvidenceClass::Refused;
     let shown = shown_line(scene.group, &soft.instances);
     if shown.knows(id) || !is_gone || has_stranger(scene.group, soft, scene.now, scene.wall) {
