@@ -70,9 +70,8 @@ impl GroupsCore {
         effects.push(GroupsEffect::Confirmed(self.me, now));
         let echoes = &mut self.refresh.echoes;
         echoes.retain(|_, (_, at)| now.ms_since(*at) < 2 * OPINION_REFRESH_MS);
-        self.connected
-            .iter()
-            .all(|node| echoes.get(node).is_some_and(|(echo, _)| *echo == own))
+        self.connected.iter().all(|node| echoes.contains_key(node))
+            && echoes.values().all(|(echo, _)| *echo == own)
     }
 
     pub(super) fn take_digest(

@@ -263,7 +263,8 @@ impl MonitorCore {
         if assignment.role != self.assignment.role {
             self.role_taken = assignment.role;
         }
-        let is_retimed = assignment.conditions.periods != self.conditions().periods;
+        let pace = |of: &Assignment| (of.conditions.periods, of.conditions.is_overloaded);
+        let is_retimed = pace(&assignment) != pace(&self.assignment);
         self.assignment = assignment;
         if is_retimed {
             self.schedule.next_info = self.schedule.next_info.min(now.plus(self.info_period_ms()));

@@ -27,7 +27,7 @@ use crate::clock::SharedClock;
 use crate::peers::Peers;
 use crate::read::counted::{self, Mailbox};
 use crate::read::view::{GroupView, InstanceKey, NodeView};
-use crate::redis::hosts::Hosts;
+use crate::redis::hosts::{Hosts, takes_turns};
 use crate::redis::link::LinkHandle;
 
 /// Messages that may wait.
@@ -212,7 +212,7 @@ impl Quorum {
     ) {
         let key = (guard.master.clone(), instance.clone());
         let work: BoxFuture<'static, OperationResult> = match self.links.get(&key) {
-            Some(link) if what.is_read() => (self.ports.execute)(link.clone(), what, guard.clone()),
+            Some(link) if !takes_turns(&what) => (self.ports.execute)(link.clone(), what, guard.clone()),
             Some(link) => {
                 let order = (self.ports.execute)(link.clone(), what, guard.clone());
                 self.hosts.in_turn(&instance.host, order)

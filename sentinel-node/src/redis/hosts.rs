@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sentinel_core::failover::OperationResult;
+use sentinel_core::failover::{Operation, OperationResult};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -19,6 +19,20 @@ const WAIT: Duration = Duration::from_secs(1);
 
 /// Nothing is sent before it is polled.
 type Order = BoxFuture<'static, OperationResult>;
+
+/// The orders that come in hundreds, and rewrite a file. They look at their server when it is their turn; the others rest on what was
+/// seen before, or clients wait for them.
+#[must_use]
+pub fn takes_turns(what: &Operation) -> bool {
+    matches!(
+        what,
+        Operation::Promote { .. }
+            | Operation::Follow {
+                resume_writes: false,
+                ..
+            }
+    )
+}
 
 /// The hosts that have orders on their way, as the log spells them.
 #[derive(Debug, Default)]
