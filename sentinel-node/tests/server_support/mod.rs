@@ -226,7 +226,8 @@ struct Recorder(mpsc::UnboundedSender<String>);
 
 impl Recorder {
     fn record(&self, text: String) -> Answer<String> {
-        let answer = match &text {
+        // What the clock says has any digits.
+        let answer = match text.split("WallTime(").next().unwrap_or_default() {
             text if text.contains("77") => Err(ControlError::NoMajority("1 of 3 sentinels".to_owned())),
             text if text.contains("78") => Err(ControlError::Rejected(Rejection::DuplicateMaster)),
             _ => Ok(String::new()),
