@@ -200,6 +200,15 @@ fn beside_better_data_an_operator_is_told_to_go_on_with_that() {
     let name = "beside_better_data_an_operator_is_told_to_go_on_with_that";
     scenario(name, parking(600_000), |cluster| {
         let (old, best) = replica_is_back_first(cluster)?;
+        // The log has it some milliseconds before the server: one that still takes writes is not replaced with a loss.
+        wait_for("it is seen to be parked", PATIENCE, || {
+            let master = cluster
+                .node(0)?
+                .command(&["SENTINEL", "MASTER", GROUP])?
+                .pairs()?;
+            ensure!(master["role-reported"] == "slave", "{master:?}");
+            Ok(())
+        })?;
         do_as_why_says(cluster, "FAILOVER")?;
         ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
         holds(cluster, old, 2 * KEYS)
