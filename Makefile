@@ -11,10 +11,10 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 # Only the simulator is picked with -p: cargo gives a part of the workspace other features than the whole, and compiles it anew for them.
 ifeq ($(NEXTEST),yes)
 RUN_TESTS = $(CARGO) nextest run --workspace && $(CARGO) test --workspace --doc --quiet
-RUN_SOAK = $(CARGO) nextest run --release --workspace -E 'package(integration)' --profile soak
+RUN_SOAK = $(CARGO) nextest run --cargo-profile soak --workspace -E 'package(integration)' --profile soak
 else
 RUN_TESTS = $(CARGO) test --workspace --no-fail-fast -- --test-threads=1
-RUN_SOAK = $(CARGO) test --release -p integration --no-fail-fast -- --test-threads=1 --nocapture
+RUN_SOAK = $(CARGO) test --profile soak -p integration --no-fail-fast -- --test-threads=1 --nocapture
 endif
 
 .DEFAULT_GOAL := help
@@ -44,10 +44,10 @@ console-test: deps ## The console in headless Chromium, with pictures of it in t
 	$(CARGO) build --bin sentinel-node
 	$(CARGO) test --workspace --test console -- --test-threads=1 --nocapture
 
-sim: ## The simulator: 6,000 histories of each world, and every rule put out of force once
+sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every rule put out of force once
 	$(CARGO) run --release --quiet -p simulator -- --histories 6000
 	$(CARGO) run --release --quiet -p simulator -- --known-mutants
-	$(CARGO) run --release --quiet -p simulator -- --data --histories 6000
+	$(CARGO) run --release --quiet -p simulator -- --data --histories 20000
 	$(CARGO) run --release --quiet -p simulator -- --data --known-mutants
 
 sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
@@ -56,7 +56,7 @@ sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
 
 soak: deps ## The real-process tests with their full repetitions, strict limits of time, release build (half an hour)
 	@deploy/install-deps.sh openssl clients
-	$(CARGO) build --release --bin sentinel-node
+	$(CARGO) build --profile soak --bin sentinel-node
 	SENTINEL_TEST_SOAK=1 $(RUN_SOAK)
 
 bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10)
