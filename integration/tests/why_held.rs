@@ -2,6 +2,8 @@
 //! the cause is taken away the master is replaced. So the reason that was given was the reason.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+#[path = "why_held/passing.rs"]
+mod passing;
 #[path = "why_held/rare.rs"]
 mod rare;
 

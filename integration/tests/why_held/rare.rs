@@ -155,3 +155,36 @@ fn of_two_groups_on_one_master_one_says_that_it_is_suspended() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn what_is_too_old_to_choose_by_is_said() {
+    scenario(
+        "rare::what_is_too_old_to_choose_by_is_said",
+        options(),
+        |cluster| {
+            let master = cluster.master_port()?;
+            let replicas = cluster.ports_but(master);
+            write(cluster, master, "group", 100)?;
+            holds(cluster, replicas[0], 100)?;
+            set(cluster, "data-grace", "0")?;
+            order(
+                cluster,
+                replicas[1],
+                &["ACL", "SETUSER", "default", "-info", "-role"],
+            )?;
+            order(cluster, master, &["ACL", "SETUSER", "default", "-psync", "-sync"])?;
+            order(cluster, master, &["CLIENT", "KILL", "TYPE", "replica"])?;
+            expect_refused(cluster, replicas[0], "link-down-too-long")?;
+            expect_refused(cluster, replicas[1], "stale-report")?;
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            expect_held(cluster, master, "no-good-replica")?;
+            order(
+                cluster,
+                replicas[1],
+                &["ACL", "SETUSER", "default", "+info", "+role"],
+            )?;
+            set(cluster, "data-grace", "1000")?;
+            cluster.wait_new_master(master, PATIENCE).map(drop)
+        },
+    );
+}

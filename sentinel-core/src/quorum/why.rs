@@ -21,7 +21,7 @@ use crate::groups::GroupSoft;
 use crate::groups::GroupsCore;
 use crate::groups::choice::Occasion;
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::replicated::{Group, Phase, Refusal, Step};
+use crate::replicated::{Group, Phase, Plan, Refusal, Step};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
 use crate::watching::{counts, watches_here};
@@ -123,7 +123,7 @@ impl GroupsCore {
             Stage::Down | Stage::FailingOver => soft,
         };
         let rules = match stage {
-            Stage::FailingOver => None,
+            Stage::FailingOver => self.cannot_commit(),
             _ => self.held(group, soft, subject, now, wall),
         };
         let until_ms = rules
@@ -140,6 +140,19 @@ impl GroupsCore {
             until_ms,
             remarks: remarks(group, soft, now, wall),
         })
+    }
+
+    /// Raft knows of no majority during an election, either. That nobody has to be started shows in the connections.
+    fn cannot_commit(&self) -> Option<Obstacle> {
+        let members = &self.state.members;
+        let present = members
+            .keys()
+            .filter(|node| **node == self.me || self.connected.contains(node));
+        let is_election = self.raft_leader.is_none() && present.count() > members.len() / 2;
+        match is_election {
+            true => Some(Obstacle::NoRaftLeader),
+            false => (!self.has_majority).then_some(Obstacle::Held(Hold::NoMajority)),
+        }
     }
 
     /// The first thing in the way, in the order in which the rules are asked.
@@ -161,11 +174,8 @@ impl GroupsCore {
         if group.downtime(&group.address, wall).is_some() {
             return Some(Obstacle::Held(Hold::MasterRests));
         }
-        if !self.has_majority {
-            return Some(Obstacle::Held(Hold::NoMajority));
-        }
-        if self.raft_leader.is_none() {
-            return Some(Obstacle::NoRaftLeader);
+        if let Some(obstacle) = self.cannot_commit() {
+            return Some(obstacle);
         }
         let odown_quorum = group.options.odown_quorum;
         let is_there = |node| node == self.me || self.connected.contains(&node);
@@ -318,7 +328,16 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
 }
 
 fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Forecast {
-    let selection = soft.choose(group, Occasion::now(group, now), (now, wall));
+    let mut selection = soft.choose(group, Occasion::now(group, now), (now, wall));
+    // What is committed is not guessed again.
+    if let Some(Plan {
+        phase: Phase::Chosen { replica },
+        refused,
+        ..
+    }) = &group.plan
+    {
+        (selection.chosen, selection.refused) = (Some(replica.clone()), refused.clone());
+    }
     let room = soft.room(group, now, wall);
     let lost = |target: &HostPort| room.loss_bound(&group.address, target);
     Forecast {

@@ -139,6 +139,7 @@ fn each_obstacle_is_named_before_the_master_dies() {
             w.amend(|s| Arc::make_mut(&mut s.membership).suspended.extend([(name(), 9)]))
         }),
         ("no-majority", |w| {
+            w.input(GroupsInput::Peers([].into()));
             w.input(GroupsInput::Raft {
                 raft_leader: None,
                 has_majority: false,
@@ -147,7 +148,7 @@ fn each_obstacle_is_named_before_the_master_dies() {
         ("no-raft-leader", |w| {
             w.input(GroupsInput::Raft {
                 raft_leader: None,
-                has_majority: true,
+                has_majority: false,
             })
         }),
         ("too-few-sentinels", |w| {

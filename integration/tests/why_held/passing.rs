@@ -1,0 +1,111 @@
+//! Reasons that pass by themselves within a second, or that only a failover under way has.
+
+use integration::harness::redis::Access;
+
+use super::*;
+
+/// One of these sentinels gives the reason within that time.
+fn glimpse(cluster: &Cluster, nodes: &[usize], reason: &str, within: Duration) -> Result<()> {
+    wait_for(&format!("somebody says {reason}"), within, || {
+        let told = nodes.iter().map(|node| why(cluster, *node));
+        let told = told.collect::<Result<Vec<_>>>()?;
+        let found = told.iter().find(|why| why["obstacle"]["reason"] == reason);
+        println!("{}", found.with_context(|| format!("{told:?}"))?["obstacle"]);
+        Ok(())
+    })
+}
+
+#[test]
+fn an_election_is_not_called_a_lost_majority() {
+    let name = "passing::an_election_is_not_called_a_lost_majority";
+    scenario(name, options(), |cluster| {
+        // It may be over between two questions.
+        wait_for("an election is seen", PATIENCE, || {
+            let raft_leader = cluster.raft_leader()?;
+            kill_nodes(cluster, &[raft_leader])?;
+            let others = cluster.running();
+            let seen = glimpse(cluster, &others, "no-raft-leader", Duration::from_secs(3));
+            cluster.node_mut(raft_leader)?.start()?;
+            expect_reason(cluster, None)?;
+            seen
+        })
+    });
+}
+
+#[test]
+fn a_replica_that_wakes_up_is_given_time_to_report() {
+    let name = "passing::a_replica_that_wakes_up_is_given_time_to_report";
+    scenario(name, options(), |cluster| {
+        let master = cluster.master_port()?;
+        let replica = cluster.ports_but(master)[0];
+        order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
+        expect_reason(cluster, Some("no-good-replica"))?;
+        cluster.server_at_mut(master)?.process()?.freeze()?;
+        expect_held(cluster, master, "no-good-replica")?;
+        cluster.server_at_mut(replica)?.process()?.freeze()?;
+        expect_refused(cluster, replica, "down")?;
+        cluster.server_at_mut(replica)?.process()?.thaw()?;
+        glimpse(cluster, &[0, 1, 2], "reports", PATIENCE)?;
+        expect_reason(cluster, Some("no-good-replica")).map(drop)
+    });
+}
+
+#[test]
+fn a_group_that_yields_says_so_before_its_members_go_over() -> Result<()> {
+    let mut cluster = Cluster::start_servers(options())?;
+    let (master, mut settings) = (cluster.servers[0].port(), options().settings);
+    cluster
+        .node(0)?
+        .write_config(master, &[], Access::Open, &settings)?;
+    settings.odown_quorum = 1;
+    settings.extra.push("sentinel alone yes".to_owned());
+    cluster
+        .node(1)?
+        .write_config(master, &[], Access::Open, &settings)?;
+    cluster.node_mut(1)?.start()?;
+    expect_reason(&mut cluster, None)?;
+    kill_nodes(&mut cluster, &[1])?;
+    cluster.node_mut(0)?.start()?;
+    sentinel(&cluster, &["RAFT", "FOUND"])?;
+    expect_reason(&mut cluster, Some("not-settled"))?;
+    cluster.node_mut(1)?.launch()?;
+    glimpse(&cluster, &[0], "dissolved", PATIENCE)?;
+    expect_reason(&mut cluster, None).map(drop)
+}
+
+#[test]
+fn a_failover_under_way_names_its_choice_and_who_failed() {
+    let name = "passing::a_failover_under_way_names_its_choice_and_who_failed";
+    scenario(name, options(), |cluster| {
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        order(cluster, replicas[0], &["CONFIG", "SET", "replica-priority", "1"])?;
+        order(
+            cluster,
+            replicas[0],
+            &["ACL", "SETUSER", "default", "-slaveof", "-replicaof"],
+        )?;
+        // With the executor the majority goes, and the failover stands still.
+        let executor = cluster.raft_leader()?;
+        let (away, left) = ((executor + 1) % 3, (executor + 2) % 3);
+        kill_nodes(cluster, &[away])?;
+        let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"];
+        cluster.node(executor)?.command(&arm)?;
+        cluster.server_at_mut(master)?.process()?.kill9()?;
+        wait_for("the second choice is named", PATIENCE, || {
+            let told = why(cluster, left)?;
+            let forecast = &told["forecast"];
+            ensure!(forecast["refused"][0]["reason"] == "promotion-failed", "{told}");
+            ensure!(
+                forecast["target"] == format!("127.0.0.1:{}", replicas[1]),
+                "{told}"
+            );
+            ensure!(told["obstacle"]["reason"] == "no-majority", "{told}");
+            println!("{told}");
+            Ok(())
+        })?;
+        cluster.node_mut(away)?.start()?;
+        ensure!(cluster.wait_new_master(master, PATIENCE)? == replicas[1]);
+        Ok(())
+    });
+}
