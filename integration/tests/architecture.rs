@@ -10,14 +10,16 @@ use serde_json::Value;
 
 /// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
 /// what those are built from does not.
-const PURE_MAY_USE: [&str; 9] = [
+const PURE_MAY_USE: [&str; 11] = [
     "bytes",
     "itoa",
+    "litemap",
     "sentinel-proto",
     "serde",
     "serde_core",
     "serde_derive",
     "smallvec",
+    "smol_str",
     "thiserror",
     "thiserror-impl",
 ];

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use litemap::LiteMap;
 use sentinel_proto::EvidenceClass;
 pub use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
@@ -218,6 +219,59 @@ impl InstanceFacts {
     pub fn answers(&self, now: MonoTime, patience_ms: u64) -> bool {
         let pending = self.silent_since.map(|since| now.ms_since(since));
         self.connected && pending.is_none_or(|ms| ms <= patience_ms)
+    }
+}
+
+/// The instances of one group, in the order of their addresses. The facts are shared with the monitors that told them.
+#[derive(Debug, Clone, Default)]
+pub struct Instances(LiteMap<HostPort, Arc<InstanceFacts>>);
+
+impl Instances {
+    /// `None` = no monitor has told of it.
+    #[must_use]
+    pub fn get(&self, address: &HostPort) -> Option<&InstanceFacts> {
+        self.0.get(address).map(Arc::as_ref)
+    }
+
+    /// A copy of the holder's own from then on.
+    pub(crate) fn get_mut(&mut self, address: &HostPort) -> Option<&mut InstanceFacts> {
+        self.0.get_mut(address).map(Arc::make_mut)
+    }
+
+    /// Takes the newest facts; returns those of before.
+    pub fn insert(&mut self, facts: Arc<InstanceFacts>) -> Option<Arc<InstanceFacts>> {
+        self.0.insert(facts.address.clone(), facts)
+    }
+
+    pub(crate) fn remove(&mut self, address: &HostPort) {
+        self.0.remove(address);
+    }
+
+    /// All, with their addresses.
+    pub fn iter(&self) -> impl Iterator<Item = (&HostPort, &InstanceFacts)> {
+        self.0.iter().map(|(address, facts)| (address, facts.as_ref()))
+    }
+
+    /// All.
+    pub fn values(&self) -> impl Iterator<Item = &InstanceFacts> + Clone {
+        self.0.iter().map(|(_, facts)| facts.as_ref())
+    }
+
+    /// Copies of this node's own, to imagine what would be.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&HostPort, &mut InstanceFacts)> {
+        self.0
+            .iter_mut()
+            .map(|(address, facts)| (address, Arc::make_mut(facts)))
+    }
+}
+
+impl FromIterator<InstanceFacts> for Instances {
+    fn from_iter<I: IntoIterator<Item = InstanceFacts>>(all: I) -> Self {
+        Self(
+            all.into_iter()
+                .map(|facts| (facts.address.clone(), Arc::new(facts)))
+                .collect(),
+        )
     }
 }
 

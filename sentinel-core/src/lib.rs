@@ -15,6 +15,7 @@ pub mod data;
 pub mod drain;
 pub mod events;
 pub mod failover;
+mod few;
 #[cfg(test)]
 mod fixture;
 pub mod groups;

@@ -15,8 +15,9 @@
 //! Redis keeps the replication id over a restart only in a snapshot (RDB), so the last row is common: see
 //! [`crate::data::standing`]. That a configuration file has the same path proves nothing: it is every host's path.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use litemap::LiteMap;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,8 @@ pub struct Lineage {
     /// Replication ids that its masters had, and where each forked off.
     pub line: Line,
     /// Its servers as they were when last seen in sync.
-    pub servers: BTreeMap<HostPort, Record>,
+    #[serde(with = "crate::few")]
+    pub servers: LiteMap<HostPort, Record>,
     /// What an operator gave up last.
     pub given_up: Option<GivenUp>,
     /// For how long candidates have been held for the sake of what may come back, since the master was last there, in

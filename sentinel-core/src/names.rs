@@ -142,7 +142,7 @@ impl Names {
     pub fn with_ip(&self, address: &HostPort) -> HostPort {
         let ip = self.ips(&address.host).and_then(|ips| ips.first().copied());
         HostPort {
-            host: ip.map_or_else(|| address.host.clone(), |ip| ip.to_string()),
+            host: ip.map_or_else(|| address.host.clone(), |ip| ip.to_string().into()),
             port: address.port,
         }
     }

@@ -4,8 +4,7 @@
 //! address and config epoch, is fresh, and says down. One that says down *before* down-after (because connects are
 //! refused, `crash-down-after-milliseconds`) counts only while no reachable replica contradicts it.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, NodeId};
 
@@ -18,7 +17,7 @@ pub const OPINION_TTL_MS: u64 = 3_000;
 pub const OPINION_REFRESH_MS: u64 = 1_000;
 
 /// Opinions by observer, with the time they arrived (for one's own: the present).
-pub type Opinions = BTreeMap<NodeId, (Opinion, MonoTime)>;
+pub type Opinions = LiteMap<NodeId, (Opinion, MonoTime)>;
 
 /// What the opinions are counted against.
 #[derive(Debug, Clone, Copy)]

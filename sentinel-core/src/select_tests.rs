@@ -40,7 +40,7 @@ fn pick_after(replicas: &[InstanceFacts], handed_to: Option<&HostPort>) -> Selec
             .replicas
             .insert(at(port), KnownReplica { since: WallTime(2) });
     }
-    let instances = replicas.iter().map(|r| (r.address.clone(), r.clone())).collect();
+    let instances = replicas.iter().cloned().collect();
     let room = Room::new(&group, &instances, NOW, WallTime(1));
     let context = SelectContext {
         group: &group,
@@ -159,7 +159,7 @@ fn a_master_that_the_groups_master_follows_is_chosen_before_all_others() {
     });
     assert_eq!(pick_after(&[never], Some(&at(6380))).chosen, None);
     let mut old = replica(6379);
-    let (state, nobody) = (three_nodes(options()), std::collections::BTreeMap::new());
+    let (state, nobody) = (three_nodes(options()), crate::instance::Instances::default());
     let room = Room::new(&state.groups[&name()], &nobody, NOW, WallTime(1));
     assert_eq!(handed_to(&room, Some(&old)), Some(&at(6379)));
     old.connected = false;

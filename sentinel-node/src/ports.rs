@@ -12,7 +12,6 @@ use sentinel_core::groups::GroupsInput;
 use sentinel_core::odown::Opinions;
 use sentinel_core::standstill::standstill;
 use sentinel_proto::command::SimulatedFailure;
-use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::runtime::Handle;
 
@@ -124,7 +123,7 @@ fn spelled(what: Operation, view: &NodeView, group: &MasterName, instance: &Host
     match what {
         Operation::HandOver { to, ms } => {
             let info = view.instance(group, instance).and_then(|i| i.info_text.clone());
-            let listed = info.map(|text| InstanceReport::parse(text.as_bytes()).replicas);
+            let listed = info.map(|text| text.report().replicas);
             let same = |listed: &HostPort| names.same(listed, &to);
             let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
             let to = listed.unwrap_or_else(|| names.shown(&to));

@@ -152,7 +152,7 @@ fn with_history(server: &Server) {
     };
     let now = server.context.clock.mono();
     let soft = GroupView {
-        opinions: [(NodeId(2), (opinion, now))].into(),
+        opinions: std::iter::once((NodeId(2), (opinion, now))).collect(),
         hold: Some("its replicas still receive from it".to_owned()),
         ..GroupView::default()
     };

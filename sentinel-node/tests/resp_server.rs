@@ -19,6 +19,7 @@ use sentinel_core::replicated::{Command, Outcome, PlanCause, State, apply};
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_node::config::StaleReads;
 use sentinel_node::read::view::{GroupView, ReportedRole};
+use sentinel_node::redis::info_text::InfoText;
 use sentinel_proto::resp::{Frame, Protocol};
 use sentinel_proto::{Event, MasterName, NodeId};
 use server_support::{Client, Server, at, eventually, healthy, name, start, state};
@@ -181,7 +182,9 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
     }
     let now = server.context.clock.mono();
     let mut able = healthy(6379, ReportedRole::Master, now);
-    able.info_text = Some(Arc::from("role:master\r\nmaster_failover_state:no-failover\r\n"));
+    able.info_text = Some(InfoText::new(
+        b"role:master\r\nmaster_failover_state:no-failover\r\n",
+    ));
     server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(able));
     assert_eq!(client.text("SENTINEL FAILOVER m COORDINATED").await, "OK");
     assert_eq!(

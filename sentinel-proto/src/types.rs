@@ -4,16 +4,16 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use crate::literal::literal_ip;
 
 /// The name of a monitored master, as written in `sentinel monitor`. Case-sensitive, never empty. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
-pub struct MasterName(Arc<str>);
+pub struct MasterName(SmolStr);
 
 /// Why a text is not a usable name, identity or address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -233,7 +233,7 @@ impl FromStr for KeyHash {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HostPort {
     /// Host as clients see it: no brackets around IPv6.
-    pub host: String,
+    pub host: SmolStr,
     /// TCP port.
     pub port: u16,
 }
@@ -241,14 +241,14 @@ pub struct HostPort {
 impl HostPort {
     /// Joins a host and a port. IP literals are stored in canonical form, v4-mapped IPv6 as IPv4.
     #[must_use]
-    pub fn new(host: impl Into<String>, port: u16) -> Self {
-        let host = host.into();
+    pub fn new(host: impl AsRef<str>, port: u16) -> Self {
+        let host = SmolStr::new(host);
         // Only in canonical form it is one to this parser; most are.
         if host.parse::<Ipv4Addr>().is_ok() {
             return Self { host, port };
         }
         let host = match literal_ip(&host) {
-            Some(ip) => ip.to_string(),
+            Some(ip) => ip.to_string().into(),
             None => host,
         };
         Self { host, port }

@@ -1,7 +1,6 @@
 //! How the room is made: the line first, then what each server is on it.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -10,7 +9,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::line::{Branch, Line};
 use super::room::Room;
 use super::server::{Server, Shown, Standing, Surroundings, standing};
-use crate::instance::{InstanceFacts, ReplicationLink};
+use crate::instance::{InstanceFacts, Instances, ReplicationLink};
 use crate::lineage::{Kinship, Sign};
 use crate::replicated::Group;
 use crate::time::MonoTime;
@@ -21,12 +20,7 @@ const PATIENCE_MS: u64 = 1_000;
 impl<'a> Room<'a> {
     /// Gathers what is known.
     #[must_use]
-    pub fn new(
-        group: &'a Group,
-        instances: &'a BTreeMap<HostPort, InstanceFacts>,
-        now: MonoTime,
-        wall: WallTime,
-    ) -> Self {
+    pub fn new(group: &'a Group, instances: &'a Instances, now: MonoTime, wall: WallTime) -> Self {
         let unjudged = |(address, facts): (&'a HostPort, &'a InstanceFacts)| {
             let server = Server {
                 shown: fresh(facts, group.options.down_after_ms, now),
@@ -131,10 +125,7 @@ fn fresh(facts: &InstanceFacts, down_after_ms: u64, now: MonoTime) -> Option<&Sh
 }
 
 /// The log's line, and what the servers themselves show of it, or showed last.
-pub(crate) fn shown_line<'a>(
-    group: &'a Group,
-    instances: &BTreeMap<HostPort, InstanceFacts>,
-) -> Cow<'a, Line> {
+pub(crate) fn shown_line<'a>(group: &'a Group, instances: &Instances) -> Cow<'a, Line> {
     let mut line = Cow::Borrowed(&group.lineage.line);
     if let Some(first) = instances.get(&group.address).and_then(|m| m.shown.as_ref()) {
         // Nothing was recorded yet: the master's word counts.

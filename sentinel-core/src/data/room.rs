@@ -1,7 +1,6 @@
 //! The facts of one group, as the tables want them.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
@@ -13,7 +12,7 @@ use super::record::Record;
 use super::relation::{Relation, are_pings, relation};
 use super::returned::{MasterStands, Return, ReturnCase, ReturnRow, returned};
 use super::server::{Blankness, CLOCKS_APART_MS, Server, Shown, Standing};
-use crate::instance::InstanceFacts;
+use crate::instance::{InstanceFacts, Instances};
 use crate::lineage::Kinship;
 use crate::replicated::{Group, Phase, Plan};
 use crate::time::MonoTime;
@@ -33,7 +32,7 @@ static UNREAD: Server<'static> = Server {
 #[derive(Debug)]
 pub struct Room<'a> {
     pub(super) group: &'a Group,
-    pub(super) instances: &'a BTreeMap<HostPort, InstanceFacts>,
+    pub(super) instances: &'a Instances,
     /// The log's line, and what the servers themselves show of it.
     pub(super) line: Cow<'a, Line>,
     /// What each server is, by address: every table asks for it again and again.
@@ -246,7 +245,7 @@ impl<'a> Room<'a> {
             says_replica: shown.role == ReportedRole::Replica && !self.follows_itself(),
             has_candidate: self
                 .others(m)
-                .any(|x| self.instances.contains_key(x) && candidate(x)),
+                .any(|x| self.instances.get(x).is_some() && candidate(x)),
             other_holds_more: self.others(m).any(|y| self.holds_more(server, m, y)),
             missing_persists: self.missing_persists(m),
             is_over: self.is_over(),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::data::Branch;
 use crate::fixture::{at, name, options, shown, three_nodes};
-use crate::instance::{ReplicationLink, Report};
+use crate::instance::{Instances, ReplicationLink, Report};
 use crate::replicated::RefusalReason;
 
 #[path = "anew_tests.rs"]
@@ -16,7 +16,7 @@ const WALL: WallTime = WallTime(9_000_000);
 
 struct Scene {
     group: Group,
-    instances: BTreeMap<HostPort, InstanceFacts>,
+    instances: Instances,
 }
 
 fn facts(port: u16, follows: Option<u16>, lines: &str) -> InstanceFacts {
@@ -98,7 +98,7 @@ fn scene() -> Scene {
     let linked = format!("{}\nmaster_link_status:up", place(1_000, 100));
     let mut scene = Scene {
         group,
-        instances: BTreeMap::new(),
+        instances: Instances::default(),
     };
     scene.put(facts(6379, None, &place(1_000, 100)));
     scene.put(facts(6380, Some(6379), &linked));
@@ -108,7 +108,7 @@ fn scene() -> Scene {
 
 impl Scene {
     fn put(&mut self, facts: InstanceFacts) {
-        self.instances.insert(facts.address.clone(), facts);
+        self.instances.insert(facts.into());
     }
 
     /// It does not answer any more; it was last heard so long ago.
@@ -198,7 +198,7 @@ fn blank_and_hollow_servers_are_refused_while_others_hold_keys() {
         scene.lose(6381, 1_500);
         assert_eq!(scene.promote(6380).0, Promotion::Hold, "6381 may come back");
         let mut cache = crate::lineage::Lineage::clone(&scene.group.lineage);
-        cache.servers.values_mut().for_each(|r| r.persists = false);
+        cache.servers.iter_mut().for_each(|(_, r)| r.persists = false);
         scene.group.lineage = std::sync::Arc::new(cache);
         assert_eq!(
             scene.promote(6380).0,
@@ -212,7 +212,7 @@ fn blank_and_hollow_servers_are_refused_while_others_hold_keys() {
 fn whoever_becomes_master_without_the_keys_of_an_excluded_server_takes_nothing_from_it() {
     let mut scene = scene();
     let mut cache = crate::lineage::Lineage::clone(&scene.group.lineage);
-    cache.servers.values_mut().for_each(|r| r.persists = false);
+    cache.servers.iter_mut().for_each(|(_, r)| r.persists = false);
     scene.group.lineage = std::sync::Arc::new(cache);
     scene.lose(6379, 1_500);
     scene.put(facts(6381, Some(6379), &down(1_290, 1)));
@@ -515,8 +515,16 @@ fn accept_loss(scene: &mut Scene, others: &[(u16, &str)]) {
         .iter()
         .map(|(port, id)| (at(*port), report(*port, id)))
         .collect();
-    let id = scene.instances[&at(6379)].shown.as_ref().unwrap().id.clone();
-    let run_id = scene.instances[&at(6379)].run_id.clone();
+    let id = scene
+        .instances
+        .get(&at(6379))
+        .unwrap()
+        .shown
+        .as_ref()
+        .unwrap()
+        .id
+        .clone();
+    let run_id = scene.instances.get(&at(6379)).unwrap().run_id.clone();
     let truth = crate::data::Truth {
         run_id,
         ..crate::data::Truth::of(&report(6379, &id), shown.iter().map(|(a, r)| (a, r))).unwrap()

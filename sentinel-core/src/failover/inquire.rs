@@ -57,7 +57,7 @@ impl GroupsCore {
         }
         let replicas = scene.group.replicas.keys();
         let askable = |r: &&HostPort| {
-            let facts = soft.instances.get(*r);
+            let facts = soft.instances.get(r);
             facts.is_some_and(|f| f.connected && f.sdown_since.is_none())
         };
         let asked: Vec<HostPort> = replicas.filter(askable).cloned().collect();

@@ -469,7 +469,7 @@ impl Late {
             });
             for id in [EXECUTOR, LEADER] {
                 if !stopped || self.now % 500 == 0 {
-                    self.tell(id, GroupsInput::Instance(name(), Box::new(facts.clone())));
+                    self.tell(id, GroupsInput::Instance(name(), Arc::new(facts.clone())));
                 }
             }
         }

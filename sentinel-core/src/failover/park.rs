@@ -55,8 +55,8 @@ impl GroupsCore {
     /// with less, its copy were there before anybody could judge it. So with `data-park` it follows nobody meanwhile. What it
     /// needs after that it gets like any replica that follows another server than the master.
     pub(super) fn shelter(&mut self, scene: &Scene<'_>, effects: &mut Vec<GroupsEffect>) {
-        let exposed = |soft: &GroupSoft| exposed(soft, scene);
-        for replica in self.groups.get(scene.name).map(exposed).unwrap_or_default() {
+        let soft = self.groups.get(scene.name);
+        for replica in soft.map(|soft| exposed(soft, scene)).unwrap_or_default() {
             let itself = replica.clone();
             self.now_and_then(scene, &replica, Operation::Park { itself }, effects);
         }
@@ -95,7 +95,7 @@ fn exposed(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<HostPort> {
         return Vec::new();
     }
     let looks_for_master = |replica: &&HostPort| {
-        let facts = soft.instances.get(*replica);
+        let facts = soft.instances.get(replica);
         let facts = facts.filter(|f| f.answers(scene.now, 1_000) && f.is_shown && f.keys > Some(0));
         // Whose it is has to be known by then: that it follows the group's master may be the only sign.
         let facts = facts.filter(|f| f.class == EvidenceClass::Alive && f.kinship == Kinship::Ours);

@@ -295,7 +295,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     world.state.groups.insert(name(), Arc::new(group));
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     let soft = &world.core.groups[&name()];
-    assert_eq!((soft.instances.len(), soft.incarnation), (3, 99));
+    assert_eq!((soft.instances.values().count(), soft.incarnation), (3, 99));
     assert!(soft.work.attempt.is_none() && soft.work.plan_seen.is_none());
     // It leads the new group, and puts things right there.
     world.input(GroupsInput::Raft {

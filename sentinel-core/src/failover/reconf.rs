@@ -200,7 +200,7 @@ impl GroupsCore {
                 let is_kept = matches!(room.returned(), None | Some((Return::Keep, _)));
                 is_kept && !matches!(need, Need::Foreign | Need::Held(_))
             };
-            let is_left_alone = !self.groups.get(scene.name).is_some_and(may_follow);
+            let is_left_alone = !self.groups.get(scene.name).is_some_and(|soft| may_follow(soft));
             let need = if forced
                 && untouched
                 && !handed_over
@@ -217,7 +217,7 @@ impl GroupsCore {
             let may_act = match need {
                 _ if asked => false,
                 Need::Demotion => true,
-                Need::Correction => self.groups.get(scene.name).is_some_and(room),
+                Need::Correction => self.groups.get(scene.name).is_some_and(|soft| room(soft)),
                 _ => false,
             };
             if may_act {

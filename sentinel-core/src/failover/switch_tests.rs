@@ -25,7 +25,7 @@ fn the_switch_names_the_id_that_the_promotion_made() {
     (facts.connected, facts.is_shown) = (true, true);
     facts.run_id = "process-6381".to_owned();
     facts.shown = Some(Arc::new(shown(&replica.replace(' ', "\n"), Some(at(6379)))));
-    world.input(GroupsInput::Instance(name(), Box::new(facts)));
+    world.input(GroupsInput::Instance(name(), Arc::new(facts)));
 
     let promoted = world.servers.get_mut(&at(6381)).unwrap();
     (promoted.replid, promoted.former) = (Some("bb"), Some(("aa", 101)));
@@ -58,7 +58,7 @@ fn the_switch_names_the_id_that_the_old_master_had_for_a_moment() {
         facts.run_id = format!("process-{port}");
         let text = format!("run_id:process-{port} {words}").replace(' ', "\n");
         facts.shown = Some(Arc::new(shown(&text, follows)));
-        world.input(GroupsInput::Instance(name(), Box::new(facts)));
+        world.input(GroupsInput::Instance(name(), Arc::new(facts)));
     }
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     let promoted = world.servers.get_mut(&at(6381)).unwrap();
@@ -162,7 +162,7 @@ fn the_switch_names_no_other_process_than_the_chosen_one() {
         facts.run_id = run_id.to_owned();
         let text = format!("run_id:{run_id} {words}").replace(' ', "\n");
         facts.shown = Some(Arc::new(shown(&text, follows)));
-        world.input(GroupsInput::Instance(name(), Box::new(facts)));
+        world.input(GroupsInput::Instance(name(), Arc::new(facts)));
     };
     let replica = "role:slave master_replid:aa master_repl_offset:100 keys:10";
     seen(&mut world, "process-6381", replica, Some(at(6379)));

@@ -267,7 +267,7 @@ impl World {
                 offset_at: self.now,
                 at: self.now,
             });
-            self.input(GroupsInput::Instance(name(), Box::new(facts)));
+            self.input(GroupsInput::Instance(name(), Arc::new(facts)));
         }
     }
 
@@ -659,7 +659,7 @@ fn a_replica_that_is_out_of_sight_right_after_it_was_re_pointed_keeps_the_plan_o
         if matches!(what, Operation::Follow { .. }) {
             let mut facts = InstanceFacts::new(instance.clone(), world.now);
             facts.connected = false;
-            world.input(GroupsInput::Instance(name(), Box::new(facts)));
+            world.input(GroupsInput::Instance(name(), Arc::new(facts)));
         }
     });
     world.open(ME, false, Some(at(6380)));
@@ -741,7 +741,7 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
     let mut soft = GroupSoft::default();
     let mut master = alias("b", Kinship::Ours);
     master.address = at(6380);
-    soft.instances.insert(at(6380), master);
+    soft.instances.insert(master.into());
     for (facts, expected) in [
         (alias("b", Kinship::Ours), "Nothing"),
         (alias("a", Kinship::Unknown), "Unknown"),
@@ -763,7 +763,7 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
             }),
             ..facts
         };
-        soft.instances.insert(at(6379), facts);
+        soft.instances.insert(facts.into());
         let need = super::reconf::need(&soft, &at(6379), &at(6380), world.now);
         assert_eq!(format!("{need:?}"), expected);
     }

@@ -125,7 +125,7 @@ fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
             facts.kinship = Kinship::Ours;
             facts.keys = Some(10);
             facts.report = Some(report(follows));
-            world.input(GroupsInput::Instance(name(), Box::new(facts)));
+            world.input(GroupsInput::Instance(name(), Arc::new(facts)));
         }
         commit_of(&mut world, ME, OTHER, EvidenceClass::Silent);
         for _ in 0..4 {

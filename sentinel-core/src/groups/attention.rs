@@ -106,7 +106,7 @@ mod tests {
         let mut tells = |change: fn(&mut InstanceFacts)| {
             let mut facts = InstanceFacts::new(group.address.clone(), MonoTime(1));
             change(&mut facts);
-            let instances = [(group.address.clone(), facts)].into();
+            let instances = std::iter::once(facts).collect();
             let mut soft = GroupSoft {
                 instances,
                 ..GroupSoft::default()

@@ -24,7 +24,7 @@ use crate::time::MonoTime;
 pub struct GroupsCore {
     pub(crate) me: NodeId,
     pub(crate) state: Arc<State>,
-    pub(crate) groups: BTreeMap<MasterName, GroupSoft>,
+    pub(crate) groups: BTreeMap<MasterName, Box<GroupSoft>>,
     pub(crate) raft_leader: Option<NodeId>,
     pub(crate) has_majority: bool,
     pub(crate) connected: BTreeSet<NodeId>,
@@ -69,7 +69,7 @@ impl GroupsCore {
 
     /// Soft state by group.
     #[must_use]
-    pub fn groups(&self) -> &BTreeMap<MasterName, GroupSoft> {
+    pub fn groups(&self) -> &BTreeMap<MasterName, Box<GroupSoft>> {
         &self.groups
     }
 
@@ -141,7 +141,7 @@ impl GroupsCore {
                 self.heard(&name, &hello, effects);
                 Touched::None
             }
-            GroupsInput::Instance(name, facts) => self.take_instance(name, *facts, (now, wall)),
+            GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
             GroupsInput::InstanceGone(name, address) => {
                 self.tell(name, |soft| soft.forget_instance(&address))
             }
@@ -187,7 +187,7 @@ impl GroupsCore {
     fn take_instance(
         &mut self,
         name: MasterName,
-        facts: InstanceFacts,
+        facts: Arc<InstanceFacts>,
         (now, wall): (MonoTime, WallTime),
     ) -> Touched {
         let Some(soft) = self.groups.get_mut(&name) else {
@@ -238,15 +238,14 @@ impl GroupsCore {
     }
 
     fn tell(&mut self, name: MasterName, change: impl FnOnce(&mut GroupSoft)) -> Touched {
-        self.groups.get_mut(&name).map(change);
+        self.groups.get_mut(&name).map(Box::as_mut).map(change);
         Touched::One(name)
     }
 
     fn answered(&mut self, name: &MasterName, proposer: Proposer, answer: Option<u64>, now: MonoTime) {
-        let busy =
-            |(other, soft): (&MasterName, &GroupSoft)| other != name && soft.proposing.busy(now).is_some();
+        let mut others = self.groups.iter().filter(|(other, _)| *other != name);
         let opens = proposer == Proposer::Judge;
-        if opens && answer.is_none() && !self.groups.iter().any(busy) {
+        if opens && answer.is_none() && !others.any(|(_, soft)| soft.proposing.busy(now).is_some()) {
             // No epoch is on its way any more: the next proposal need not leave a gap.
             self.proposed_epoch = self.state.current_epoch;
         }
@@ -295,16 +294,10 @@ impl GroupSoft {
     }
 
     /// Takes in what a monitor tells. Returns whether the group is to be looked at because of it.
-    fn take_facts(&mut self, facts: InstanceFacts) -> bool {
+    fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
         let rests = !self.is_suspect() && self.work.is_at_rest();
-        let before = self.instances.get_mut(&facts.address);
-        let repeats = before.as_ref().is_some_and(|before| facts.repeats(before));
-        match before {
-            Some(before) => *before = facts,
-            None => {
-                self.instances.insert(facts.address.clone(), facts);
-            }
-        }
+        let before = self.instances.insert(Arc::clone(&facts));
+        let repeats = before.is_some_and(|before| facts.repeats(&before));
         if !repeats {
             self.looked_at = None;
         }

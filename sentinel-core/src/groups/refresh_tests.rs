@@ -56,7 +56,7 @@ impl Pair {
         let mut facts = InstanceFacts::new(at(7), self.now);
         facts.class = class;
         facts.sdown_since = (class == EvidenceClass::Refused).then_some(self.now);
-        self.tell(node, GroupsInput::Instance(name, Box::new(facts)));
+        self.tell(node, GroupsInput::Instance(name, Arc::new(facts)));
     }
 
     fn tell(&mut self, node: usize, input: GroupsInput) {

@@ -12,7 +12,7 @@ use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
 use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish, Work};
-use crate::instance::InstanceFacts;
+use crate::instance::{InstanceFacts, Instances};
 use crate::monitor::{Attention, Listing};
 use crate::odown::Opinions;
 use crate::quorum::{HeldClock, Hold};
@@ -27,7 +27,7 @@ pub enum GroupsInput {
     /// A newer applied state; or, with another gid, that of another group of sentinels.
     State(Arc<State>),
     /// Facts of one of this node's monitors.
-    Instance(MasterName, Box<InstanceFacts>),
+    Instance(MasterName, Arc<InstanceFacts>),
     /// That monitor ended.
     InstanceGone(MasterName, HostPort),
     /// The master at the address lists these replicas.
@@ -157,7 +157,7 @@ pub struct GroupSoft {
     /// When it was applied here: reports from before do not count.
     pub(crate) config_since: MonoTime,
     /// Facts of this node's monitors.
-    pub instances: BTreeMap<HostPort, InstanceFacts>,
+    pub instances: Instances,
     pub(crate) listed: Option<(HostPort, Listing)>,
 
     /// Last opinion of each sentinel, this one included.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use litemap::LiteMap;
 use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, SentinelId};
 
@@ -38,8 +39,8 @@ struct OwnHello {
 /// What was heard.
 #[derive(Debug, Default)]
 pub(super) struct Hearing {
-    speakers: BTreeMap<MasterName, BTreeMap<KeyHash, Speaker>>,
-    classic: BTreeMap<MasterName, BTreeMap<SentinelId, (HostPort, MonoTime)>>,
+    speakers: BTreeMap<MasterName, LiteMap<KeyHash, Speaker>>,
+    classic: BTreeMap<MasterName, LiteMap<SentinelId, (HostPort, MonoTime)>>,
     own: BTreeMap<MasterName, OwnHello>,
     refused: BTreeMap<MasterName, (MonoTime, String)>,
     said: BTreeMap<MasterName, MonoTime>,
@@ -121,7 +122,7 @@ impl Hearing {
     }
 
     fn of(&self, name: &MasterName) -> impl Iterator<Item = &Speaker> {
-        self.speakers.get(name).into_iter().flat_map(BTreeMap::values)
+        self.speakers.get(name).into_iter().flat_map(LiteMap::values)
     }
 
     /// One's own hello came back within this time.
@@ -142,7 +143,7 @@ impl Hearing {
 }
 
 /// Forgets the oldest, if there are many and `key` is not among them.
-fn make_room<K: Ord + Clone, V>(of: &mut BTreeMap<K, V>, key: &K, at: impl Fn(&V) -> MonoTime) {
+fn make_room<K: Ord + Clone, V>(of: &mut LiteMap<K, V>, key: &K, at: impl Fn(&V) -> MonoTime) {
     if of.len() < MAX_SPEAKERS || of.contains_key(key) {
         return;
     }

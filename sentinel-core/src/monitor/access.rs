@@ -56,13 +56,13 @@ impl MonitorCore {
         self.generation
     }
 
-    /// Text of that INFO.
+    /// The facts as of the last [`super::MonitorEffect::Changed`].
     #[must_use]
-    pub fn info_text(&self) -> Option<&Arc<str>> {
-        self.info_text.as_ref()
+    pub fn told(&self) -> &Arc<InstanceFacts> {
+        &self.told.facts
     }
 
-    /// `replica_announced` of that INFO.
+    /// `replica_announced` of the last INFO.
     #[must_use]
     pub fn announced(&self) -> bool {
         self.announced

@@ -34,7 +34,7 @@ pub(super) enum Link {
 #[derive(Debug)]
 pub struct MonitorCore {
     pub(super) facts: InstanceFacts,
-    told: Told,
+    pub(super) told: Told,
     pub(super) assignment: Assignment,
     /// The role last heard, or given since: as in Sentinel, where a switch makes a new entry.
     role_taken: ReportedRole,
@@ -68,7 +68,6 @@ pub struct MonitorCore {
     /// When it was certainly there without an acceptable answer: it refused our credentials, or the link ended.
     pub(super) last_sign: MonoTime,
     pub(super) info_at: Option<MonoTime>,
-    pub(super) info_text: Option<Arc<str>>,
     pub(super) announced: bool,
     /// `run_id` of the last process that was seen in its place in the group.
     pub(super) member_run: Option<String>,
@@ -120,7 +119,6 @@ impl MonitorCore {
             last_reply: now,
             last_sign: now,
             info_at: None,
-            info_text: None,
             announced: true,
             member_run: None,
             foreign_since: None,
@@ -163,10 +161,9 @@ impl MonitorCore {
                 self.informed(&report, now, effects);
                 self.note_shown(&report, false, now);
             }
-            MonitorInput::FullInfo(report, text) => {
+            MonitorInput::FullInfo(report) => {
                 self.info_at = Some(now);
                 self.wants_all = false;
-                self.info_text = Some(text);
                 self.announced = report.replica_announced.unwrap_or(true);
                 self.note_origin(&report, true);
                 self.informed(&report, now, effects);

@@ -16,7 +16,7 @@ fn full_info(run_id: &str, replid: &str, follows: Option<u16>, keys: u64) -> Mon
         "run_id:{run_id}\nconfig_file:/{run_id}.conf\nloading:0\n{role}master_replid:{replid}\n\
          master_replid2:0000\n# Keyspace\ndb0:keys={keys},expires=0\n"
     );
-    MonitorInput::FullInfo(Box::new(InstanceReport::parse(&text)), text.into())
+    MonitorInput::FullInfo(Box::new(InstanceReport::parse(&text)))
 }
 
 /// A replica at 6379 of a master at 6380, seen in its place as process `a`.

@@ -52,7 +52,7 @@ impl MonitorCore {
     /// A name that is not one of the log's has to be looked up for its own sake.
     fn report_host(&mut self, address: &HostPort) {
         if address.ip().is_none() && !self.assignment.group.contains(address) {
-            self.reported_hosts.insert(address.host.clone());
+            self.reported_hosts.insert(address.host.to_string());
         }
     }
 

@@ -1,5 +1,7 @@
 //! What the others were last told of an instance, and when they are to hear of it again.
 
+use std::sync::Arc;
+
 use crate::instance::InstanceFacts;
 use crate::time::MonoTime;
 
@@ -10,7 +12,7 @@ const REPEAT_MS: u64 = 900;
 /// See the module's description.
 #[derive(Debug)]
 pub(super) struct Told {
-    facts: InstanceFacts,
+    pub(super) facts: Arc<InstanceFacts>,
     at: MonoTime,
     /// All goes on as it was told, as of the last look.
     goes_on: bool,
@@ -22,7 +24,7 @@ impl Told {
     /// Everybody begins with these.
     pub(super) fn new(facts: &InstanceFacts, now: MonoTime) -> Self {
         Self {
-            facts: facts.clone(),
+            facts: Arc::new(facts.clone()),
             at: now,
             goes_on: false,
             repeats_itself: false,
@@ -42,11 +44,11 @@ impl Told {
             self.goes_on = facts.goes_on(&self.facts);
         }
         let waits = now.ms_since(self.at) < REPEAT_MS && !is_attentive && self.goes_on;
-        if waits || *facts == self.facts {
+        if waits || *facts == *self.facts {
             return false;
         }
         self.repeats_itself = self.goes_on;
-        self.facts.clone_from(facts);
+        self.facts = Arc::new(facts.clone());
         self.at = now;
         self.goes_on = facts.is_well();
         true

@@ -160,8 +160,8 @@ pub enum MonitorInput {
     },
     /// `INFO replication` arrived (on the command link, or with an operation).
     Info(Box<InstanceReport>),
-    /// INFO with all sections arrived, with its text for `SENTINEL INFO-CACHE`.
-    FullInfo(Box<InstanceReport>, Arc<str>),
+    /// INFO with all sections arrived.
+    FullInfo(Box<InstanceReport>),
     /// What host names resolve to changed.
     Names(Arc<Names>),
     /// ROLE arrived with an operation.

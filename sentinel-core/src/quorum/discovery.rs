@@ -7,14 +7,14 @@
 //! * With `forget-replicas-after` a replica is forgotten that nobody has reached for so long, and that a master which is well does not
 //!   list, either. If it comes back, it is one again as soon as it follows the master.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
-use crate::instance::InstanceFacts;
+use crate::instance::{InstanceFacts, Instances};
 use crate::replicated::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
@@ -112,11 +112,7 @@ fn unknown(group: &Group, listed: &[HostPort]) -> Vec<HostPort> {
 }
 
 /// Replicas of the log at which a process answers that has another address there already.
-fn same_process(
-    group: &Group,
-    instances: &BTreeMap<HostPort, InstanceFacts>,
-    listed: &[HostPort],
-) -> Vec<HostPort> {
+fn same_process(group: &Group, instances: &Instances, listed: &[HostPort]) -> Vec<HostPort> {
     let mut replicas: Vec<&HostPort> = group.replicas.keys().collect();
     replicas.sort_by_key(|replica| (!listed.contains(replica), replica.ip().is_none()));
     let mut taken = BTreeSet::new();

@@ -316,7 +316,7 @@ pub(crate) fn has_stranger(group: &Group, soft: &GroupSoft, now: MonoTime, wall:
             .last_switch()
             .is_some_and(|plan| is_unread(&plan.old_address))
         || source.is_some_and(is_unread)
-        || soft.instances.keys().any(is_foreign)
+        || soft.instances.values().any(|facts| is_foreign(&facts.address))
 }
 
 /// By which ids the master's belongs to the line.

@@ -16,7 +16,7 @@ impl World {
     /// The master is down for this node, if it probes it, and for both others.
     fn everybody_sees_it_down(&mut self) {
         self.adopt();
-        if self.core.groups()[&name()].instances.contains_key(&at(6379)) {
+        if self.core.groups()[&name()].instances.get(&at(6379)).is_some() {
             self.see_master_down();
         }
         self.hear(2, |_| {});
@@ -254,7 +254,7 @@ fn in_another_group_facts_stay_and_opinions_go() {
         world.state.groups.insert(name(), Arc::new(group));
         world.adopt();
         let soft = &world.core.groups()[&name()];
-        assert_eq!((soft.instances.len(), soft.incarnation), (3, 99));
+        assert_eq!((soft.instances.values().count(), soft.incarnation), (3, 99));
         assert_eq!(soft.opinions.keys().copied().collect::<Vec<_>>(), [me]);
         let ended: Vec<String> = world.events();
         let said = if same {

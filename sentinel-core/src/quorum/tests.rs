@@ -73,7 +73,7 @@ impl World {
             at: self.now,
         });
         change(&mut facts);
-        self.input(GroupsInput::Instance(name(), Box::new(facts)));
+        self.input(GroupsInput::Instance(name(), Arc::new(facts)));
     }
 
     fn see_master_down(&mut self) {

@@ -249,12 +249,12 @@ fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
     let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS);
     soft.odown_since = Some(MonoTime(now.0.saturating_sub(patience)));
     // ... and every sentinel has noticed.
-    for (opinion, at) in soft.opinions.values_mut() {
+    for (_, (opinion, at)) in &mut soft.opinions {
         (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);
         *at = now;
     }
     let stream = Stream::of(&soft, now);
-    for (address, facts) in &mut soft.instances {
+    for (address, facts) in soft.instances.iter_mut() {
         if *address == group.address {
             facts.connected = false;
             facts.class = EvidenceClass::Refused;

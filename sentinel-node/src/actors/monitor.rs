@@ -126,7 +126,10 @@ impl Monitor {
         let is_well = facts.connected && facts.class == EvidenceClass::Alive && facts.silent_since.is_none();
         let sent = self.core.answered_probe().filter(|_| is_well);
         if self.unshown || sent.is_none() {
-            let view = instance_view(&self.core, self.flag, &self.last_answer);
+            let view = InstanceView {
+                info_text: self.probe.info().cloned(),
+                ..instance_view(&self.core, self.flag, &self.last_answer)
+            };
             self.cell.store(Arc::new(view));
             self.unshown = false;
         }
@@ -202,7 +205,7 @@ impl Monitor {
             return;
         }
         let name = self.core.assignment().master.clone();
-        let facts = Box::new(self.core.facts().clone());
+        let facts = Arc::clone(self.core.told());
         let told = self
             .ports
             .quorum_actor
@@ -339,7 +342,7 @@ pub fn instance_view(
         role: report.map_or(core.assignment().role, |r| r.role),
         role_since: report.map_or(facts.class_since, |r| r.role_since),
         info_at: core.info_at(),
-        info_text: core.info_text().cloned(),
+        info_text: None,
         run_id: facts.run_id.clone(),
         master_link_up: report.is_some_and(|r| r.role == ReportedRole::Replica) && link_up,
         master_link_down_ms: report.and_then(|r| r.link_down_ms).unwrap_or(0),

@@ -262,7 +262,8 @@ impl Supervisor {
                     && (*address != group.address || view.class == EvidenceClass::Alive),
                 says_replica: view.role == ReportedRole::Replica && view.follows.is_some(),
                 is_known: view.info_text.as_ref().is_some_and(|info| {
-                    info.contains(NO_REPLICAS) || now.ms_since(view.role_since) >= REPLICAS_MS
+                    now.ms_since(view.role_since) >= REPLICAS_MS
+                        || String::from_utf8_lossy(&info.bytes()).contains(NO_REPLICAS)
                 }),
                 hearing: child.link.hearing(),
             })

@@ -9,7 +9,7 @@ use sentinel_core::data::Truth;
 use sentinel_core::replicated::{Command, Rejection, Signature};
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::command::FailoverKind;
-use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::info::ReportedRole;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::write::control::{ControlError, Write};
@@ -37,7 +37,7 @@ pub(crate) async fn run(
         let view = context.view.instance(&name, server)?;
         let fresh = view.connected && view.class == EvidenceClass::Alive && view.sdown_since.is_none();
         let text = view.info_text.clone().filter(|_| fresh)?;
-        Some(InstanceReport::parse(text.as_bytes()))
+        Some(text.report())
     };
     let others: Vec<_> = group
         .replicas

@@ -3,7 +3,6 @@
 use sentinel_core::boot::{BootRole, LiveMaster, Running, Starting, boot_role};
 use sentinel_core::data::Position;
 use sentinel_core::replicated::Group;
-use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 
 use crate::read::view::ReportedRole;
@@ -73,7 +72,7 @@ fn may_hold_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Opti
     let view = reader.instance(group, replica)?;
     let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
     let text = view.info_text.as_ref().filter(|_| answers)?;
-    let info = InstanceReport::parse(text.as_bytes());
+    let info = text.report();
     // Keys are asked for every ten seconds, the offset each second.
     let has_received = info
         .offset()
@@ -88,7 +87,7 @@ fn live(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
         return None;
     }
     let info = view.info_text.as_ref();
-    let id = info.and_then(|text| InstanceReport::parse(text.as_bytes()).replid);
+    let id = info.and_then(|text| text.report().replid);
     let offset = view.offset();
     Some(LiveMaster {
         run_id: view.run_id.clone(),

@@ -53,7 +53,7 @@ pub(super) fn all(state: &State, now: WallTime) -> Frame {
         resting.map(|(server, downtime)| {
             text_map([
                 ("master", group.name.to_string()),
-                ("ip", server.host.clone()),
+                ("ip", server.host.to_string()),
                 ("port", server.port.to_string()),
                 ("until", downtime.until.0.to_string()),
                 ("by", downtime.by.clone()),

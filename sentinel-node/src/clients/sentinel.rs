@@ -11,7 +11,6 @@ use sentinel_core::standstill::{Standstill, standstill};
 use sentinel_proto::command::{
     FailoverKind, MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply,
 };
-use sentinel_proto::info::InstanceReport;
 use sentinel_proto::reply::sentinel::{CachedInfo, ScriptTiming};
 use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
@@ -142,7 +141,7 @@ fn hands_over(context: &Context, name: &MasterName) -> bool {
     let group = state.groups.get(name);
     let master = group.and_then(|group| context.view.instance(name, &group.address));
     let info = master.and_then(|master| master.info_text.clone());
-    info.is_some_and(|text| InstanceReport::parse(text.as_bytes()).failover_state.is_some())
+    info.is_some_and(|text| text.report().failover_state.is_some())
 }
 
 /// The requests that change something, or hand the connection over.
@@ -277,7 +276,7 @@ fn info_cache(reader: &Reader<'_>, names: &[String]) -> Frame {
                 .map_or(0, |at| reader.now.ms_since(at)),
             text: view
                 .and_then(|view| view.info_text.clone())
-                .map(|text| Bytes::copy_from_slice(text.as_bytes())),
+                .map(|text| Bytes::from(text.bytes())),
         }
     };
     let groups = names.iter().filter_map(|name| reader.group(name));

@@ -38,7 +38,8 @@ pub(super) struct Message {
 }
 
 enum Item {
-    Message(Message),
+    /// Boxed: the queue has its room from the start.
+    Message(Box<Message>),
     Flush(SyncSender<()>),
 }
 
@@ -75,7 +76,7 @@ pub(super) fn write(message: Message) {
     let Some(queue) = QUEUE.get() else {
         return;
     };
-    if let Err(TrySendError::Full(_)) = queue.try_send(Item::Message(message)) {
+    if let Err(TrySendError::Full(_)) = queue.try_send(Item::Message(Box::new(message))) {
         DROPPED.fetch_add(1, Ordering::Relaxed);
     }
 }

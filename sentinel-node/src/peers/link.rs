@@ -91,7 +91,7 @@ impl Via {
     pub(super) fn address(&self, hello: &PeerHello) -> HostPort {
         let host = match (&hello.announce_host, self) {
             (Some(host), _) => host.clone(),
-            (None, Self::Dialed(dialed)) => dialed.host.clone(),
+            (None, Self::Dialed(dialed)) => dialed.host.to_string(),
             (None, Self::Accepted(remote)) => remote.ip().to_canonical().to_string(),
         };
         HostPort::new(host, hello.announce_port)

@@ -25,7 +25,7 @@ pub struct OwnAddress {
 /// Announced, else as dialed by others, else our end of a connection, else the fallback.
 #[must_use]
 pub fn own_address(own: &OwnAddress) -> HostPort {
-    let dialed = || own.dialed_as.first().map(|address| address.host.clone());
+    let dialed = || own.dialed_as.first().map(|address| address.host.to_string());
     let local = || preferred(own).map(|ip| ip.to_string());
     let host = own.announce_host.clone().or_else(dialed).or_else(local);
     HostPort::new(

@@ -20,10 +20,10 @@ use arc_swap::ArcSwap;
 use sentinel_core::groups::{Chronicle, Executing};
 pub use sentinel_core::instance::ReportedRole;
 use sentinel_core::membership::MembersShown;
+use sentinel_core::odown::Opinions;
 use sentinel_core::replicated::State;
 use sentinel_core::scripts::ScriptJob;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::peer::Opinion;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId};
 use tokio::sync::watch;
 
@@ -31,6 +31,7 @@ use crate::config::ScriptPaths;
 use crate::names::Resolver;
 use crate::read::freshness::Freshness;
 use crate::read::tuning::Tuning;
+use crate::redis::info_text::InfoText;
 
 /// Key of an instance: its group and its address.
 pub type InstanceKey = (MasterName, HostPort);
@@ -217,7 +218,7 @@ pub struct InstanceView {
     /// When the last INFO arrived; `None` = never.
     pub info_at: Option<MonoTime>,
     /// Raw text of that INFO.
-    pub info_text: Option<Arc<str>>,
+    pub info_text: Option<InfoText>,
     /// `run_id`; empty until known.
     pub run_id: String,
     /// Replica: link to its master is up.
@@ -291,7 +292,7 @@ pub struct GroupView {
     /// The failover that this node executes.
     pub executing: Option<Executing>,
     /// Last opinion of each sentinel, this one included, with the time it arrived.
-    pub opinions: BTreeMap<NodeId, (Opinion, MonoTime)>,
+    pub opinions: Opinions,
     /// What this node saw of the failovers.
     pub chronicle: Chronicle,
 }

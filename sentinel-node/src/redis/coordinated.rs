@@ -59,7 +59,7 @@ fn transaction(settings: &LinkSettings, to: &HostPort, ms: u64, with_pause: bool
     }
     pipe.cmd(settings.name("FAILOVER"))
         .arg("TO")
-        .arg(&to.host)
+        .arg(to.host.as_str())
         .arg(to.port)
         .arg("TIMEOUT")
         .arg(ms);

@@ -15,6 +15,7 @@ mod fake;
 pub mod hello;
 pub mod hello_link;
 pub mod hosts;
+pub mod info_text;
 pub mod link;
 mod operate;
 mod own_fault;

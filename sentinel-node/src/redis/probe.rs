@@ -35,6 +35,7 @@ use super::complaint::Complaint;
 use super::connect::{Conversation, converse};
 use super::dialogue::{Dialogue, Failure, Incoming};
 use super::hello::{Hearing, HelloPort, PublishResult};
+use super::info_text::InfoText;
 use super::link::LinkSettings;
 use super::reply;
 
@@ -129,8 +130,9 @@ pub struct Probe {
     ended_unanswered: bool,
     complaint: Complaint,
     waits: Waits,
-    /// What was learned without a wait.
-    learned: Option<MonitorInput>,
+    /// The generation of a connection that was asked for a probe, and is gone.
+    gone: Option<u64>,
+    info: Option<InfoText>,
 }
 
 impl Probe {
@@ -150,15 +152,23 @@ impl Probe {
             ended_unanswered: false,
             complaint: Complaint::default(),
             waits: WAITS,
-            learned: None,
+            gone: None,
+            info: None,
         }
+    }
+
+    /// The last INFO with all sections.
+    #[must_use]
+    pub fn info(&self) -> Option<&InfoText> {
+        self.info.as_ref()
     }
 
     /// The next thing that it learns. What was asked for before is sent meanwhile, so it has to be polled after each request.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<MonitorInput> {
         loop {
-            if let Some(input) = self.learned.take() {
-                return Poll::Ready(input);
+            if let Some(generation) = self.gone.take() {
+                let failure = LinkFailure::Closed;
+                return Poll::Ready(MonitorInput::LinkFailed { generation, failure });
             }
             let connected = self
                 .connecting
@@ -173,8 +183,10 @@ impl Probe {
                 .as_mut()
                 .map(|present| present.dialogue.poll_next(cx));
             if let Some(Poll::Ready(incoming)) = incoming {
-                self.learned = self.received(incoming);
-                continue;
+                match self.received(incoming) {
+                    Some(input) => return Poll::Ready(input),
+                    None => continue,
+                }
             }
             let is_over = |refusal: &mut Refusal| refusal.over.as_mut().poll(cx).is_ready();
             if !self.refusal.as_mut().is_some_and(is_over) {
@@ -206,10 +218,7 @@ impl Probe {
                 with_role,
             } => match self.present.as_mut().filter(|p| p.generation == generation) {
                 Some(present) => present.probe(with_role, &self.settings.load()),
-                None => {
-                    let failure = LinkFailure::Closed;
-                    self.learned = Some(MonitorInput::LinkFailed { generation, failure });
-                }
+                None => self.gone = Some(generation),
             },
             ProbeRequest::Info { full } => {
                 if let Some(present) = self.present.as_mut().filter(|p| !p.awaits_info()) {
@@ -344,17 +353,11 @@ impl Probe {
         }
         let text = reply.as_bytes().filter(|_| reply.as_error().is_none())?;
         let report = Box::new(InstanceReport::parse(text));
-        Some(match full {
-            // Nearly always it is text, and to look for what is not costs several times as much.
-            true => MonitorInput::FullInfo(
-                report,
-                match std::str::from_utf8(text) {
-                    Ok(text) => text.into(),
-                    Err(_) => String::from_utf8_lossy(text).into(),
-                },
-            ),
-            false => MonitorInput::Info(report),
-        })
+        if !full {
+            return Some(MonitorInput::Info(report));
+        }
+        self.info = Some(InfoText::new(text));
+        Some(MonitorInput::FullInfo(report))
     }
 
     fn published(&self, result: PublishResult) {

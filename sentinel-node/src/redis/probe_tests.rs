@@ -164,9 +164,7 @@ async fn a_probe_waits_for_the_answer_to_info_and_a_hello_goes_over_the_same_con
     peer.expect(&["PING"]).await;
     peer.expect(&["ROLE"]).await;
     match world.reports.input().await {
-        MonitorInput::FullInfo(report, text) => {
-            assert_eq!((report.role, &*text), (Some(ReportedRole::Master), &*info));
-        }
+        MonitorInput::FullInfo(report) => assert_eq!(report.role, Some(ReportedRole::Master)),
         other => panic!("{other:?}"),
     }
     peer.say("-NOPERM no channel\r\n").await;

@@ -20,6 +20,7 @@ use sentinel_node::net::stream::Stream;
 use sentinel_node::peers::PeerAcceptor;
 use sentinel_node::pubsub::Hub;
 use sentinel_node::read::view::{InstanceView, NodeView, PeerView, ReportedRole};
+use sentinel_node::redis::info_text::InfoText;
 use sentinel_node::write::control::{Answer, Control, ControlError, MembersWrite, Write};
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::resp::{Frame, FrameDecoder, Limits, Protocol};
@@ -135,7 +136,7 @@ pub fn healthy(port: u16, role: ReportedRole, now: MonoTime) -> InstanceView {
         role,
         role_since: now,
         info_at: Some(now),
-        info_text: Some(Arc::from("role:master\r\n")),
+        info_text: Some(InfoText::new(b"role:master\r\n")),
         run_id: "r".repeat(40),
         master_link_up: role == ReportedRole::Replica,
         master_link_down_ms: 0,

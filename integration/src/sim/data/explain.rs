@@ -63,12 +63,17 @@ impl World {
             soft.hold,
             room.line()
         );
-        for (address, facts) in &soft.instances {
+        for (address, facts) in soft.instances.iter() {
             let standing = &room.server(address).standing;
             let data = facts.shown.as_ref().map_or(String::new(), |s| shown(s, now));
             let relation = room.relation(&group.address, address);
             let (attach, promote) = (room.attach(address), room.promote(address, false));
-            let others: Vec<_> = soft.instances.keys().filter(|other| *other != address).collect();
+            let others: Vec<_> = soft
+                .instances
+                .values()
+                .map(|other| &other.address)
+                .filter(|other| *other != address)
+                .collect();
             let rank = room.rank(address, &others);
             let is_master = if *address == group.address {
                 " (master)"

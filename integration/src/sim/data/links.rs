@@ -614,7 +614,7 @@ impl World {
                 if let Some(text) = text {
                     let report = Box::new(InstanceReport::parse(&text));
                     let input = if full {
-                        MonitorInput::FullInfo(report, "".into())
+                        MonitorInput::FullInfo(report)
                     } else {
                         MonitorInput::Info(report)
                     };

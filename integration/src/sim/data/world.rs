@@ -486,15 +486,12 @@ impl World {
     }
 
     fn report(&mut self, node: usize, server: usize) {
-        let Some(facts) = self
-            .watch_mut(node, server)
-            .map(|w| Box::new(w.core.facts().clone()))
-        else {
+        let Some(facts) = self.watch_mut(node, server).map(|w| w.core.facts().clone()) else {
             return;
         };
         let mut told = facts;
         self.as_seen(node, server, &mut told);
-        let input = GroupsInput::Instance(self.master.clone(), told);
+        let input = GroupsInput::Instance(self.master.clone(), told.into());
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 

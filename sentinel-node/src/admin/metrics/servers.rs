@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use sentinel_core::replicated::Group;
-use sentinel_proto::info::InstanceReport;
 
 use super::page::{Page, seconds};
 use crate::read::instances::Reader;
@@ -44,7 +43,7 @@ pub(super) fn is_up(view: &InstanceView) -> bool {
 
 /// Bytes that a replica had read and not applied at its last INFO; `None` before Redis 7.
 fn unapplied(view: &InstanceView) -> Option<u64> {
-    let info = InstanceReport::parse(view.info_text.as_ref()?.as_bytes());
+    let info = view.info_text.as_ref()?.report();
     u64::try_from(
         info.slave_read_repl_offset?
             .checked_sub(info.slave_repl_offset?)?,

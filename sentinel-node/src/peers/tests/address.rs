@@ -32,7 +32,7 @@ async fn a_member_that_announces_an_unreachable_address_stays_connected() {
     let nowhere = HostPort::new("no-such-host.invalid", addresses[1].port);
     let one = start(1, settings(1, addresses[0].port), 7, doors.remove(0));
     let mut unreachable = settings(2, addresses[1].port);
-    unreachable.announce_host = Some(nowhere.host.clone());
+    unreachable.announce_host = Some(nowhere.host.to_string());
     let two = start(2, unreachable, 7, doors.remove(0));
     for stack in [&one, &two] {
         stack.peers.set_roll(roll(stack.n, &members));

@@ -124,7 +124,7 @@ impl World {
 
     fn soft(&self, node: usize) -> Option<&GroupSoft> {
         let groups = self.nodes[node].memory.as_ref()?.groups.groups();
-        groups.get(&self.master)
+        groups.get(&self.master).map(Box::as_ref)
     }
 
     fn facts(&self, node: usize, server: usize) -> Option<&InstanceFacts> {

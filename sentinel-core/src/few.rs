@@ -1,0 +1,22 @@
+//! Maps of a few entries, stored like any other map. A length that a file or a peer claims reserves nothing.
+
+use std::collections::BTreeMap;
+
+use litemap::LiteMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub(crate) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
+    map: &LiteMap<K, V>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    to.collect_map(map)
+}
+
+pub(crate) fn deserialize<'de, K, V, D>(from: D) -> Result<LiteMap<K, V>, D::Error>
+where
+    K: Deserialize<'de> + Ord,
+    V: Deserialize<'de>,
+    D: Deserializer<'de>,
+{
+    BTreeMap::<K, V>::deserialize(from).map(LiteMap::from_iter)
+}

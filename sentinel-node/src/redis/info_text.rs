@@ -1,0 +1,57 @@
+//! The last INFO of a server, kept for `SENTINEL INFO-CACHE` and for rare questions.
+//!
+//! Its 5 KB would be a third of all that is kept of a server, and most of them are the same everywhere. So it is packed, with the first
+//! one that this process saw as the dictionary.
+
+use std::sync::{Arc, OnceLock};
+
+use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
+use sentinel_proto::info::InstanceReport;
+
+/// Of a longer first one only the beginning is kept: it is read for each text that is packed.
+const DICTIONARY_BYTES: usize = 8 * 1024;
+
+static DICTIONARY: OnceLock<Vec<u8>> = OnceLock::new();
+
+/// See the module's description. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct InfoText(Arc<[u8]>);
+
+impl InfoText {
+    /// Packs what a server said.
+    #[must_use]
+    pub fn new(text: &[u8]) -> Self {
+        let dictionary = DICTIONARY.get_or_init(|| text.get(..DICTIONARY_BYTES).unwrap_or(text).to_vec());
+        Self(compress_prepend_size_with_dict(text, dictionary).into())
+    }
+
+    /// What it said, byte for byte.
+    #[must_use]
+    pub fn bytes(&self) -> Vec<u8> {
+        let unpacked = DICTIONARY
+            .get()
+            .map(|with| decompress_size_prepended_with_dict(&self.0, with));
+        // Nothing is unpacked but what was packed here.
+        unpacked.and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// The same, parsed.
+    #[must_use]
+    pub fn report(&self) -> InstanceReport {
+        InstanceReport::parse(self.bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whatever_a_server_says_comes_back() {
+        let info = "role:master\r\nconnected_slaves:0\r\n";
+        let long = info.repeat(10_000);
+        for text in [info.as_bytes(), b"", b"r", b"\xff\0", long.as_bytes()] {
+            assert_eq!(InfoText::new(text).bytes(), text);
+        }
+    }
+}
