@@ -168,13 +168,13 @@ fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: M
 }
 
 /// Whether a replica has stood still until a moment ago, and may still be linked to the master: it has not read yet what came on that
-/// link meanwhile.
-fn is_waking(replica: &InstanceFacts, master: &HostPort, now: MonoTime) -> bool {
+/// link meanwhile. One that woke before the master fell `silent` has missed nothing that would speak for it.
+fn is_waking(replica: &InstanceFacts, master: &HostPort, silent: Option<MonoTime>, now: MonoTime) -> bool {
     let report = replica.report.as_ref().filter(|r| r.link == ReplicationLink::Up);
     let is_linked = report.is_some_and(|r| r.follows.as_ref() == Some(master));
     let is_back =
         replica.class == EvidenceClass::Alive && now.ms_since(replica.class_since) < RETURN_NOTICED_MS;
-    replica.connected && is_linked && is_back
+    replica.connected && is_linked && is_back && Some(replica.class_since) >= silent
 }
 
 /// Whether a replica was made one a moment ago, by a master that some sentinel hears: it has not had the time to receive anything.
@@ -357,8 +357,10 @@ fn heed_witnesses(
         return Err(Hold::Witness(witness.clone()));
     }
     let is_asked = heard == Heard::Asked && now.ms_since(odown_since) < WORD_PATIENCE_MS;
+    let silent = soft.instances.get(&group.address).and_then(|m| m.silent_since);
     let is_early = |r: &&InstanceFacts| {
-        is_waking(r, &group.address, now) || heard == Heard::Yes && is_attaching(r, &group.address, now)
+        is_waking(r, &group.address, silent, now)
+            || heard == Heard::Yes && is_attaching(r, &group.address, now)
     };
     match is_asked || replicas.iter().any(is_early) {
         true => Err(Hold::Reports),
