@@ -59,6 +59,12 @@ impl Shown {
         self.memory.former = former;
     }
 
+    /// Whether a replica was in sync between two looks: only a whole copy moves it on, and leaves no former id.
+    pub(super) fn has_copied_since(&self, before: &Self) -> bool {
+        let stayed = [self.role, before.role] == [ReportedRole::Replica; 2];
+        stayed && self.replica_offset > Some(1) && self.former.is_none() && self.place() != before.place()
+    }
+
     /// The branch of an earlier process at its address, if that is new.
     pub(super) fn earlier_branch(&self, line: &Line) -> Option<Branch> {
         let belongs = |branch: &&Branch| {

@@ -31,7 +31,7 @@ impl Room<'_> {
             }
             // The candidate may just have copied a master that came back with less.
             (Some(_), None) => told.and_then(|shown| shown.keys) > Some(self.keys_of_kin(candidate)),
-            (None, _) => false,
+            (None, _) => told.is_some() && self.hides_more(late, candidate),
         }
     }
 }

@@ -3,6 +3,7 @@
 use sentinel_proto::types::HostPort;
 
 use super::line::{Fork, Position};
+use super::relation::are_more_keys;
 use super::room::Room;
 use super::server::{Blankness, Server, Standing};
 
@@ -96,7 +97,9 @@ impl Room<'_> {
             _ => false,
         };
         let keys = |server: &Server<'_>| server.shown.and_then(|shown| shown.keys);
-        is_open && keys(m).zip(keys(y)).is_some_and(|(m, y)| m >= y)
+        // One that serves its replicas again is not replaced for a few keys, which may have expired.
+        let is_enough = |(m, y)| m >= y || appends() && self.is_copied(address) && !are_more_keys(y, m);
+        is_open && keys(m).zip(keys(y)).is_some_and(is_enough)
     }
 
     fn is_copied(&self, m: &HostPort) -> bool {

@@ -53,7 +53,7 @@ impl Room<'_> {
 
     /// An append-only file does not tell how far it goes. Of two that do not receive any more the one with more keys is taken for the
     /// later one, if nothing else is known of it.
-    fn hides_more(&self, other: &HostPort, candidate: &HostPort) -> bool {
+    pub(super) fn hides_more(&self, other: &HostPort, candidate: &HostPort) -> bool {
         let (kin, own) = (self.keys_of_kin(other), self.shown(candidate));
         let has_fewer = own.is_some_and(|own| !self.receives(own) && own.keys.is_some_and(|keys| kin > keys));
         let hides = |shown: &Shown| shown.has_aof && !shown.is_linked;
@@ -94,10 +94,10 @@ impl Room<'_> {
     /// Whether a server went on where a master by hand stands still since: also where that has got another id for want of replicas.
     fn has_passed(&self, x: &HostPort, by_hand: &HostPort) -> bool {
         let (own, place) = (self.server(x).position(), self.server(by_hand).position());
-        let beyond = own
-            .zip(place)
-            .and_then(|(own, place)| self.line.excess(place, own, false));
-        beyond.is_some_and(|beyond| beyond.bytes == 0) && self.is_left_behind(by_hand, x)
+        let beyond = |a: Option<_>, b: Option<_>| Some(self.line.excess(a?, b?, false)?.bytes);
+        // Keys that expire there move its offset, too.
+        let is_less = beyond(place, own).is_some_and(|bytes| bytes == 0 || Some(bytes) < beyond(own, place));
+        is_less && self.is_left_behind(by_hand, x)
     }
 
     /// Whether a server that goes on with data of an id which nobody could record has more keys than one that was away meanwhile: the

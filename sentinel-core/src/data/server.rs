@@ -205,6 +205,8 @@ impl Shown {
             self.memory.in_sync = self.follows.clone().map(|master| (master, self.at));
         } else if self.all_at == self.at && self.is_broken_off() {
             self.memory.is_hollow = true;
+        } else if before.is_some_and(|before| self.has_copied_since(before)) {
+            self.memory.is_hollow = false;
         }
         let saved_at = self.change.map(|mark| mark.saved_at);
         self.memory.first_saved_at = self.memory.first_saved_at.or(saved_at);

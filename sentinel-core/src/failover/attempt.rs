@@ -9,7 +9,7 @@ use super::promoting::Promoting;
 use super::types::OperationResult;
 use super::work::Work;
 use crate::groups::GroupsCore;
-use crate::replicated::{Phase, Plan};
+use crate::replicated::{Command, Conclusion, Phase, Plan, PlanOutcome};
 use crate::time::MonoTime;
 
 /// The execution of one plan by this node. It follows [`Phase`].
@@ -31,6 +31,8 @@ pub(super) struct Tenure {
     pub(super) cut: BTreeSet<HostPort>,
     /// Servers with an order of this node that got no answer: it may still be on its way, on a former connection.
     pub(super) recut: BTreeSet<HostPort>,
+    /// This end of the plan was proposed, and may be committed at any time: nothing is begun any more.
+    pub(super) closing: Option<PlanOutcome>,
 }
 
 /// After the switch.
@@ -60,6 +62,7 @@ impl Attempt {
             started: now,
             cut: BTreeSet::new(),
             recut: BTreeSet::new(),
+            closing: None,
         };
         let pause = match opened {
             Some(_) if plan.executor_generation <= 1 => Unknown::No,
@@ -118,12 +121,16 @@ impl Attempt {
         }
     }
 
-    /// Takes the result of closing connections. Without the right to list or kill them the guard is what is left.
-    pub(super) fn connections_cut(&mut self, instance: &HostPort, result: &OperationResult) {
-        let tenure = match self {
+    pub(super) fn tenure_mut(&mut self) -> &mut Tenure {
+        match self {
             Self::Choosing(tenure, _) | Self::Reconfiguring(Reconfiguring { tenure, .. }) => tenure,
             Self::Promoting(promoting) => &mut promoting.tenure,
-        };
+        }
+    }
+
+    /// Takes the result of closing connections. Without the right to list or kill them the guard is what is left.
+    pub(super) fn connections_cut(&mut self, instance: &HostPort, result: &OperationResult) {
+        let tenure = self.tenure_mut();
         if result.is_answer() && !tenure.recut.remove(instance) {
             tenure.cut.insert(instance.clone());
         }
@@ -131,6 +138,15 @@ impl Attempt {
 }
 
 impl Work {
+    pub(super) fn note_proposal(&mut self, command: &Command) {
+        if let Command::Conclude { conclusion, .. } = command
+            && let Conclusion::Close { outcome, .. } = conclusion
+            && let Some(attempt) = &mut self.attempt
+        {
+            attempt.tenure_mut().closing = Some(outcome.clone());
+        }
+    }
+
     pub(super) fn tenure(&self) -> Option<&Tenure> {
         self.attempt.as_ref().map(Attempt::tenure)
     }

@@ -36,6 +36,14 @@ impl GroupsCore {
     /// One look at an open plan that this node executes.
     pub(super) fn drive(&mut self, scene: &Scene<'_>, plan: &Plan, effects: &mut Vec<GroupsEffect>) {
         let is_before = matches!(plan.phase, Phase::Opened | Phase::Chosen { .. });
+        let tenure = self.groups.get(scene.name).and_then(|soft| soft.work.tenure());
+        if let Some(outcome) = tenure
+            .and_then(|tenure| tenure.closing.clone())
+            .filter(|_| is_before)
+        {
+            self.propose(scene, close(scene, plan, outcome, None), effects);
+            return;
+        }
         if is_before && self.leave_it(scene, plan, effects) {
             return;
         }

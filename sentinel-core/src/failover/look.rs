@@ -124,6 +124,7 @@ impl GroupsCore {
         let busy = soft.work.proposing.busy(scene.now);
         if busy.is_none() {
             soft.work.proposing = Proposing::sent(scene.now);
+            soft.work.note_proposal(&command);
             effects.push(GroupsEffect::Propose(
                 scene.name.clone(),
                 Proposer::Executor,

@@ -12,7 +12,7 @@ use super::work::{Scene, wake_at};
 use crate::data::Return;
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::quorum::{is_just_back, witness};
+use crate::quorum::{is_just_back, is_outvoted, witness};
 use crate::replicated::{Phase, Plan, PlanCause, PlanOutcome};
 
 /// How often to look again while it is not known whether somebody was promoted, in milliseconds.
@@ -59,7 +59,8 @@ impl GroupsCore {
         true
     }
 
-    /// A sentinel that heard the master all the time was outvoted: it goes by the word of those that did not.
+    /// A sentinel that heard the master all the time was outvoted: it goes by the word of those that did not, unless a replica is
+    /// linked to it by now.
     fn is_well_again(&self, scene: &Scene<'_>, plan: &Plan) -> bool {
         if !is_suspicion(plan) {
             return false;
@@ -71,7 +72,10 @@ impl GroupsCore {
         if witness(scene.group, soft, scene.now).is_some() {
             return true;
         }
-        if !self.is_heard_again(soft, plan) {
+        let is_other = |class| matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole);
+        let are_cut_off =
+            is_outvoted(scene.group, soft, scene.now) && !plan.evidence.iter().any(|e| is_other(e.class));
+        if !are_cut_off && !self.is_heard_again(soft, plan) {
             return false;
         }
         // One that follows itself was started so, to be compared, or is parked: it is let serve when the plan has ended.

@@ -39,6 +39,7 @@ pub(super) fn record(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let records = core.records(name);
+    let may_tell = core.has_majority && group.plan.is_none();
     let Some(soft) = core.groups.get_mut(name) else {
         return;
     };
@@ -55,6 +56,13 @@ pub(super) fn record(
     if !calm {
         soft.lineage_since = None;
         soft.away.clear();
+        // Only who ran while the master restarted may know that it is no stranger, and the others are about to replace it.
+        let may_tell = may_tell && soft.proposing.busy(now).is_none();
+        if let Some(news) = may_tell.then(|| traced(group, soft, now, wall)).flatten()
+            && soft.room(group, now, wall).is_traced(&group.address)
+        {
+            soft.propose(name, news.command(group), now, effects);
+        }
         return;
     }
     note_away(group, soft, now);
@@ -68,13 +76,7 @@ pub(super) fn record(
         return;
     }
     soft.lineage_since = Some(now);
-    let command = Command::RecordLineage {
-        master: name.clone(),
-        address: group.address.clone(),
-        branches: news.branches,
-        servers: news.servers,
-    };
-    soft.propose(name, command, now, effects);
+    soft.propose(name, news.command(group), now, effects);
 }
 
 /// Whether too few sentinels want another process in the master's place replaced, for as long as anybody is waited for: one may know of
@@ -97,6 +99,17 @@ struct News {
     servers: Vec<(HostPort, Record)>,
     /// Not to be gathered.
     is_urgent: bool,
+}
+
+impl News {
+    fn command(self, group: &Group) -> Command {
+        Command::RecordLineage {
+            master: group.name.clone(),
+            address: group.address.clone(),
+            branches: self.branches,
+            servers: self.servers,
+        }
+    }
 }
 
 /// Since when each member of the set has been without a link to the master.
@@ -232,9 +245,13 @@ fn records(
         };
         servers.extend(record.map(|record| (address.clone(), record)));
     }
-    // By whichever clock: it came after the last failover.
-    let plans = group.history.back().map(|closed| &closed.plan.timeline);
-    let last = plans.into_iter().flatten().map(|(_, at)| at.0).max().unwrap_or(0);
+    // By whichever clock: it came after all failovers, and each may have had another executor.
+    let plans = group.history.iter().map(|closed| &closed.plan).chain(&group.plan);
+    let last = plans
+        .flat_map(|plan| &plan.timeline)
+        .map(|(_, at)| at.0)
+        .max()
+        .unwrap_or(0);
     for (address, shown) in by_hand {
         let record = record_of(shown, true);
         let record = Record {

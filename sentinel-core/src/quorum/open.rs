@@ -188,7 +188,7 @@ fn is_attaching(replica: &InstanceFacts, master: &HostPort, now: MonoTime) -> bo
 
 /// Whether this node hears a master that others call down, and a replica is linked to it: who cannot reach them has no reason to have
 /// this node promote somebody.
-fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+pub(crate) fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
     let is_doubted = || soft.opinions.values().any(|(o, _)| o.down);
     let hears = |m: &InstanceFacts| {
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()

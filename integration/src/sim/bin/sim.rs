@@ -126,10 +126,9 @@ fn one(seed: u64, arguments: &Arguments) -> bool {
     let shrinks = arguments.without.is_empty() && !arguments.trace;
     let shrunk = shrinks.then(|| shrink(seed, arguments.mutant)).flatten();
     if let Some((without, left)) = shrunk {
-        let list: Vec<String> = without.iter().map(ToString::to_string).collect();
         println!(
-            "{left} events are enough: --seed {seed} --without {}",
-            list.join(",")
+            "{left} events are enough: --seed {seed}{}",
+            without_option(&without)
         );
     }
     false
@@ -210,5 +209,14 @@ fn print_times(sum: &Many) {
         if let Some((median, most, longest)) = times.quantiles() {
             println!("{what}: median {median} ms, 99 of 100 within {most} ms, longest {longest} ms");
         }
+    }
+}
+
+/// What leaves these events out, to be appended to a command line.
+fn without_option(events: &[usize]) -> String {
+    let list: Vec<String> = events.iter().map(ToString::to_string).collect();
+    match list.is_empty() {
+        true => String::new(),
+        false => format!(" --without {}", list.join(",")),
     }
 }

@@ -82,11 +82,10 @@ fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
         println!("seed {seed}: {what}");
         if arguments.without.is_empty() && !arguments.trace {
             let (without, left) = shrink(seed, *kind, options);
-            let list: Vec<String> = without.iter().map(ToString::to_string).collect();
             println!(
-                "  {left} events are enough: --data --seed {seed} --invariants {} --trace --without {}",
+                "  {left} events are enough: --data --seed {seed} --invariants {} --trace{}",
                 kind.name(),
-                list.join(",")
+                super::without_option(&without)
             );
         }
     }

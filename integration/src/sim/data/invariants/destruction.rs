@@ -56,6 +56,8 @@ pub(crate) struct Destruction {
     untraceable: Vec<u64>,
     /// Strangers that copied something: what they have from then on is not theirs alone.
     copied: Vec<usize>,
+    /// Replicas that a master wiped which came back, and what they had: their own replicas lose that next.
+    wiped: Vec<(usize, Point)>,
 }
 
 impl World {
@@ -240,6 +242,9 @@ impl World {
                 deposed.died_with.push(news.old);
             }
         }
+        let wiped = &mut self.invariants.destruction.wiped;
+        wiped.retain(|(server, _)| *server != news.server);
+        wiped.extend(news.other_process.then_some((news.server, news.old)));
         self.judge_discarded(news, is_strange);
         // Whatever a deposed master had of its own is gone now, by an order or by a master that came back. What it loses next is
         // what it copied, and no plan that replaced it counted that.
@@ -281,7 +286,7 @@ impl World {
         if !matches!(by, By::Order(_)) {
             return self.coverage.note("writes discarded by a file or by hand");
         }
-        if other_process {
+        if other_process || self.is_wiped_in_turn(master, old) {
             return self.coverage.note("writes discarded by a master that came back");
         }
         let text = order.map_or(String::new(), |o| {
@@ -330,6 +335,13 @@ impl World {
         self.invariants.fail(Kind::Destruction, what);
     }
 
+    /// Whether it follows a replica that had all of this, and that a master wiped which came back.
+    fn is_wiped_in_turn(&self, followed: usize, data: Point) -> bool {
+        let mut wiped = self.invariants.destruction.wiped.iter();
+        self.servers.process(followed).is_some_and(|p| !p.is_master())
+            && wiped.any(|(server, had)| *server == followed && self.has_all_writes(*had, data))
+    }
+
     fn was_given_up(&self, server: usize, data: Point) -> bool {
         let run = self.servers.process(server).map(|p| p.run);
         let mut given_up = self.invariants.destruction.given_up.iter();
@@ -359,7 +371,8 @@ impl World {
             let later = deposed.iter().skip(at + 1);
             let is_of_later = later
                 .into_iter()
-                .any(|d| self.has_all_writes(self.data_of(d.server), old));
+                .flat_map(|d| [d.data, self.data_of(d.server)])
+                .any(|had| self.has_all_writes(had, old));
             if is_of_later {
                 self.coverage.note("writes of the next master discarded");
             } else if run.is_some_and(|run| run > deposed[at].run) {
