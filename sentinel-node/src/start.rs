@@ -180,12 +180,12 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
         };
         let core = GroupsCore::new(view.node(), Arc::clone(&recovered), now);
         let quorum_actor = Quorum::new(core, Arc::clone(&clock), quorum_ports, Arc::clone(&view)).start();
-        let ports = MonitorPorts {
+        let ports = Arc::new(MonitorPorts {
             quorum_actor: quorum_actor.clone().recipient(),
             events: Arc::clone(&parts.events),
             kill_script: Arc::clone(&parts.kill_script),
             names: view.names.clone(),
-        };
+        });
         actix::spawn(tell_times(
             Arc::clone(&view.tuning),
             quorum_actor.clone().recipient(),

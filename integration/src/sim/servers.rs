@@ -1,6 +1,6 @@
 //! The Redis servers of each name, as far as the membership asks for them: a channel for hellos, addresses, and who is master.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sentinel_core::replicated::{Command, Expected, GroupOptions, State, apply};
@@ -43,7 +43,7 @@ impl Directory {
 
     /// Who says that it is a master, of those a node looks at: nobody promotes anything here, so it is the first server, and
     /// the second one where there is a rival.
-    pub(crate) fn masters(&self, rivals: u16) -> BTreeMap<MasterName, BTreeSet<HostPort>> {
+    pub(crate) fn masters(&self, rivals: u16) -> BTreeMap<MasterName, Vec<HostPort>> {
         let of = |n: usize| (0..=u8::from(rivals & (1 << n) != 0)).map(move |server| Self::server(n, server));
         let names = self.names.iter().enumerate();
         names.map(|(n, name)| (name.clone(), of(n).collect())).collect()

@@ -231,7 +231,7 @@ impl From<OldGroup> for Group {
             options: old.options.into(),
             address: old.address,
             config_epoch: old.config_epoch,
-            replicas: old.replicas,
+            replicas: old.replicas.into_iter().collect(),
             plan: old.plan,
             history: old.history,
             lineage: Arc::new(lineage),

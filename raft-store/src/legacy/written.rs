@@ -35,7 +35,7 @@ impl From<&State> for OldState {
             options: group.options.clone().into(),
             address: group.address.clone(),
             config_epoch: group.config_epoch,
-            replicas: group.replicas.clone(),
+            replicas: group.replicas.clone().into_iter().collect(),
             plan: group.plan.clone(),
             history: group.history.clone(),
             lineage: lineage(&group.lineage),

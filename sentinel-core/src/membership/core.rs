@@ -37,7 +37,7 @@ pub struct MembershipCore {
     pub(super) names: Arc<Names>,
     /// `sentinel peer` lines; a name that stands for several hosts is a line for each.
     pub(super) peer_lines: BTreeSet<HostPort>,
-    pub(super) masters: BTreeMap<MasterName, BTreeSet<HostPort>>,
+    pub(super) masters: BTreeMap<MasterName, Vec<HostPort>>,
     pub(super) peers: BTreeMap<PublicKey, Peer>,
     /// When a key was last heard, in hellos or on a connection.
     pub(super) keys: BTreeMap<KeyHash, MonoTime>,

@@ -165,7 +165,7 @@ pub enum Input {
     /// Host names as they resolve.
     Names(Arc<Names>),
     /// Servers that say that they are masters, by the names they were watched for.
-    Masters(BTreeMap<MasterName, BTreeSet<HostPort>>),
+    Masters(BTreeMap<MasterName, Vec<HostPort>>),
     /// A connection.
     Met(Box<Met>),
     /// The other side says something new of itself.

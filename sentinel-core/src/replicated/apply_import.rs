@@ -11,9 +11,9 @@
 //! highest config epoch (sentinel.c `sentinelProcessHelloMessage`), and so does this, in whatever order they come.
 //! Once the group may act on the name, the log knows better than any file: a newcomer only brings counters.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use litemap::LiteMap;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use super::apply::group_mut;
@@ -143,7 +143,7 @@ fn raise_epoch(state: &mut State, to: u64) -> Vec<Change> {
     vec![Change::EpochRaised(to)]
 }
 
-fn known(replicas: &[HostPort], master: &HostPort, at: WallTime) -> BTreeMap<HostPort, KnownReplica> {
+fn known(replicas: &[HostPort], master: &HostPort, at: WallTime) -> LiteMap<HostPort, KnownReplica> {
     let others = replicas.iter().filter(|replica| *replica != master);
     others
         .map(|replica| (replica.clone(), KnownReplica { since: at }))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use litemap::LiteMap;
 use sentinel_proto::peer::SIGNATURES_SINCE;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -187,7 +188,8 @@ pub struct Group {
     /// Epoch of that address; 0 = as configured, never failed over.
     pub config_epoch: u64,
     /// Known replicas by address; never contains `address`.
-    pub replicas: BTreeMap<HostPort, KnownReplica>,
+    #[serde(with = "crate::few")]
+    pub replicas: LiteMap<HostPort, KnownReplica>,
     /// The open failover, if any.
     pub plan: Option<Plan>,
     /// Finished failovers, oldest first, at most [`HISTORY_LENGTH`].

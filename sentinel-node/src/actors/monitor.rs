@@ -30,7 +30,6 @@ pub const MAILBOX: usize = 256;
 const RESEND_MS: u64 = 10;
 
 /// Where a monitor reports.
-#[derive(Clone)]
 pub struct MonitorPorts {
     /// Facts and listed replicas.
     pub quorum_actor: Recipient<ToQuorum>,
@@ -52,7 +51,7 @@ pub struct Monitor {
     clock: SharedClock,
     link: LinkHandle,
     probe: Probe,
-    ports: MonitorPorts,
+    ports: Arc<MonitorPorts>,
     cell: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
     flag: Option<&'static str>,
@@ -71,7 +70,7 @@ impl Monitor {
         core: MonitorCore,
         clock: SharedClock,
         (link, probe): (LinkHandle, Probe),
-        ports: MonitorPorts,
+        ports: Arc<MonitorPorts>,
         cell: Arc<ArcSwap<InstanceView>>,
     ) -> Self {
         let timer = Timer::new(&clock);

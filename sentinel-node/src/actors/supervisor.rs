@@ -51,7 +51,7 @@ pub struct SupervisorParts {
     /// Snapshots.
     pub view: Arc<NodeView>,
     /// Where monitors report.
-    pub ports: MonitorPorts,
+    pub ports: Arc<MonitorPorts>,
     /// Links for operations.
     pub links: Recipient<LinkChanged>,
     /// Source address and TLS of the links.
@@ -66,6 +66,8 @@ struct Child {
     assignment: Assignment,
     settings: LinkSettings,
     incarnation: u64,
+    /// Where it shows its instance.
+    cell: Arc<ArcSwap<InstanceView>>,
 }
 
 impl Child {
@@ -89,8 +91,6 @@ pub struct Supervisor {
     listeners: BTreeMap<MasterName, HelloLink>,
     /// This actor, for its links; there once it has started.
     me: Option<Recipient<ToSupervisor>>,
-    /// Snapshots of the children, published as a whole when the topology changed.
-    cells: BTreeMap<InstanceKey, Arc<ArcSwap<InstanceView>>>,
 }
 
 impl Supervisor {
@@ -106,7 +106,6 @@ impl Supervisor {
             turns: BTreeMap::new(),
             listeners: BTreeMap::new(),
             me: None,
-            cells: BTreeMap::new(),
         }
     }
 
@@ -157,7 +156,9 @@ impl Supervisor {
             self.stop(key);
         }
         if topology || !gone.is_empty() {
-            self.parts.view.instances.store(Arc::new(self.cells.clone()));
+            let children = self.children.iter();
+            let cells = children.map(|(key, child)| (key.clone(), Arc::clone(&child.cell)));
+            self.parts.view.instances.store(Arc::new(cells.collect()));
         }
     }
 
@@ -252,8 +253,8 @@ impl Supervisor {
         let now = self.parts.clock.mono();
         let place = |address: &HostPort| {
             let key = (group.name.clone(), address.clone());
-            let (child, view) = self.children.get(&key).zip(self.cells.get(&key))?;
-            let view = view.load();
+            let child = self.children.get(&key)?;
+            let view = child.cell.load();
             Some(Place {
                 address: address.clone(),
                 is_master: *address == group.address,
@@ -318,9 +319,8 @@ impl Supervisor {
         let now = self.parts.clock.mono();
         let core = MonitorCore::new(key.1.clone(), assignment.clone(), now);
         let cell = Arc::new(ArcSwap::from_pointee(instance_view(&core, None, &Arc::default())));
-        self.cells.insert(key.clone(), Arc::clone(&cell));
 
-        let (clock, ports) = (Arc::clone(&self.parts.clock), self.parts.ports.clone());
+        let (clock, ports) = (Arc::clone(&self.parts.clock), Arc::clone(&self.parts.ports));
         let links = self.parts.links.clone();
         let (initial, target) = (settings.clone(), key.clone());
         let hellos = self.hello_port(&key.0);
@@ -349,7 +349,7 @@ impl Supervisor {
             if links.try_send(change).is_err() {
                 Mailbox::Quorum.was_full();
             }
-            Monitor::new(core, clock, (link, probe), ports, cell)
+            Monitor::new(core, clock, (link, probe), ports, Arc::clone(&cell))
         });
         // actix runs the closure before `create` returns.
         let Some(link) = started else {
@@ -363,6 +363,7 @@ impl Supervisor {
                 assignment,
                 settings,
                 incarnation,
+                cell,
             }),
         );
     }
@@ -371,7 +372,6 @@ impl Supervisor {
         let Some(child) = self.children.remove(key) else {
             return;
         };
-        self.cells.remove(key);
         deliver(&child.monitor, Stop);
         let (name, address) = key.clone();
         let gone = GroupsInput::InstanceGone(name.clone(), address.clone());

@@ -36,12 +36,12 @@ fn supervisor() -> Supervisor {
         clock: Arc::new(SystemClock::start()),
         runtime: Handle::current(),
         view: Arc::clone(&view),
-        ports: MonitorPorts {
+        ports: Arc::new(MonitorPorts {
             quorum_actor: sink.clone().recipient(),
             events,
             kill_script: Arc::new(|_, _| std::future::ready(false).boxed()),
             names: view.names.clone(),
-        },
+        }),
         links: sink.recipient(),
         hellos: Arc::new(|_| {}),
         outgoing: Outgoing::new(None, None),

@@ -327,7 +327,7 @@ fn state_of(masters: &[MasterConfig]) -> State {
             options: master.options.clone(),
             address: master.address.clone(),
             config_epoch: 0,
-            replicas: BTreeMap::new(),
+            replicas: Default::default(),
             plan: None,
             lineage: Default::default(),
             downtimes: Default::default(),

@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sentinel_core::replicated::{KnownReplica, Member};
@@ -30,7 +29,7 @@ fn state(names: &[&str]) -> State {
             options: GroupOptions::with_quorum(2),
             address: HostPort::new("127.0.0.1", 6379),
             config_epoch: 5,
-            replicas: BTreeMap::from([(HostPort::new("::1", 6380), replica)]),
+            replicas: std::iter::once((HostPort::new("::1", 6380), replica)).collect(),
             plan: None,
             lineage: Default::default(),
             downtimes: Default::default(),

@@ -1,6 +1,6 @@
 //! What Raft says, in the words of the core. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raft_store::{Generation, RaftRole, RaftStatus};
@@ -60,13 +60,13 @@ pub(super) fn raft_facts(
 }
 
 /// Servers that say that they are masters.
-pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, BTreeSet<HostPort>> {
-    let mut masters: BTreeMap<MasterName, BTreeSet<HostPort>> = BTreeMap::new();
+pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
+    let mut masters: BTreeMap<MasterName, Vec<HostPort>> = BTreeMap::new();
     for ((name, address), cell) in view.instances.load().iter() {
         let instance = cell.load();
         let known = instance.connected && instance.info_at.is_some();
         if known && matches!(instance.role, crate::read::view::ReportedRole::Master) {
-            masters.entry(name.clone()).or_default().insert(address.clone());
+            masters.entry(name.clone()).or_default().push(address.clone());
         }
     }
     masters

@@ -133,7 +133,6 @@ struct Task {
     address: OwnAddress,
     names: Arc<Names>,
     roll: Arc<Roll>,
-    masters: BTreeMap<MasterName, BTreeSet<HostPort>>,
     /// Until when what is applied waits.
     rests_until: MonoTime,
     /// Reasons that were logged, and when; and since when each holds.
@@ -159,7 +158,6 @@ impl Task {
             address,
             names: Arc::default(),
             roll: Arc::default(),
-            masters: BTreeMap::new(),
             rests_until: MonoTime::default(),
             said: BTreeMap::new(),
             parts,
@@ -216,7 +214,7 @@ impl Task {
     fn rest_ms(&self) -> u64 {
         let state = &self.core.raft().state;
         let is_settled = state.membership.settled.len() >= state.groups.len();
-        let names = u64::try_from(self.masters.len()).unwrap_or(LONGEST_REST_MS);
+        let names = u64::try_from(state.groups.len()).unwrap_or(LONGEST_REST_MS);
         if is_settled {
             names.saturating_mul(2)
         } else {
@@ -272,11 +270,7 @@ impl Task {
             self.names = Arc::clone(&names);
             self.step(Input::Names(names));
         }
-        let masters = facts::masters(&self.parts.view);
-        if masters != self.masters {
-            self.masters.clone_from(&masters);
-            self.step(Input::Masters(masters));
-        }
+        self.step(Input::Masters(facts::masters(&self.parts.view)));
         self.look_at_address();
         self.look_at_raft();
         self.step(Input::Tick);

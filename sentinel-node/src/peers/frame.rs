@@ -169,6 +169,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.decoder.decode(&mut self.buf)? {
                 return Ok(frame);
             }
+            // The room that a burst needed is not kept.
+            if self.buf.is_empty() && self.buf.try_reclaim(4 * 4096) {
+                self.buf = BytesMut::new();
+            }
             // Grows with what really arrives, never by what a header promises.
             self.buf.reserve(4096);
             if self.io.read_buf(&mut self.buf).await? == 0 {

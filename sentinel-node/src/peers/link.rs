@@ -671,7 +671,7 @@ impl Writer {
                 continue;
             }
             match timeout(self.patience, send(&mut io, &out)).await {
-                Ok(Ok(())) => out.clear(),
+                Ok(Ok(())) => out = BytesMut::new(),
                 Ok(Err(e)) => return e.to_string(),
                 Err(_) => return "the peer takes no bytes".to_owned(),
             }

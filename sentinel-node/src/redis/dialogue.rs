@@ -29,6 +29,8 @@ const LIMITS: Limits = Limits {
 };
 /// Bytes read at once, at most.
 const ROOM: usize = 16 * 1024;
+/// Room for more than a probe is not kept: a hello or a login needed it.
+const PROBE_BYTES: usize = 128;
 
 thread_local! {
     /// Where all connections of a thread read to. With a buffer of its own each would keep the room for its longest answer.
@@ -159,6 +161,9 @@ impl Dialogue {
         if self.unflushed {
             ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
             self.unflushed = false;
+            if self.output.try_reclaim(PROBE_BYTES) {
+                self.output = BytesMut::new();
+            }
         }
         Poll::Ready(Ok(()))
     }

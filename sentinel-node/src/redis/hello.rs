@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use sentinel_proto::hello::HELLO_CHANNEL;
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName};
@@ -65,6 +66,20 @@ pub enum Hearing {
     NoResp3,
     /// The server refuses the subscription: another connection would be refused as well.
     NoSubscription,
+}
+
+/// Written by a probe, read by whoever has its link.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SharedHearing(Arc<ArcSwap<Hearing>>);
+
+impl SharedHearing {
+    pub(super) fn get(&self) -> Hearing {
+        **self.0.load()
+    }
+
+    pub(super) fn set(&self, hearing: Hearing) {
+        self.0.store(Arc::new(hearing));
+    }
 }
 
 /// What a link needs to report hellos.

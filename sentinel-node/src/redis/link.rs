@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::command::Commands;
-use super::hello::{Hearing, HelloPort};
+use super::hello::{Hearing, HelloPort, SharedHearing};
 use super::probe::Probe;
 use crate::net::outgoing::Outgoing;
 
@@ -100,7 +100,7 @@ pub struct LinkHandle(Arc<Links>);
 
 struct Links {
     settings: Arc<ArcSwap<LinkSettings>>,
-    hearing: watch::Receiver<Hearing>,
+    hearing: SharedHearing,
     runtime: Handle,
     ports: LinkPorts,
     /// Made for the first command: to most servers nothing is ever done, and there may be thousands.
@@ -123,9 +123,9 @@ impl LinkHandle {
     /// Without any connection. Commands have a task on `runtime`; the probe is to be polled by whoever asks it.
     #[must_use]
     pub fn start(settings: LinkSettings, runtime: &Handle, ports: LinkPorts) -> (Self, Probe) {
-        let (shown, hearing) = watch::channel(Hearing::Unknown);
+        let hearing = SharedHearing::default();
         let settings = Arc::new(ArcSwap::from_pointee(settings));
-        let probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), shown);
+        let probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), hearing.clone());
         let links = Links {
             settings,
             hearing,
@@ -181,7 +181,7 @@ impl LinkHandle {
     /// Whether the probe connection hears hellos.
     #[must_use]
     pub fn hearing(&self) -> Hearing {
-        *self.0.hearing.borrow()
+        self.0.hearing.get()
     }
 
     /// Does one operation. Always ends, within a few seconds at most.

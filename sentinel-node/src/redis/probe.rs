@@ -28,13 +28,12 @@ use sentinel_core::monitor::{LinkFailure, MonitorInput, PingAnswer, RoleAnswer};
 use sentinel_proto::hello::HELLO_CHANNEL;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::Frame;
-use tokio::sync::watch;
 use tokio::time::Sleep;
 
 use super::complaint::Complaint;
 use super::connect::{Conversation, converse};
 use super::dialogue::{Dialogue, Failure, Incoming};
-use super::hello::{Hearing, HelloPort, PublishResult};
+use super::hello::{Hearing, HelloPort, PublishResult, SharedHearing};
 use super::info_text::InfoText;
 use super::link::LinkSettings;
 use super::reply;
@@ -121,7 +120,7 @@ pub enum ProbeRequest {
 pub struct Probe {
     settings: Arc<ArcSwap<LinkSettings>>,
     hellos: HelloPort,
-    hearing: watch::Sender<Hearing>,
+    hearing: SharedHearing,
     present: Option<Present>,
     connecting: Option<Connecting>,
     refusal: Option<Refusal>,
@@ -129,7 +128,7 @@ pub struct Probe {
     /// clients with its REPLICAOF), and who is then not asked again would hear nobody for a minute.
     ended_unanswered: bool,
     complaint: Complaint,
-    waits: Waits,
+    waits: &'static Waits,
     /// The generation of a connection that was asked for a probe, and is gone.
     gone: Option<u64>,
     info: Option<InfoText>,
@@ -140,7 +139,7 @@ impl Probe {
     pub(super) fn new(
         settings: Arc<ArcSwap<LinkSettings>>,
         hellos: HelloPort,
-        hearing: watch::Sender<Hearing>,
+        hearing: SharedHearing,
     ) -> Self {
         Self {
             settings,
@@ -151,7 +150,7 @@ impl Probe {
             refusal: None,
             ended_unanswered: false,
             complaint: Complaint::default(),
-            waits: WAITS,
+            waits: &WAITS,
             gone: None,
             info: None,
         }
@@ -414,8 +413,8 @@ impl Probe {
     }
 
     fn show(&self, hearing: Hearing) {
-        let differs = |shown: &mut Hearing| std::mem::replace(shown, hearing) != hearing;
-        if self.hearing.send_if_modified(differs) {
+        if self.hearing.get() != hearing {
+            self.hearing.set(hearing);
             (self.hellos.hearing_changed)();
         }
     }

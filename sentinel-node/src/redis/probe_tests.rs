@@ -18,7 +18,7 @@ struct World {
     fake: Fake,
     requests: mpsc::Sender<ProbeRequest>,
     settings: Arc<ArcSwap<LinkSettings>>,
-    hearing: watch::Receiver<Hearing>,
+    hearing: SharedHearing,
     reports: Reports,
     generation: u64,
 }
@@ -44,10 +44,10 @@ impl World {
         let fake = Fake::start().await;
         let settings = Arc::new(ArcSwap::from_pointee(fake.settings()));
         let (ports, reports) = Reports::new();
-        let (shown, hearing) = watch::channel(Hearing::Unknown);
+        let hearing = SharedHearing::default();
         let (requests, asked) = mpsc::channel(8);
-        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos, shown);
-        probe.waits = waits;
+        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos, hearing.clone());
+        probe.waits = Box::leak(Box::new(waits));
         tokio::spawn(run(probe, asked, ports.deliver));
         Self {
             fake,
@@ -125,9 +125,12 @@ impl World {
     }
 
     async fn until(&mut self, hearing: Hearing) {
-        soon(self.hearing.wait_for(|shown| *shown == hearing))
-            .await
-            .unwrap();
+        soon(async {
+            while self.hearing.get() != hearing {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
     }
 
     /// Nothing but this probe reaches the server.
@@ -321,7 +324,7 @@ async fn it_is_asked_again_later_on_the_same_connection() {
         peer.expect(&["HELLO", "3"]).await;
         peer.say(refusal).await;
         peer.expect(&["HELLO", "3"]).await;
-        assert_eq!(*world.hearing.borrow(), shown);
+        assert_eq!(world.hearing.get(), shown);
         peer.say(RESP3).await;
         peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
         peer.say(SUBSCRIBED).await;
@@ -378,7 +381,7 @@ async fn a_lost_connection_is_made_again_and_hears_again() {
         assert_eq!(world.reports.heard().await, text);
         drop(peer);
         assert_eq!(world.failed().await, LinkFailure::Closed);
-        assert_eq!(*world.hearing.borrow(), Hearing::Unknown);
+        assert_eq!(world.hearing.get(), Hearing::Unknown);
     }
 }
 

@@ -58,7 +58,7 @@ fn group(master: u16) -> Group {
         options: GroupOptions::with_quorum(2),
         address: at(master),
         config_epoch: 0,
-        replicas: BTreeMap::from(replicas),
+        replicas: replicas.into_iter().collect(),
         plan: None,
         lineage: Default::default(),
         downtimes: Default::default(),

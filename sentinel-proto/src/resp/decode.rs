@@ -182,6 +182,8 @@ impl FrameDecoder {
     fn close(&mut self, mut value: Frame) -> Option<Frame> {
         loop {
             let Some(mut top) = self.stack.pop() else {
+                // There is a decoder for each of thousands of servers.
+                self.stack = Vec::new();
                 return Some(value);
             };
             top.items.push(value);

@@ -120,7 +120,10 @@ fn a_rival_is_looked_at_by_those_whom_a_file_names_before_a_name_is_settled() {
     };
     node.tell(Input::Raft(Box::new(raft)));
     let masters = BTreeSet::from([at(6379), at(6380)]);
-    node.tell(Input::Masters(BTreeMap::from([(name(), masters)])));
+    node.tell(Input::Masters(BTreeMap::from([(
+        name(),
+        Vec::from_iter(masters),
+    )])));
     node.meet(3, true, said(3, 50));
     node.wait(50_000, &[]);
     assert!(!proposes(&node, &Topic::Settle(name())));
