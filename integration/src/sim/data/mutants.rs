@@ -133,8 +133,12 @@ const ROWS: [Row; 30] = [
         &[K::BestData],
         scenario(include_str!("../../../scripts/rules/no-look.txt")),
     ),
-    // Whoever is told again is compared with the others first: nothing is left for the look to find where there are others.
-    ("look-once", M::LookOnce, &[K::BestData], None),
+    (
+        "look-once",
+        M::LookOnce,
+        &[K::BestData],
+        scenario(include_str!("../../../scripts/rules/look-once.txt")),
+    ),
     ("hollow-counts", M::HollowCounts, &[K::BestData], seed(10_924)),
     (
         "hand-master-excluded",
