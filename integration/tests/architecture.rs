@@ -10,10 +10,13 @@ use serde_json::Value;
 
 /// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
 /// what those are built from does not.
-const PURE_MAY_USE: [&str; 11] = [
+const PURE_MAY_USE: [&str; 14] = [
+    "arrayvec",
     "bytes",
+    "immutable-chunkmap",
     "itoa",
     "litemap",
+    "memchr",
     "sentinel-proto",
     "serde",
     "serde_core",

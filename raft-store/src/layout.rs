@@ -15,7 +15,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Downtime, Group, Member, Membership, State};
+use sentinel_core::replicated::{ByName, Downtime, Group, Member, Membership, State};
 use sentinel_proto::peer::MAX_FRAME_BYTES;
 use sentinel_proto::types::{HostPort, MasterName, NodeId};
 use serde::de::DeserializeOwned;
@@ -67,7 +67,10 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         last_applied: *last_applied,
         current_epoch: *current_epoch,
         members: members.clone(),
-        groups: groups.clone(),
+        groups: groups
+            .iter()
+            .map(|(name, group)| (name.clone(), Arc::clone(group)))
+            .collect(),
         membership: Arc::clone(membership),
     })?;
     let mut parts: BTreeMap<u32, Vec<u8>> = BTreeMap::clone(unknown);
@@ -115,7 +118,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     }
     let understood = take(&mut unknown, UNDERSTOOD)?;
     let audit = take(&mut unknown, AUDIT)?;
-    let mut groups = first.groups;
+    let mut groups = ByName::from_iter(first.groups);
     for (name, downtimes) in take::<Downtimes>(&mut unknown, DOWNTIMES)? {
         if let Some(group) = groups.get_mut(&name) {
             Arc::make_mut(group).downtimes = downtimes;
@@ -206,7 +209,7 @@ mod tests {
         let state = with(&monitor());
         let bytes = encode(&state).unwrap();
         let first: First = codec::decode(&bytes).expect("nothing follows the first fields");
-        assert_eq!(first.groups, state.groups);
+        assert_eq!(ByName::from_iter(first.groups), state.groups);
         assert_eq!(decode(&bytes).unwrap(), state);
     }
 

@@ -171,7 +171,7 @@ fn apply_old(state: &mut State, entry: Entry) {
     }
     apply(state, index, &logged.0);
     if !state.membership.settled.is_empty() {
-        Arc::make_mut(&mut state.membership).settled.clear();
+        Arc::make_mut(&mut state.membership).settled = Default::default();
     }
 }
 

@@ -241,7 +241,7 @@ fn watch_changed(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
         let master = event.master.as_ref();
         master.is_some_and(|name| after.state.groups.contains_key(name))
     });
-    for (name, group) in &after.state.groups {
+    for (name, group) in after.state.groups.iter() {
         if both(name) && !before.watches(name) && after.watches(name) {
             events.extend(with_replicas(group, after));
         }

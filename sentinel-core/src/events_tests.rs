@@ -36,7 +36,7 @@ impl Transcript {
     fn new() -> Self {
         let membership = Membership {
             gid: 0xabc,
-            settled: [name()].into(),
+            settled: std::iter::once(name()).collect(),
             ..Membership::default()
         };
         Self {

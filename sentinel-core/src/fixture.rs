@@ -62,7 +62,7 @@ pub(crate) fn three_nodes(options: GroupOptions) -> State {
 pub(crate) fn settled() -> Arc<Membership> {
     Arc::new(Membership {
         gid: 1,
-        settled: [name()].into(),
+        settled: std::iter::once(name()).collect(),
         ..Membership::default()
     })
 }

@@ -63,7 +63,13 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     let of = &other.membership;
     let same = (expected, suspended, predecessors) == (&of.expected, &of.suspended, &of.predecessors)
         && (removed, voters) == (&of.removed, &of.voters);
-    same.then(|| settled.symmetric_difference(&of.settled).cloned().collect())
+    same.then(|| {
+        settled
+            .difference(&of.settled)
+            .chain(of.settled.difference(settled))
+            .cloned()
+            .collect()
+    })
 }
 
 /// Who looks after a name between failovers: the raft_leader, or the first watcher that `me` can reach.
@@ -131,7 +137,7 @@ mod tests {
         assert!(watches_here(&state, me, &name()));
         assert!(!counts(&state, me, NodeId(1), &name()));
         assert_eq!(caretaker(&state, me, Some(me), &nodes(&[]), &name()), Some(me));
-        state.groups.clear();
+        state.groups = Default::default();
         assert!(!watches_here(&state, me, &name()));
     }
 
@@ -146,8 +152,8 @@ mod tests {
         assert_eq!(changed(|_| {}), (Some(BTreeSet::new()), false));
         let settled = changed(|s| {
             let settled = &mut Arc::make_mut(&mut s.membership).settled;
-            if !settled.remove(&name()) {
-                settled.insert(name());
+            if !settled.insert(name()) {
+                *settled = Default::default();
             }
         });
         assert_eq!(settled, (Some(BTreeSet::from([name()])), false));

@@ -35,7 +35,7 @@ fn state(watchers: &[u64]) -> State {
         state.members.insert(NodeId(n.into()), member);
     }
     let membership = Arc::make_mut(&mut state.membership);
-    (membership.gid, membership.settled) = (1, [name()].into());
+    (membership.gid, membership.settled) = (1, std::iter::once(name()).collect());
     state
 }
 
@@ -108,7 +108,7 @@ fn while_nothing_may_be_done_the_answer_is_the_reason() {
     type Change = fn(&mut sentinel_core::replicated::Membership);
     let cases: [(Change, &str); 4] = [
         (|m| m.gid = 0, "not in a group"),
-        (|m| m.settled.clear(), "not settled"),
+        (|m| m.settled = Default::default(), "not settled"),
         (
             |m| {
                 m.suspended.insert(name(), 0xabc);

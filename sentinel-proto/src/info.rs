@@ -128,7 +128,13 @@ impl InstanceReport {
     pub fn parse(text: impl AsRef<[u8]>) -> Self {
         let (text, mut report) = (text.as_ref(), Self::default());
         match std::str::from_utf8(text) {
-            Ok(text) => text.split('\n').for_each(|line| report.take_line(line)),
+            Ok(text) => {
+                let mut start = 0;
+                for end in memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]) {
+                    report.take_line(text.get(start..end).unwrap_or_default());
+                    start = end.saturating_add(1);
+                }
+            }
             // Whatever is wrong with one line, the others count.
             Err(_) => {
                 let lines = text.split(|byte| *byte == b'\n');
@@ -140,7 +146,9 @@ impl InstanceReport {
     }
 
     fn take_line(&mut self, line: &str) {
-        match line.split_once(':') {
+        // A thousand masters are 60,000 lines a second.
+        let colon = memchr::memchr(b':', line.as_bytes());
+        match colon.and_then(|at| line.get(..at).zip(line.get(at.saturating_add(1)..))) {
             Some((key, value)) => self.take(key, value.trim_end()),
             None if line.trim_end() == "# Keyspace" => self.keys = Some(self.keys.unwrap_or(0)),
             None => {}

@@ -287,7 +287,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     world.state.members.insert(me, member);
     world.state.membership = Arc::new(Membership {
         gid: 2,
-        settled: [name()].into(),
+        settled: std::iter::once(name()).collect(),
         ..Membership::default()
     });
     let mut group = Group::clone(&before.groups[&name()]);

@@ -31,7 +31,7 @@ fn nothing_is_put_right_before_all_files_had_the_time_to_come() {
 fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
     let mut world = stale();
     // A file moves an address only while the sentinels have not settled it.
-    Arc::make_mut(&mut world.state.membership).settled.clear();
+    Arc::make_mut(&mut world.state.membership).settled = Default::default();
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     world.run(2 * SETTLE_MS);
     assert_eq!(world.lines(), Vec::<&str>::new());

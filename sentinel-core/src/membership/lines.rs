@@ -160,6 +160,6 @@ impl MembershipCore {
     /// Names that this node's settings have and the group does not know yet.
     pub(super) fn unknown_names(&self) -> impl Iterator<Item = &MasterName> {
         let settings = self.own.settings.groups.keys();
-        settings.filter(|name| !self.raft.state.groups.contains_key(*name))
+        settings.filter(|name| !self.raft.state.groups.contains_key(name))
     }
 }

@@ -373,7 +373,7 @@ impl MembershipCore {
             .state
             .groups
             .keys()
-            .filter(|n| !self.raft.state.membership.settled.contains(*n));
+            .filter(|n| !self.raft.state.membership.settled.contains(n));
         let unsettled: Vec<MasterName> = unsettled.cloned().collect();
         for name in unsettled {
             // Somebody watches it and is not let in: that is what it waits for.

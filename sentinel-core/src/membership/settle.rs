@@ -25,7 +25,7 @@ impl MembershipCore {
             .state
             .groups
             .keys()
-            .filter(|n| !membership.settled.contains(*n))
+            .filter(|n| !membership.settled.contains(n))
             .cloned()
             .collect();
         self.disquiet.retain(|name, _| names.contains(name));

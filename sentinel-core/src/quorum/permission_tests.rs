@@ -179,7 +179,7 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
 #[test]
 fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes() {
     let mut world = World::new();
-    Arc::make_mut(&mut world.state.membership).settled.clear();
+    Arc::make_mut(&mut world.state.membership).settled = Default::default();
     world.everybody_sees_it_down();
     let hold = |world: &World| world.core.groups()[&name()].hold.clone();
     assert_eq!(hold(&world), Some(Hold::NotSettled(Standstill::NotSettled)));
@@ -189,7 +189,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
         raft_leader: Some(NodeId(2)),
         has_majority: true,
     });
-    Arc::make_mut(&mut follower.state.membership).settled.clear();
+    Arc::make_mut(&mut follower.state.membership).settled = Default::default();
     follower.everybody_sees_it_down();
     follower.state = world.state.clone();
     follower.adopt();
@@ -244,7 +244,7 @@ fn in_another_group_facts_stay_and_opinions_go() {
         world.state.members.insert(me, member);
         world.state.membership = Arc::new(Membership {
             gid: 2,
-            settled: [name()].into(),
+            settled: std::iter::once(name()).collect(),
             ..Membership::default()
         });
         let mut group = Group::clone(&world.state.groups[&name()]);

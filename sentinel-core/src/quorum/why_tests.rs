@@ -133,7 +133,7 @@ fn each_obstacle_is_named_before_the_master_dies() {
     let cases: [(&str, Cause); 8] = [
         ("lone", |w| w.amend(|s| s.membership = Arc::default())),
         ("not-settled", |w| {
-            w.amend(|s| Arc::make_mut(&mut s.membership).settled.clear())
+            w.amend(|s| Arc::make_mut(&mut s.membership).settled = Default::default())
         }),
         ("suspended", |w| {
             w.amend(|s| Arc::make_mut(&mut s.membership).suspended.extend([(name(), 9)]))

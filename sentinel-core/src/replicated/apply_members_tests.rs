@@ -166,7 +166,7 @@ fn a_newcomers_word_moves_an_address_only_before_settle() {
     };
     let mut state = three_nodes(options());
     refused(&mut state, &claim(6379, 0), Rejection::Settled);
-    of(&mut state).settled.clear();
+    of(&mut state).settled = Default::default();
     refused(
         &mut state,
         &claim(6379, 1),

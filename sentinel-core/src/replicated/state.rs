@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId,
 use serde::{Deserialize, Serialize};
 
 use super::audit::Audit;
+use super::by_name::{ByName, NameSet};
 use super::downtime::Downtime;
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
@@ -29,7 +30,7 @@ pub struct State {
     /// Sentinels of this group by Raft identity.
     pub members: BTreeMap<NodeId, Member>,
     /// Monitored masters.
-    pub groups: BTreeMap<MasterName, Arc<Group>>,
+    pub groups: ByName<Arc<Group>>,
     /// Who these sentinels are to each other, and what they may do.
     pub membership: Arc<Membership>,
     /// The version of the log that all members understand, see [`sentinel_proto::peer::LOG_VERSION`]; 0 = of the first builds.
@@ -48,7 +49,7 @@ pub struct Membership {
     /// Sentinels that a member's file names and that did not come yet.
     pub expected: BTreeSet<Expected>,
     /// Names that this group may act on. Never taken back.
-    pub settled: BTreeSet<MasterName>,
+    pub settled: NameSet,
     /// Names on which another settled group acts, with its gid.
     pub suspended: BTreeMap<MasterName, u64>,
     /// The group that this one was dissolved for; nothing is applied any more.

@@ -87,7 +87,7 @@ struct Entries {
 fn founded(gid: u64) -> State {
     let membership = Membership {
         gid,
-        settled: [name()].into(),
+        settled: std::iter::once(name()).collect(),
         ..Membership::default()
     };
     State {

@@ -41,6 +41,8 @@ pub const MAILBOX: usize = 8192;
 const NO_REPLICAS: &str = "connected_slaves:0";
 /// After this the replicas that a master lists are connected, or cannot be reached.
 const REPLICAS_MS: u64 = 2_000;
+/// ... unless they are not in the log yet, or were not asked yet: at a start with hundreds of masters that takes longer.
+const UNTRIED_MS: u64 = 15_000;
 
 /// What the supervisor needs to start monitors.
 pub struct SupervisorParts {
@@ -130,7 +132,7 @@ impl Supervisor {
             count if count == state.groups.len() => Vec::new(),
             _ => {
                 let names = before.groups.keys();
-                names.filter(|name| !state.groups.contains_key(*name)).collect()
+                names.filter(|name| !state.groups.contains_key(name)).collect()
             }
         };
         let me = self.parts.view.node();
@@ -251,6 +253,15 @@ impl Supervisor {
     fn places(&self, group: &Group) -> Vec<Place> {
         let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
         let now = self.parts.clock.mono();
+        let was_tried = |replica: &HostPort| {
+            let child = self.children.get(&(group.name.clone(), replica.clone()));
+            child.is_some_and(|child| child.cell.load().class != EvidenceClass::Unknown)
+        };
+        let patience_ms = if group.replicas.keys().any(was_tried) {
+            REPLICAS_MS
+        } else {
+            UNTRIED_MS
+        };
         let place = |address: &HostPort| {
             let key = (group.name.clone(), address.clone());
             let child = self.children.get(&key)?;
@@ -263,7 +274,7 @@ impl Supervisor {
                     && (*address != group.address || view.class == EvidenceClass::Alive),
                 says_replica: view.role == ReportedRole::Replica && view.follows.is_some(),
                 is_known: view.info_text.as_ref().is_some_and(|info| {
-                    now.ms_since(view.role_since) >= REPLICAS_MS
+                    now.ms_since(view.role_since) >= patience_ms
                         || String::from_utf8_lossy(&info.bytes()).contains(NO_REPLICAS)
                 }),
                 hearing: child.link.hearing(),

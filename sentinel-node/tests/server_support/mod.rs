@@ -74,14 +74,14 @@ pub fn state(index: u64, master: u16) -> Arc<State> {
     };
     let membership = Membership {
         gid: 1,
-        settled: [name("m")].into(),
+        settled: std::iter::once(name("m")).collect(),
         ..Membership::default()
     };
     Arc::new(State {
         last_applied: index,
         current_epoch: 0,
         members: (1..=3).map(|n| (NodeId(u64::from(n)), member(n))).collect(),
-        groups: BTreeMap::from([(name("m"), Arc::new(group(master)))]),
+        groups: std::iter::once((name("m"), Arc::new(group(master)))).collect(),
         membership: Arc::new(membership),
         ..State::default()
     })

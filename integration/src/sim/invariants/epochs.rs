@@ -13,7 +13,7 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
     if after.current_epoch < before.current_epoch {
         return Err(format!("current_epoch fell at index {}", applied.index));
     }
-    for (name, group) in &after.groups {
+    for (name, group) in after.groups.iter() {
         let Some(known) = before.groups.get(name) else {
             continue;
         };

@@ -10,7 +10,7 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
         return Ok(());
     }
     let (before, after) = (&applied.before.membership, &applied.after.membership);
-    if !before.settled.is_subset(&after.settled) {
+    if before.settled.difference(&after.settled).next().is_some() {
         return Err("a Settle was taken back".to_owned());
     }
     if before.dissolved.is_none() && after.dissolved.is_some() && !before.settled.is_empty() {
