@@ -42,7 +42,7 @@ fn histories_break_no_invariant() {
 fn rare_histories_stay_repaired() {
     for seed in [
         7_002_332, 7_015_191, 7_019_191, 7_023_493, 7_032_804, 7_034_935, 7_038_765, 7_052_194, 7_084_927,
-        7_090_601, 7_097_806, 7_100_934, 7_105_504, 7_109_331, 7_112_966,
+        7_090_601, 7_097_806, 7_100_934, 7_105_504, 7_109_331, 7_112_966, 8_004_201, 8_018_982,
     ] {
         let failures = run(seed, &[], &Options::default()).failures;
         assert!(failures.is_empty(), "{failures:?}");

@@ -28,7 +28,11 @@ impl Room<'_> {
         let Some(place) = self.server(y).position().filter(|place| place.offset > 0) else {
             return false;
         };
-        let has_it = |server: &HostPort| server != m && server < y && self.has(self.server(server), place);
+        // Who follows the master is about to lose it.
+        let is_safe = |server: &HostPort| self.shown(server).is_some_and(|s| s.follows.as_ref() != Some(m));
+        let has_it = |server: &HostPort| {
+            server != m && server < y && is_safe(server) && self.has(self.server(server), place)
+        };
         !self.others(y).any(has_it)
     }
 

@@ -160,6 +160,7 @@ impl Room<'_> {
     pub fn is_as_good(&self, x: &HostPort, other: &HostPort) -> bool {
         let has_more = || {
             let (lacks, beyond) = (self.lack(x, other), self.lack(other, x));
+            let beyond = beyond.or_else(|| self.written_by_hand(x, other));
             lacks.zip(beyond).is_some_and(|(lacks, beyond)| {
                 beyond > self.window() && (lacks <= self.window() || lacks < beyond)
             })
@@ -170,6 +171,16 @@ impl Room<'_> {
                 || was_in_sync() && !self.has_last_of_master(other) && self.hides_more(x, other)
         };
         self.contains(x, other) || self.server(x).holds_keys() && (hides_more() || has_more())
+    }
+
+    /// Bytes that a master by hand has beyond another server at least: without a replica its offset stops after a while.
+    fn written_by_hand(&self, x: &HostPort, other: &HostPort) -> Option<u64> {
+        let (own, place) = (self.server(x).position()?, self.server(other).position()?);
+        let is_written = self.was_by_hand(x) && self.shown(x)?.was_made_master();
+        self.line
+            .excess(own, place, false)
+            .filter(|_| is_written)
+            .map(|excess| excess.bytes)
     }
 
     /// Whether a server has all that another one has.
