@@ -45,14 +45,14 @@ console-test: deps ## The console in headless Chromium, with pictures of it in t
 	$(CARGO) test --workspace --test console -- --test-threads=1 --nocapture
 
 sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every rule put out of force once
-	$(CARGO) run --release --quiet -p simulator -- --histories 6000
-	$(CARGO) run --release --quiet -p simulator -- --known-mutants
-	$(CARGO) run --release --quiet -p simulator -- --data --histories 20000
-	$(CARGO) run --release --quiet -p simulator -- --data --known-mutants
+	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000
+	$(CARGO) run --profile soak --quiet -p simulator -- --known-mutants
+	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories 20000
+	$(CARGO) run --profile soak --quiet -p simulator -- --data --known-mutants
 
 sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
-	$(CARGO) run --release --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)
-	$(CARGO) run --release --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
+	$(CARGO) run --profile soak --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)
+	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
 
 soak: deps ## The real-process tests with their full repetitions, strict limits of time, release build (half an hour)
 	@deploy/install-deps.sh openssl clients

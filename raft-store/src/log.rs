@@ -32,7 +32,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 use crate::writer::{LOG, META, OWNER, Op, PURGED, VOTE, Writer};
 
 /// redb's page cache: the log is read from memory, so redb needs little.
-const CACHE_BYTES: usize = 2 * 1024 * 1024;
+const CACHE_BYTES: usize = 512 * 1024;
 
 /// What the entries of one append take, but for one that takes more by itself: far below what a frame carries, and soon sent.
 const MAX_APPEND_BYTES: usize = 2 * 1024 * 1024;
