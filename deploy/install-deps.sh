@@ -69,7 +69,7 @@ install() {
 
 need_build() {
     if ! have "${CARGO:-cargo}"; then
-        say "${CARGO:-cargo} is not in PATH. Install Rust (1.85 or newer): https://rustup.rs"
+        say "${CARGO:-cargo} is not in PATH. Install Rust (1.90 or newer): https://rustup.rs"
         return 1
     fi
     have cc && return 0

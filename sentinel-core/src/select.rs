@@ -149,9 +149,10 @@ fn release(verdicts: &mut [Verdict], room: &Room<'_>) {
         .collect();
     for (verdict, address) in verdicts.iter_mut() {
         let mut lesser = free.iter().filter(|(_, other)| room.is_as_good(address, other));
-        if *verdict == Err(RefusalReason::Awaiting)
-            && let Some((is_taken, _)) = lesser.next()
-        {
+        if *verdict != Err(RefusalReason::Awaiting) {
+            continue;
+        }
+        if let Some((is_taken, _)) = lesser.next() {
             *verdict = Ok(*is_taken);
         }
     }

@@ -137,7 +137,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
 /// Invariants that `sentinel-core/src/replicated/mod.rs` states.
 fn check(state: &State, before: &State) {
     assert!(state.current_epoch >= before.current_epoch, "current_epoch fell");
-    for (name, group) in &state.groups {
+    for (name, group) in state.groups.iter() {
         assert_eq!(*name, group.name);
         assert!(
             !group.replicas.contains_key(&group.address),

@@ -31,7 +31,14 @@ impl Room<'_> {
             }
             // The candidate may just have copied a master that came back with less.
             (Some(_), None) => told.and_then(|shown| shown.keys) > Some(self.keys_of_kin(candidate)),
-            (None, _) => told.is_some() && self.hides_more(late, candidate),
+            // An append-only file tells nothing but its keys.
+            (None, _) => {
+                let keys = told
+                    .filter(|shown| shown.has_aof)
+                    .and_then(|shown| shown.counted());
+                let own = server.shown.and_then(|shown| shown.keys);
+                keys.zip(own).is_some_and(|(keys, own)| keys > own)
+            }
         }
     }
 }

@@ -3,7 +3,6 @@
 use sentinel_proto::types::HostPort;
 
 use super::line::{Fork, Position};
-use super::relation::are_more_keys;
 use super::room::Room;
 use super::server::{Blankness, Server, Standing};
 
@@ -28,8 +27,12 @@ impl Room<'_> {
         let Some(place) = self.server(y).position().filter(|place| place.offset > 0) else {
             return false;
         };
-        // Who follows the master is about to lose it.
-        let is_safe = |server: &HostPort| self.shown(server).is_some_and(|s| s.follows.as_ref() != Some(m));
+        // Who follows the master, also through others, is about to lose it.
+        let is_safe = |server: &HostPort| {
+            let followed = |by: &HostPort| self.shown(by)?.follows.as_ref();
+            let chain = std::iter::successors(followed(server), |by| followed(by));
+            chain.take(self.servers.len()).all(|above| above != m)
+        };
         let has_it = |server: &HostPort| {
             server != m && server < y && is_safe(server) && self.has(self.server(server), place)
         };
@@ -101,9 +104,7 @@ impl Room<'_> {
             _ => false,
         };
         let keys = |server: &Server<'_>| server.shown.and_then(|shown| shown.keys);
-        // One that serves its replicas again is not replaced for a few keys, which may have expired.
-        let is_enough = |(m, y)| m >= y || appends() && self.is_copied(address) && !are_more_keys(y, m);
-        is_open && keys(m).zip(keys(y)).is_some_and(is_enough)
+        is_open && keys(m).zip(keys(y)).is_some_and(|(m, y)| m >= y)
     }
 
     fn is_copied(&self, m: &HostPort) -> bool {

@@ -53,7 +53,7 @@ impl Room<'_> {
 
     /// An append-only file does not tell how far it goes. Of two that do not receive any more the one with more keys is taken for the
     /// later one, if nothing else is known of it.
-    pub(super) fn hides_more(&self, other: &HostPort, candidate: &HostPort) -> bool {
+    fn hides_more(&self, other: &HostPort, candidate: &HostPort) -> bool {
         let (kin, own) = (self.keys_of_kin(other), self.shown(candidate));
         let has_fewer = own.is_some_and(|own| !self.receives(own) && own.keys.is_some_and(|keys| kin > keys));
         let hides = |shown: &Shown| shown.has_aof && !shown.is_linked;

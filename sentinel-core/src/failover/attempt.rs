@@ -139,10 +139,10 @@ impl Attempt {
 
 impl Work {
     pub(super) fn note_proposal(&mut self, command: &Command) {
-        if let Command::Conclude { conclusion, .. } = command
-            && let Conclusion::Close { outcome, .. } = conclusion
-            && let Some(attempt) = &mut self.attempt
-        {
+        let Command::Conclude { conclusion, .. } = command else {
+            return;
+        };
+        if let (Conclusion::Close { outcome, .. }, Some(attempt)) = (conclusion, &mut self.attempt) {
             attempt.tenure_mut().closing = Some(outcome.clone());
         }
     }

@@ -58,9 +58,8 @@ pub(super) fn record(
         soft.away.clear();
         // Only who ran while the master restarted may know that it is no stranger, and the others are about to replace it.
         let may_tell = may_tell && soft.proposing.busy(now).is_none();
-        if let Some(news) = may_tell.then(|| traced(group, soft, now, wall)).flatten()
-            && soft.room(group, now, wall).is_traced(&group.address)
-        {
+        let news = may_tell.then(|| traced(group, soft, now, wall)).flatten();
+        if let Some(news) = news.filter(|_| soft.room(group, now, wall).is_traced(&group.address)) {
             soft.propose(name, news.command(group), now, effects);
         }
         return;

@@ -41,8 +41,8 @@ pub const MAILBOX: usize = 8192;
 const NO_REPLICAS: &str = "connected_slaves:0";
 /// After this the replicas that a master lists are connected, or cannot be reached.
 const REPLICAS_MS: u64 = 2_000;
-/// ... unless they are not in the log yet, or were not asked yet: at a start with hundreds of masters that takes longer.
-const UNTRIED_MS: u64 = 15_000;
+/// ... unless they are not in the log yet, or were not asked yet: at a start that takes so much longer for each master.
+const UNTRIED_MS: u64 = 15;
 
 /// What the supervisor needs to start monitors.
 pub struct SupervisorParts {
@@ -257,10 +257,10 @@ impl Supervisor {
             let child = self.children.get(&(group.name.clone(), replica.clone()));
             child.is_some_and(|child| child.cell.load().class != EvidenceClass::Unknown)
         };
-        let patience_ms = if group.replicas.keys().any(was_tried) {
-            REPLICAS_MS
-        } else {
-            UNTRIED_MS
+        let masters = u64::try_from(self.state.groups.len()).unwrap_or(u64::MAX);
+        let patience_ms = match group.replicas.keys().any(was_tried) {
+            true => REPLICAS_MS,
+            false => REPLICAS_MS.max(masters.saturating_mul(UNTRIED_MS)),
         };
         let place = |address: &HostPort| {
             let key = (group.name.clone(), address.clone());
