@@ -65,10 +65,13 @@ fn who_heard_it_all_the_time_was_outvoted() {
     assert_eq!(world.group().address, at(6380), "{}", world.transcript);
 }
 
+/// Unless the replicas are heeded, which are linked to it: then the others are cut off.
 #[test]
 fn who_heard_it_all_the_time_goes_by_the_word_of_those_that_did_not() {
-    for down in [true, false] {
+    for (down, is_heeded) in [(true, false), (false, false), (true, true), (false, true)] {
         let mut world = World::new();
+        let group = world.state.groups.get_mut(&name()).unwrap();
+        Arc::make_mut(group).options.replica_witness = is_heeded;
         let opinion = Opinion {
             master: name(),
             address: at(6379),
@@ -83,7 +86,7 @@ fn who_heard_it_all_the_time_goes_by_the_word_of_those_that_did_not() {
         };
         world.step(GroupsInput::Opinions(OTHER, vec![opinion]));
         let world = opened_by(world, OTHER, EvidenceClass::Silent);
-        let master = if down { at(6380) } else { at(6379) };
+        let master = if down && !is_heeded { at(6380) } else { at(6379) };
         assert_eq!(world.group().address, master, "{}", world.transcript);
     }
 }
