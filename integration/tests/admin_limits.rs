@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::cli::{TOKEN, options};
 use integration::harness::http::get;
 use integration::harness::time::{ms_since, now};
 use integration::harness::wait::wait_for;
@@ -43,6 +44,16 @@ fn may_open_many() -> Result<bool> {
     Ok(limit.current.is_none_or(|current| current >= wanted) || setrlimit(Resource::Nofile, raised).is_ok())
 }
 
+fn limit_descriptors(cluster: &mut Cluster, index: usize) -> Result<()> {
+    let pid = i32::try_from(cluster.node_mut(index)?.process()?.id())?;
+    let limit = Rlimit {
+        current: Some(DESCRIPTORS),
+        maximum: Some(DESCRIPTORS),
+    };
+    prlimit(Pid::from_raw(pid), Resource::Nofile, limit).context("prlimit")?;
+    Ok(())
+}
+
 fn open_files(pid: u32) -> Result<usize> {
     let listed = std::fs::read_dir(format!("/proc/{pid}/fd")).context("no /proc")?;
     Ok(listed.count())
@@ -73,15 +84,12 @@ fn idle_admin_connections_take_nothing_from_clients_and_failovers() {
         }
         let mut idle = Vec::new();
         for index in 0..cluster.nodes.len() {
-            let node = cluster.node_mut(index)?;
-            let pid = i32::try_from(node.process()?.id())?;
-            let limit = Rlimit {
-                current: Some(DESCRIPTORS),
-                maximum: Some(DESCRIPTORS),
-            };
-            prlimit(Pid::from_raw(pid), Resource::Nofile, limit).context("prlimit")?;
+            limit_descriptors(cluster, index)?;
         }
-        let admin = cluster.node(0)?.admin_port();
+        // It is the one that executes the failover.
+        let flooded = cluster.raft_leader()?;
+        let mut events = cluster.events()?;
+        let admin = cluster.node(flooded)?.admin_port();
         while idle.len() < idle_count() {
             let mut stream = connect(admin)?;
             if idle.len() % 2 == 0 {
@@ -90,12 +98,20 @@ fn idle_admin_connections_take_nothing_from_clients_and_failovers() {
             }
             idle.push(stream);
         }
-        expect_served(cluster, 0, "beside idle connections")?;
-        let old = cluster.master_port()?;
+        expect_served(cluster, flooded, "beside idle connections")?;
+        let down = events.first(|event| event.name == "+sdown");
+        ensure!(down.is_none(), "probes were held up: {down:?}");
+        let (old, killed) = (cluster.master_port()?, now());
         cluster.server_at_mut(old)?.process()?.kill9()?;
         let new = cluster.wait_new_master(old, PATIENCE)?;
-        println!("failover {old} -> {new} beside {} connections", idle.len());
-        expect_served(cluster, 0, "after the failover")?;
+        let took = ms_since(killed);
+        println!(
+            "failover {old} -> {new} after {took:.0} ms, beside {} connections",
+            idle.len()
+        );
+        let down_after_ms = cluster.options().settings.down_after_ms as f64;
+        ensure!(took < down_after_ms + limit_ms(1_000.0), "after {took:.0} ms");
+        expect_served(cluster, flooded, "after the failover")?;
         // Also those that nobody needed the place of are closed.
         wait_for("idle connections are closed", PATIENCE, || {
             let mut last = idle.last().context("none")?;
@@ -113,7 +129,7 @@ fn large_requests_are_refused_before_they_are_read() {
     let mut options = ClusterOptions {
         sentinels: 1,
         replicas: 0,
-        ..ClusterOptions::default()
+        ..options()
     };
     options.settings.odown_quorum = 1;
     scenario(name, options, |cluster| {
@@ -121,16 +137,21 @@ fn large_requests_are_refused_before_they_are_read() {
             println!("skipped: the admin port is ours");
             return Ok(());
         }
+        limit_descriptors(cluster, 0)?;
         let node = cluster.node_mut(0)?;
         let admin = node.admin_port();
         let memory = |node: &mut integration::harness::sentinel::Sentinel| -> Result<u64> {
             node.process()?.resident_bytes().context("no /proc")
         };
         let before = memory(node)?;
-        let head = "Host: 127.0.0.1\r\nConnection: close\r\n";
+        let head = format!("Host: 127.0.0.1\r\nConnection: close\r\nAuthorization: Bearer {TOKEN}\r\n");
         for (request, expected) in [
             (
                 format!("POST /v1/members/found HTTP/1.1\r\n{head}Content-Length: 1000000000\r\n\r\n"),
+                "413",
+            ),
+            (
+                format!("POST /v1/apply HTTP/1.1\r\n{head}Content-Length: 1000000000\r\n\r\n"),
                 "413",
             ),
             (
@@ -148,22 +169,25 @@ fn large_requests_are_refused_before_they_are_read() {
             let answer = String::from_utf8_lossy(&answer).into_owned();
             ensure!(answer.ends_with(expected), "{answer} instead of {expected}");
         }
-        // Whoever goes on sending all the same is cut off.
-        let mut stream = connect(admin)?;
-        stream.write_all(
-            format!("POST /v1/members/found HTTP/1.1\r\n{head}Transfer-Encoding: chunked\r\n\r\n").as_bytes(),
-        )?;
-        let chunk = [b"10000\r\n".as_slice(), &vec![b'x'; 0x1_0000], b"\r\n"].concat();
-        let sent = (0..16_000)
-            .take_while(|_| stream.write_all(&chunk).is_ok())
-            .count();
-        ensure!(sent < 16_000, "1 GB was taken");
+        for path in ["/v1/members/found", "/v1/apply"] {
+            is_cut_off(admin, &format!("POST {path} HTTP/1.1\r\n{head}"))?;
+        }
         let grown = memory(node)?.saturating_sub(before);
-        println!(
-            "cut off after {sent} chunks of 64 kB; the node grew by {} kB",
-            grown / 1024
-        );
+        println!("the node grew by {} kB", grown / 1024);
         ensure!(grown < 16 * MIB, "the node grew by {grown} bytes");
         Ok(())
     });
+}
+
+/// Who goes on sending a body without a length.
+fn is_cut_off(admin: u16, head: &str) -> Result<()> {
+    let mut stream = connect(admin)?;
+    stream.write_all(format!("{head}Transfer-Encoding: chunked\r\n\r\n").as_bytes())?;
+    let chunk = [b"10000\r\n".as_slice(), &vec![b'x'; 0x1_0000], b"\r\n"].concat();
+    let sent = (0..16_000)
+        .take_while(|_| stream.write_all(&chunk).is_ok())
+        .count();
+    println!("cut off after {sent} chunks of 64 kB");
+    ensure!(sent < 16_000, "1 GB was taken");
+    Ok(())
 }

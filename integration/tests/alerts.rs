@@ -73,8 +73,7 @@ fn empty_panels(port: u16) -> Result<Vec<String>> {
             let expression = expression
                 .replace("$master", ".*")
                 .replace("$__rate_interval", "10s");
-            let answer = get_json(port, &format!("/api/v1/query?query={}", encoded(&expression)))?;
-            if answer["data"]["result"].as_array().is_none_or(Vec::is_empty) {
+            if !has_data(port, &expression)? {
                 empty.push(expression);
             }
         }
@@ -117,9 +116,8 @@ fn rules_and_dashboard_speak_of_what_there_is() {
             );
         }
         wait_for("a healthy deployment is silent", PATIENCE, || {
-            let scraped = encoded("count(count_over_time(sentinel_masters[1m]) > 2) == 3");
-            let scraped = get_json(port, &format!("/api/v1/query?query={scraped}"))?;
-            ensure!(scraped["data"]["result"][0].is_object(), "not scraped yet");
+            let scraped = "count(count_over_time(sentinel_masters[1m]) > 2) == 3";
+            ensure!(has_data(port, scraped)?, "not scraped yet");
             let alerts = firing(port)?;
             ensure!(alerts.is_empty(), "{alerts:?}");
             Ok(())
@@ -128,6 +126,7 @@ fn rules_and_dashboard_speak_of_what_there_is() {
         after_a_failover_every_panel_has_data(cluster, port)?;
         is_by_convention(cluster, folder.path())?;
         a_master_by_hand_is_noticed(cluster, port)?;
+        every_rule_has_data(port)?;
 
         let master = cluster.master_port()?;
         for server in cluster
@@ -172,6 +171,35 @@ fn after_a_failover_every_panel_has_data(cluster: &mut Cluster, port: u16) -> Re
         Ok(())
     })?;
     expect_alert(port, "RedisMasterFailedOver")
+}
+
+fn every_rule_has_data(port: u16) -> Result<()> {
+    wait_for("every rule has data", PATIENCE, || {
+        let rules = shipped("alerts.yml")?;
+        for rule in rules
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("expr: "))
+        {
+            let expression = whatever_the_value(rule);
+            ensure!(has_data(port, &expression)?, "no data: {expression}");
+        }
+        Ok(())
+    })
+}
+
+/// A rule that is true of whatever there is.
+fn whatever_the_value(rule: &str) -> String {
+    let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0", "> 1"];
+    let (own, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
+    let own = own.replace(" < ", " <= ");
+    conditions
+        .iter()
+        .fold(own, |rule, condition| rule.replace(condition, ">= 0"))
+}
+
+fn has_data(port: u16, expression: &str) -> Result<bool> {
+    let answer = get_json(port, &format!("/api/v1/query?query={}", encoded(expression)))?;
+    Ok(answer["data"]["result"][0].is_object())
 }
 
 /// Names, units and help, as Prometheus's own tool wants them.

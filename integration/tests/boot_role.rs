@@ -317,7 +317,10 @@ fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
         ensure!(command.contains(shipped), "no {shipped} in {command}");
         command = command.replace(shipped, &here);
     }
-    Ok(format!("OWN_ADDRESS=127.0.0.1:{}; {command}", server.port()))
+    Ok(format!(
+        "OWN_ADDRESS=127.0.0.1:{}; MASTER={GROUP}; {command}",
+        server.port()
+    ))
 }
 
 #[test]
@@ -393,5 +396,59 @@ fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
             cluster.servers[index].launch_through(&command)?;
         }
         expect_keys(cluster, 2 * STEP)
+    });
+}
+
+#[test]
+fn the_time_without_sentinels_is_none_in_which_others_were_waited_for() {
+    let name = "the_time_without_sentinels_is_none_in_which_others_were_waited_for";
+    const GRACE_MS: u64 = 6_000;
+    scenario(name, options(), |cluster| {
+        let grace = GRACE_MS.to_string();
+        let set = ["SENTINEL", "SET", GROUP, "data-grace", &grace];
+        ensure!(cluster.node(0)?.command(&set)?.is_ok());
+        let master = cluster.master_port()?;
+        write(cluster, master, "key", STEP)?;
+        for port in cluster.ports_but(0) {
+            holds(cluster, port, STEP)?;
+            save(cluster, port)?;
+        }
+        expect_recorded_keys(cluster)?;
+        let nodes = cluster.end_sentinels()?;
+        for server in &mut cluster.servers {
+            server.process()?.kill9()?;
+        }
+        let command = shipped_command(cluster, 0)?;
+        cluster.server_at_mut(master)?.launch_through(&command)?;
+        let waits = |cluster: &Cluster| {
+            ensure!(cluster.server_at(master)?.role().is_err(), "it has started");
+            Ok(())
+        };
+        let longer = Duration::from_millis(GRACE_MS + 1_000);
+        holds_for("nobody can tell it anything", longer, || waits(cluster))?;
+        cluster.start_sentinels(&nodes)?;
+        let port = master.to_string();
+        let told = |cluster: &Cluster, waited_ms: &str| {
+            let asked = [
+                "SENTINEL",
+                "BOOT-ROLE",
+                "127.0.0.1",
+                &port,
+                "DATA",
+                "WAITED",
+                waited_ms,
+            ];
+            anyhow::Ok(cluster.node(0)?.command(&asked)?.to_string())
+        };
+        wait_for("the sentinels can say it", PATIENCE, || {
+            ensure!(cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{port}")], "")?.status == 2);
+            Ok(())
+        })?;
+        holds_for("the replicas are waited for", Duration::from_secs(1), || {
+            waits(cluster)
+        })?;
+        ensure!(told(cluster, "0")?.contains("wait"), "before data-grace");
+        ensure!(!told(cluster, &grace)?.contains("wait"), "after it");
+        holds(cluster, master, STEP)
     });
 }

@@ -71,6 +71,7 @@ fn planted_faults_are_found() {
         expect(cluster, &[])?;
         ensure!(cli(cluster, 0, &["check"], "")?.status == 0, "all is well");
 
+        rights_are_missed(cluster, second)?;
         for (port, fault, end, code, remedy) in [
             (
                 first,
@@ -92,13 +93,6 @@ fn planted_faults_are_found() {
                 "CONFIG SET maxmemory 0",
                 "less-memory",
                 "CONFIG SET maxmemory",
-            ),
-            (
-                second,
-                "ACL SETUSER default -config|rewrite",
-                "ACL SETUSER default +config|rewrite",
-                "no-right",
-                "+config|rewrite",
             ),
         ] {
             order(cluster, port, fault)?;
@@ -126,6 +120,23 @@ fn planted_faults_are_found() {
 
         outages(cluster, master, first, second)
     });
+}
+
+/// Those of a failover, and those of the check itself.
+fn rights_are_missed(cluster: &Cluster, port: u16) -> Result<()> {
+    for (right, code) in [
+        ("config|rewrite", "no-right"),
+        ("failover", "no-right"),
+        ("client|list", "no-right"),
+        ("config|get", "not-looked-at"),
+        ("time", "not-looked-at"),
+    ] {
+        order(cluster, port, &format!("ACL SETUSER default -{right}"))?;
+        expect_remedy(cluster, code, &format!("+{right}"))?;
+        order(cluster, port, &format!("ACL SETUSER default +{right}"))?;
+        expect(cluster, &[])?;
+    }
+    Ok(())
 }
 
 /// What comes with load, passwords and dead servers.

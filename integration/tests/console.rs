@@ -96,6 +96,8 @@ fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
         let new = see_failover(cluster, page)?;
         take_pictures(page)?;
         switch_over(cluster, page, new)?;
+        pause_and_resume(page)?;
+        drain(cluster, page)?;
 
         ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
         // The browser writes down each refused request, also of the question whether the dead server could take over.
@@ -207,4 +209,40 @@ fn announce_work(page: &mut Browser) -> Result<()> {
     page.focus("[data-do=confirm]")?;
     page.press(Key::Enter)?;
     page.wait_text("#events", "-downtime", PATIENCE)
+}
+
+/// Presses a button, reads what that would mean, and confirms it.
+fn order(page: &mut Browser, button: &str, confirmation: &str) -> Result<()> {
+    page.focus(button)?;
+    page.press(Key::Enter)?;
+    page.wait_text("[data-do=confirm]", confirmation, PATIENCE)?;
+    page.focus("[data-do=confirm]")?;
+    page.press(Key::Enter)
+}
+
+fn pause_and_resume(page: &mut Browser) -> Result<()> {
+    order(page, "[data-do=pause]", &format!("Pause {GROUP}"))?;
+    page.wait_text("#changes", &format!("SENTINEL PAUSE {GROUP}"), PATIENCE)?;
+    order(page, "[data-do=resume]", &format!("Resume {GROUP}"))?;
+    page.wait_text("#changes", &format!("RESUME {GROUP}"), PATIENCE)
+}
+
+/// The master is to be stopped.
+fn drain(cluster: &mut Cluster, page: &mut Browser) -> Result<()> {
+    let master = cluster.master_port()?;
+    for server in &mut cluster.servers {
+        if !server.is_running() {
+            server.restart()?;
+        }
+    }
+    cluster.wait_ready()?;
+    let button = format!("[data-do=drain][data-server=\"127.0.0.1:{master}\"]");
+    order(
+        page,
+        &button,
+        &format!("Take the master role from 127.0.0.1:{master}"),
+    )?;
+    page.wait_text("dialog .effect", "it may be stopped", PATIENCE)?;
+    ensure!(cluster.master_port()? != master, "it is the master yet");
+    Ok(())
 }

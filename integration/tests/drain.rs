@@ -78,6 +78,15 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
 fn stop_a_replica(cluster: &mut Cluster) -> Result<u16> {
     let master = cluster.master_port()?;
     let port = *cluster.ports_but(master).first().unwrap();
+    let other = address(*cluster.ports_but(master).last().unwrap());
+    ensure!(cli(cluster, 0, &["downtime", &other, "1h"], "")?.status == 0);
+    let needed = cli(cluster, 0, &["drain", &address(port), "--dry-run", "--json"], "")?;
+    let answer: serde_json::Value = serde_json::from_str(&needed.text)?;
+    ensure!(
+        needed.status == 2 && answer["state"] == "no-other-replica",
+        "somebody works on the other one: {needed:?}"
+    );
+    ensure!(cli(cluster, 0, &["downtime", &other, "0"], "")?.status == 0);
     ensure!(
         cli(cluster, 0, &["drain", &address(port)], "")?.status == 0,
         "a replica"

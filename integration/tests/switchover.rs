@@ -34,6 +34,13 @@ fn a_switchover_says_whom_it_demotes_and_asks() {
             }
             ensure!(cluster.master_port()? == old, "it did not wait for a yes");
 
+            let dry = cli(cluster, 0, &["failover", GROUP, "--dry-run", "--json"], "")?;
+            let predicted: serde_json::Value = serde_json::from_str(&dry.text)?;
+            ensure!(
+                predicted["from"] == address(old) && predicted["loss_bytes"] == 0,
+                "{dry:?}"
+            );
+
             let done = cli(cluster, 1, &["switchover"], &format!("{}\nyes\n", address(new)))?;
             ensure!(done.status == 0, "{done:?}");
             let told = format!(
@@ -50,6 +57,15 @@ fn a_switchover_says_whom_it_demotes_and_asks() {
             let back = ["switchover", GROUP, "--yes", "--to", &address(old)];
             ensure!(cli(cluster, 2, &back, "")?.status == 0, "back");
             ensure!(cluster.master_port()? == old, "not back");
+            // Who is offered, and confirmed, is named.
+            ensure!(
+                cli(cluster, 0, &["switchover"], "\nyes\n")?.status == 0,
+                "the best one"
+            );
+            let named = format!("TO 127.0.0.1 {}", cluster.master_port()?);
+            let audit = cli(cluster, 0, &["audit", "--limit", "1"], "")?;
+            ensure!(audit.text.contains(&named), "{audit:?}");
+            ensure!(cli(cluster, 0, &back, "")?.status == 0, "back again");
             ensure!(cli(cluster, 0, &["topology"], "")?.status == 0, "all is well");
             cluster.server_at_mut(new)?.process()?.kill9()?;
             wait_for("the tree shows the dead one", PATIENCE, || {

@@ -72,8 +72,9 @@ struct Tally {
     losses_within: usize,
     losses_unknown: usize,
     writes_lost: usize,
-    hangs_ms: Vec<f64>,
-    crashes_ms: Vec<f64>,
+    /// How much later than foretold the new address came.
+    hangs_late_ms: Vec<i64>,
+    crashes_late_ms: Vec<i64>,
 }
 
 #[test]
@@ -155,16 +156,17 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     println!("hangs: {hangs}, {old} -> {new} after {took:.0} ms, {lost} writes lost; foretold: {forecast}");
     let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
     println!("refused: {}", master["history"][0]["refused"]);
+    let notice_ms = forecast["notice_ms"].as_f64().context("no notice_ms")?;
+    let late_ms = took - notice_ms - forecast["switch_ms"].as_f64().unwrap_or(0.0);
+    ensure!(
+        late_ms > -notice_ms / 2.0 && late_ms < limit_ms(1_000.0),
+        "after {took:.0} ms: {forecast}"
+    );
     if hangs {
-        let notice = forecast["notice_ms"].as_f64().context("no notice_ms")?;
-        ensure!(
-            took < notice + limit_ms(1_000.0),
-            "after {took:.0} ms: {forecast}"
-        );
-        tally.hangs_ms.push(took);
+        tally.hangs_late_ms.push(late_ms as i64);
         return cluster.server_at_mut(old)?.process()?.thaw();
     }
-    tally.crashes_ms.push(took);
+    tally.crashes_late_ms.push(late_ms as i64);
     cluster.server_at_mut(old)?.restart()
 }
 

@@ -90,7 +90,7 @@ pub struct Starting<'a> {
     pub server: &'a HostPort,
     /// What is on its disk; `None` = nobody has looked, what the log remembers counts.
     pub has_data: Option<bool>,
-    /// For how long it has been asking.
+    /// For how long it has been told to wait.
     pub waited_ms: u64,
 }
 

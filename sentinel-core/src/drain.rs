@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, WallTime};
 
 use crate::replicated::Group;
 
@@ -30,7 +30,7 @@ pub enum Drained {
     OnlyServer,
     /// It is a replica, and the master does not answer: it may be needed.
     MasterAway,
-    /// It is a replica, and none of the others follows the master yet.
+    /// It is a replica, and none of the others could take over yet.
     NoOther,
 }
 
@@ -70,26 +70,37 @@ impl fmt::Display for Drained {
             Self::OnlyServer => "it is the only server of its master: add a replica, or its stop is an outage",
             Self::MasterAway => "the master does not answer, so this replica may be needed: see 'sentinel-node why'",
             Self::NoOther => {
-                "no other replica follows the master, so this one would be missed: start another one, or wait until it has its copy"
+                "no other replica could take over, so this one would be missed: start another one, or wait until it has caught up and its downtime is over"
             }
         })
     }
 }
+
+/// A replica has caught up if it lacks no more than this ...
+const LEAST_LAG_BYTES: u64 = 1024 * 1024;
+/// ... or what is written in so many seconds: it and its master are not asked at the same moment.
+const LAG_S: u64 = 2;
 
 /// What is seen of the group's servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Seen {
     /// The master answers.
     pub master: bool,
-    /// Replicas that answer, follow the master with a link that is up, and may be promoted.
-    pub successors: Vec<HostPort>,
+    /// Bytes a second that it was written to with lately.
+    pub rate: u64,
+    /// Replicas that answer, follow the master with a link that is up, and have a priority above 0; with the bytes that each lacks.
+    pub followers: Vec<(HostPort, u64)>,
 }
 
 /// Judges the stop of one server of the group. Total.
 #[must_use]
-pub fn drained(group: &Group, server: &HostPort, seen: &Seen) -> Drained {
+pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> Drained {
     let others = group.replicas.keys().any(|replica| replica != server);
-    let successor = seen.successors.iter().any(|replica| replica != server);
+    let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
+    // One on which somebody works is not promoted, and may be stopped at any moment.
+    let successor = seen.followers.iter().any(|(replica, lacks)| {
+        replica != server && *lacks <= tolerated && group.downtime(replica, now).is_none()
+    });
     match *server == group.address {
         _ if group.plan.is_some() => Drained::FailingOver,
         true if successor => Drained::HandOver,
@@ -117,7 +128,8 @@ mod tests {
         one.replicas.clear();
         let seen = |master, ports: &[u16]| Seen {
             master,
-            successors: ports.iter().map(|port| at(*port)).collect(),
+            rate: 0,
+            followers: ports.iter().map(|port| (at(*port), 0)).collect(),
         };
         for (group, server, seen, expected) in [
             (&three, 6379, seen(true, &[6381]), Drained::HandOver),
@@ -130,9 +142,33 @@ mod tests {
             (&two, 6379, seen(true, &[6380]), Drained::HandOver),
             (&one, 6379, seen(true, &[]), Drained::OnlyServer),
         ] {
-            let drained = drained(group, &at(server), &seen);
+            let drained = drained(group, &at(server), &seen, WallTime(1));
             assert_eq!(drained, expected, "{server} {seen:?}");
             assert!(!drained.may_stop() || at(server) != group.address);
         }
+    }
+
+    #[test]
+    fn who_is_far_behind_or_worked_on_does_nobodys_work() {
+        let mut group = (**three_nodes(options()).groups.get(&name()).unwrap()).clone();
+        let judged = |group: &Group, rate, lacks, now| {
+            let seen = Seen {
+                master: true,
+                rate,
+                followers: vec![(at(6380), 0), (at(6381), lacks)],
+            };
+            drained(group, &at(6380), &seen, WallTime(now))
+        };
+        assert_eq!(judged(&group, 0, 1_000_000, 1), Drained::Yes);
+        assert_eq!(judged(&group, 0, 9_000_000, 1), Drained::NoOther);
+        assert_eq!(judged(&group, 5_000_000, 9_000_000, 1), Drained::Yes);
+        let downtime = crate::replicated::Downtime {
+            until: WallTime(5),
+            reason: String::new(),
+            by: String::new(),
+        };
+        group.downtimes.insert(at(6381), downtime);
+        assert_eq!(judged(&group, 0, 0, 1), Drained::NoOther);
+        assert_eq!(judged(&group, 0, 0, 5), Drained::Yes);
     }
 }

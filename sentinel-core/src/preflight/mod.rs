@@ -43,6 +43,8 @@ pub struct Surveyed {
     pub refused: Vec<(String, String)>,
     /// `CONFIG GET`, as far as it may be asked.
     pub config: BTreeMap<String, String>,
+    /// Rights that the check itself lacks, as ACL names them.
+    pub withheld: Vec<&'static str>,
     /// `redis_version` or `valkey_version`; empty = not known.
     pub version: String,
     /// It runs from a file, which can be rewritten.
@@ -62,6 +64,7 @@ impl Surveyed {
             access,
             refused: Vec::new(),
             config: BTreeMap::new(),
+            withheld: Vec::new(),
             version: String::new(),
             has_config_file: true,
             received_per_s: 0,

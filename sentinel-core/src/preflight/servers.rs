@@ -36,7 +36,8 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         }
         Access::Open => {}
     }
-    let checks: [Check; 8] = [
+    let checks: [Check; 9] = [
+        is_not_looked_at,
         forgets_its_role,
         comes_back_empty,
         has_a_small_backlog,
@@ -79,6 +80,20 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
             group.name
         ),
     )
+}
+
+/// Silence must not pass for "all is well".
+fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let rights = server.withheld.join(" +");
+    (!rights.is_empty()).then(|| {
+        Finding::new(
+            "not-looked-at",
+            &server.address,
+            format!("not all could be looked at: the sentinels' user lacks +{rights}"),
+            "a failover needs none of that, but faults of persistence, backlog, passwords and clock go unnoticed",
+            format!("ACL SETUSER <auth-user> +{rights}, at least for the time of a check"),
+        )
+    })
 }
 
 fn forgets_its_role(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {

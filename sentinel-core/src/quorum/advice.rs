@@ -177,6 +177,18 @@ impl Explanation {
         format!("{state} {}", self.outlook())
     }
 
+    /// What a failover to `target` that somebody asks for now would lose at most, in bytes; `None` = nobody can say. A master that
+    /// answers holds its writes back until the replica has them all.
+    #[must_use]
+    pub fn loss_if_asked(&self, target: Option<&HostPort>, accepts_loss: bool) -> Option<u64> {
+        match self.stage {
+            _ if accepts_loss => None,
+            Stage::Healthy => Some(0),
+            Stage::Down if target == self.forecast.target.as_ref() => self.forecast.loss_bytes,
+            Stage::Down | Stage::Parked | Stage::Suspect | Stage::FailingOver => None,
+        }
+    }
+
     fn outlook(&self) -> String {
         let is_down = matches!(self.stage, Stage::Down | Stage::FailingOver);
         let end = self.until_ms.map_or_else(String::new, |ms| match ms {
@@ -208,7 +220,9 @@ impl Explanation {
     }
 }
 
-fn loss_text(bytes: Option<u64>) -> String {
+/// Ends a sentence about a failover.
+#[must_use]
+pub fn loss_text(bytes: Option<u64>) -> String {
     match bytes {
         Some(0) => "and nothing would be lost".to_owned(),
         Some(bytes) => format!("and at most {bytes} bytes of writes would be lost"),

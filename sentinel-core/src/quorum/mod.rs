@@ -31,7 +31,7 @@ mod parking;
 mod remark;
 mod why;
 
-pub use advice::refusal_text;
+pub use advice::{loss_text, refusal_text};
 pub(crate) use discovery::next_to_forget;
 pub use hold::Hold;
 pub(crate) use holding::HeldClock;

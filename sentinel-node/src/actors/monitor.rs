@@ -348,6 +348,7 @@ pub fn instance_view(
         follows: core.followed_raw().cloned(),
         priority: facts.priority,
         offset: report.map_or(0, |r| r.offset),
+        rate: facts.shown.as_ref().map_or(0, |shown| shown.memory.rate),
         announced: core.announced(),
         rebooting: facts.rebooting_since.is_some(),
         script_kill_sent: facts.script_kill_sent,

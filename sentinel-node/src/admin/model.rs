@@ -425,6 +425,10 @@ pub struct Prediction {
     pub from: String,
     /// Who would be promoted; null = another sentinel would choose.
     pub to: Option<String>,
+    /// Bytes of writes that would be lost at most; null = nobody can say.
+    pub loss_bytes: Option<u64>,
+    /// Milliseconds until clients are told the new address, as in this master's last failover; null = it has had none.
+    pub switch_ms: Option<u64>,
     /// In words.
     pub prediction: String,
 }

@@ -5,14 +5,15 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
+use sentinel_core::quorum::loss_text;
 use sentinel_core::replicated::{Command, Signature};
-use sentinel_proto::HostPort;
 use sentinel_proto::command::FailoverKind;
 use sentinel_proto::reply::ErrorReply;
+use sentinel_proto::{HostPort, MasterName};
 use serde::Deserialize;
 
 use crate::clients::{self, accept_loss};
-use crate::write::control::Write;
+use crate::write::control::{ControlError, Write};
 
 use super::failure::Failure;
 use super::model::Prediction;
@@ -99,24 +100,39 @@ pub(super) async fn failover(
                 .await,
         );
     }
-    let from = admin
-        .context
-        .view
-        .state
-        .load()
-        .groups
-        .get(&name)
-        .map(|group| group.address.clone());
-    match admin.context.control.would_promote(name, kind).await {
-        Ok(target) => {
-            let from = from.map_or_else(String::new, |from| from.to_string());
-            let to = target.map(|target| target.to_string());
-            let who = to.as_deref().unwrap_or("a replica that another sentinel chooses");
-            let prediction = format!("{who} would take the place of {from}");
-            Json(Prediction { from, to, prediction }).into_response()
-        }
+    match predict(&admin, name, kind).await {
+        Ok(prediction) => Json(prediction).into_response(),
         Err(error) => refused(&error).into_response(),
     }
+}
+
+/// Who would take over, and at what price.
+async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<Prediction, ControlError> {
+    let state = admin.context.view.state.load_full();
+    let from = state.groups.get(&name).map(|group| group.address.to_string());
+    let accepts_loss = matches!(
+        kind,
+        FailoverKind::To {
+            accept_loss: true,
+            ..
+        }
+    );
+    let target = admin.context.control.would_promote(name.clone(), kind).await?;
+    let explained = (admin.why)(Some(name)).await.and_then(|mut all| all.pop());
+    let explained = explained.as_ref();
+    let loss_bytes = explained.and_then(|e| e.loss_if_asked(target.as_ref(), accepts_loss));
+    let switch_ms = explained.and_then(|e| e.forecast.switch_ms);
+    let (from, to) = (from.unwrap_or_default(), target.map(|target| target.to_string()));
+    let who = to.as_deref().unwrap_or("a replica that another sentinel chooses");
+    let time = switch_ms.map_or_else(String::new, |ms| format!(" in about {ms} ms"));
+    let loss = loss_text(loss_bytes);
+    Ok(Prediction {
+        prediction: format!("{who} would take the place of {from}{time}, {loss}"),
+        from,
+        to,
+        loss_bytes,
+        switch_ms,
+    })
 }
 
 /// Whose data counts; without it, the master's.

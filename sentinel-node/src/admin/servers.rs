@@ -54,7 +54,7 @@ pub(super) struct Starts {
     server: String,
     /// There is data on its disk; without it, what the log remembers counts.
     data: Option<bool>,
-    /// For how long it has been asking, in milliseconds.
+    /// For how long it has been told to wait, in milliseconds.
     #[serde(default)]
     waited: u64,
     /// Whom to copy, for a server that is not known yet.

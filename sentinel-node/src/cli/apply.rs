@@ -13,7 +13,7 @@ use super::args::{ChangeArgs, Token};
 use super::http;
 use super::members::failed;
 use super::progress::meanwhile;
-use super::status::print;
+use super::status::{json, print};
 
 /// Arguments of `apply`.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
@@ -27,6 +27,9 @@ pub struct ApplyArgs {
     /// Only tells what differs; the exit status is 2 if something does
     #[arg(long)]
     pub dry_run: bool,
+    /// Prints the sentinel's answer as JSON
+    #[arg(long)]
+    pub json: bool,
     #[command(flatten)]
     #[expect(missing_docs, reason = "clap would show it as the description of the command")]
     pub change: ChangeArgs,
@@ -47,17 +50,23 @@ pub fn apply(args: &ApplyArgs) -> ExitCode {
     match meanwhile("committing", || {
         http::post_text::<Applied>(&args.change.admin, &path, token, &text)
     }) {
-        Ok(applied) => {
-            print(&page(&applied, SAME));
-            let differs = !applied.applied && !applied.masters.is_empty();
-            ExitCode::from(if differs { 2 } else { 0 })
-        }
+        Ok(applied) => report(&applied, args.json, SAME),
         Err(text) => failed(&text),
     }
 }
 
-/// What was done, or would be; `same`: what to say where there is nothing to do.
-pub(super) fn page(applied: &Applied, same: &str) -> String {
+/// Prints what was done, or would be; `same`: what to say where there is nothing to do. Returns the exit status.
+pub(super) fn report(applied: &Applied, as_json: bool, same: &str) -> ExitCode {
+    print(&if as_json {
+        json(applied)
+    } else {
+        page(applied, same)
+    });
+    let differs = !applied.applied && !applied.masters.is_empty();
+    ExitCode::from(if differs { 2 } else { 0 })
+}
+
+fn page(applied: &Applied, same: &str) -> String {
     let mut page = String::new();
     let mut line = |text: &str| {
         let _ = writeln!(page, "{text}");

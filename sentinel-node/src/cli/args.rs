@@ -219,9 +219,12 @@ pub struct FailoverArgs {
     /// The master hands over by itself, as with Redis's FAILOVER
     #[arg(long)]
     pub coordinated: bool,
-    /// Only tells who would be promoted, or why nobody
+    /// Only tells who would be promoted, and what that would lose, or why nobody
     #[arg(long)]
     pub dry_run: bool,
+    /// Prints JSON: the record of the failover (null while it goes on), or of a dry run the prediction
+    #[arg(long)]
+    pub json: bool,
     #[command(flatten)]
     #[expect(missing_docs, reason = "clap would show it as the description of the command")]
     pub change: ChangeArgs,
@@ -356,16 +359,16 @@ Usage: sentinel-node /path/to/sentinel.conf [--name value ...] [-]
        sentinel-node top [--token token] [--admin host:port]
        sentinel-node topology [master] [--json] [--admin host:port]
        sentinel-node why [master] [--json] [--admin host:port]
-       sentinel-node failover <master> [--to host:port [--accept-loss] | --coordinated] [--dry-run] [--token token] [--admin host:port]
+       sentinel-node failover <master> [--to host:port [--accept-loss] | --coordinated] [--dry-run] [--json] [--token token] [--admin host:port]
        sentinel-node switchover [master] [--to host:port] [--yes] [--token token] [--admin host:port]
-       sentinel-node drain <host:port> [--timeout seconds] [--dry-run] [--token token] [--admin host:port]
-       sentinel-node downtime [<host:port> <30m|2h|12:30|0>] [--reason text] [--token token] [--admin host:port]
-       sentinel-node boot-role <host:port> [--wait] [--dir directory] [--master name] [--admin host:port]
+       sentinel-node drain <host:port> [--timeout seconds] [--dry-run] [--json] [--token token] [--admin host:port]
+       sentinel-node downtime [<host:port> <30m|2h|12:30|0>] [--reason text] [--json] [--token token] [--admin host:port]
+       sentinel-node boot-role <host:port> [--wait] [--dir directory] [--master name] [--json] [--admin host:port]
        sentinel-node accept-loss <master> [host:port] [--token token] [--admin host:port]
        sentinel-node pause <master> [--token token] [--admin host:port]
        sentinel-node auto <on|off> <master> [--token token] [--admin host:port]
-       sentinel-node apply <file> [--dry-run] [--token token] [--admin host:port]
-       sentinel-node rollback <master> <index> [--dry-run] [--token token] [--admin host:port]
+       sentinel-node apply <file> [--dry-run] [--json] [--token token] [--admin host:port]
+       sentinel-node rollback <master> <index> [--dry-run] [--json] [--token token] [--admin host:port]
        sentinel-node set <master> <option=value> ... [--token token] [--admin host:port]
        sentinel-node events [--follow] [--after index] [--limit count] [--json] [--admin host:port]
        sentinel-node audit [master] [--after index] [--limit count] [--json] [--admin host:port]

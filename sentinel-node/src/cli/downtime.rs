@@ -13,7 +13,7 @@ use super::args::{ChangeArgs, Token};
 use super::events::local;
 use super::http;
 use super::members::failed;
-use super::status::{encoded, print};
+use super::status::{encoded, json, print};
 
 /// Arguments of `downtime`.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
@@ -30,6 +30,9 @@ pub struct DowntimeArgs {
     /// What is done, for the others
     #[arg(long, default_value = "")]
     pub reason: String,
+    /// Shows all that is announced as JSON
+    #[arg(long, conflicts_with = "server")]
+    pub json: bool,
     #[command(flatten)]
     #[expect(missing_docs, reason = "clap would show it as the description of the command")]
     pub change: ChangeArgs,
@@ -43,7 +46,8 @@ pub fn downtime(args: &DowntimeArgs) -> ExitCode {
     let (Some(server), Some(until)) = (&args.server, &args.until) else {
         return match http::get_as::<Vec<MasterSummary>>(admin, "/v1/masters", token) {
             Ok(masters) => {
-                print(&page(&masters));
+                let all: Vec<&Downtime> = masters.iter().flat_map(|master| &master.downtimes).collect();
+                print(&if args.json { json(&all) } else { page(&all) });
                 ExitCode::SUCCESS
             }
             Err(text) => failed(&text),
@@ -96,9 +100,8 @@ fn seconds(text: &str, now: DateTime<Local>) -> Option<u64> {
         .filter(|seconds| *seconds > 0)
 }
 
-fn page(masters: &[MasterSummary]) -> String {
-    let lines = masters.iter().flat_map(|master| &master.downtimes).map(line);
-    let lines: String = lines.collect();
+fn page(all: &[&Downtime]) -> String {
+    let lines: String = all.iter().copied().map(line).collect();
     match lines.is_empty() {
         true => "Nobody works on a server.\n".to_owned(),
         false => lines,

@@ -11,7 +11,7 @@ use super::args::{AcceptLossArgs, FailoverArgs, PauseArgs};
 use super::members::{change, failed, look, said};
 use super::progress::waiting;
 use super::render::last_plan;
-use super::status::{encoded, pause, print};
+use super::status::{encoded, json, pause, print};
 
 /// How often, and with which pauses, it is looked whether the failover has ended.
 const LOOKS: usize = 300;
@@ -22,23 +22,24 @@ const PERIOD: Duration = Duration::from_millis(100);
 #[must_use]
 pub fn failover(args: &FailoverArgs) -> ExitCode {
     match change::<Prediction>(&args.change, &order(args, true)) {
+        Ok(predicted) if args.json => args.dry_run && print(&json(&predicted)),
         Ok(predicted) => print(&format!("{}.\n", predicted.prediction)),
         Err(text) => return failed(&text),
     };
     if args.dry_run {
         return ExitCode::SUCCESS;
     }
-    match begin(args, |_| {}) {
-        Ok(Some(closed)) => {
-            print(&last_plan(&closed));
-            ExitCode::from(if closed.outcome == "done" { 0 } else { 2 })
-        }
-        Ok(None) => {
-            print("It goes on: 'sentinel-node why' says what holds it up.\n");
-            ExitCode::from(2)
-        }
-        Err(text) => failed(&text),
-    }
+    let closed = match begin(args, |_| {}) {
+        Ok(closed) => closed,
+        Err(text) => return failed(&text),
+    };
+    print(&match &closed {
+        _ if args.json => json(&closed),
+        Some(closed) => last_plan(closed),
+        None => "It goes on: 'sentinel-node why' says what holds it up.\n".to_owned(),
+    });
+    let is_done = closed.is_some_and(|closed| closed.outcome == "done");
+    ExitCode::from(if is_done { 0 } else { 2 })
 }
 
 /// What is known of a master.

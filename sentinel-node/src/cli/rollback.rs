@@ -7,12 +7,12 @@ use sentinel_proto::MasterName;
 
 use crate::admin::model::Applied;
 
-use super::apply::page;
+use super::apply::report;
 use super::args::{ChangeArgs, Token};
 use super::http;
 use super::members::failed;
 use super::progress::meanwhile;
-use super::status::{encoded, print};
+use super::status::encoded;
 
 /// Arguments of `rollback`.
 #[derive(Debug, Clone, PartialEq, Eq, Parser)]
@@ -29,6 +29,9 @@ pub struct RollbackArgs {
     /// Only tells what differs; the exit status is 2 if something does
     #[arg(long)]
     pub dry_run: bool,
+    /// Prints the sentinel's answer as JSON
+    #[arg(long)]
+    pub json: bool,
     #[command(flatten)]
     #[expect(missing_docs, reason = "clap would show it as the description of the command")]
     pub change: ChangeArgs,
@@ -43,11 +46,7 @@ pub fn rollback(args: &RollbackArgs) -> ExitCode {
     match meanwhile("committing", || {
         http::post::<Applied>(&args.change.admin, &path, token.as_ref().map(Token::secret))
     }) {
-        Ok(applied) => {
-            print(&page(&applied, "The options are as they were."));
-            let differs = !applied.applied && !applied.masters.is_empty();
-            ExitCode::from(if differs { 2 } else { 0 })
-        }
+        Ok(applied) => report(&applied, args.json, "The options are as they were."),
         Err(text) => failed(&text),
     }
 }

@@ -13,7 +13,7 @@ use super::args::{ADMIN, ChangeArgs};
 use super::http;
 use super::members::{change, failed};
 use super::progress::waiting;
-use super::status::{encoded, pause, print};
+use super::status::{encoded, json, pause, print};
 
 const PERIOD_MS: u64 = 200;
 const PERIOD: Duration = Duration::from_millis(PERIOD_MS);
@@ -34,6 +34,9 @@ pub struct DrainArgs {
     /// Only tells what is the case
     #[arg(long)]
     pub dry_run: bool,
+    /// Prints the sentinel's answer as JSON
+    #[arg(long)]
+    pub json: bool,
     #[command(flatten)]
     #[expect(missing_docs, reason = "clap would show it as the description of the command")]
     pub change: ChangeArgs,
@@ -57,6 +60,9 @@ pub struct BootRoleArgs {
     /// Whom to copy, if the server is new
     #[arg(long, value_parser = |name: &str| MasterName::new(name))]
     pub master: Option<MasterName>,
+    /// Prints the sentinel's answer as JSON
+    #[arg(long)]
+    pub json: bool,
     /// Admin address of the sentinel, host:port
     #[arg(long, default_value = ADMIN)]
     pub admin: String,
@@ -70,25 +76,30 @@ pub fn drain(args: &DrainArgs) -> ExitCode {
     let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
     let mut told = String::new();
     let progress = waiting("draining");
-    for _ in 0..=args.timeout.saturating_mul(PERIODS_PER_S) {
+    let mut looks_left = args.timeout.saturating_mul(PERIODS_PER_S);
+    loop {
         let drain: Drain = match change(&args.change, &path) {
             Ok(drain) => drain,
             Err(text) => return progress.suspend(|| failed(&text)),
         };
-        if drain.text != told {
+        if drain.text != told && !args.json {
             progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
             told.clone_from(&drain.text);
         }
-        match (drain.may_stop, drain.state.as_str()) {
-            (true, "safe") => return ExitCode::SUCCESS,
-            (true, _) => return ExitCode::from(3),
-            // Waiting does not help.
-            (false, "only-server") => return ExitCode::from(2),
-            (false, _) if args.dry_run => return ExitCode::from(2),
-            (false, _) => pause(PERIOD),
+        // For the only server waiting does not help.
+        if drain.may_stop || drain.state == "only-server" || args.dry_run || looks_left == 0 {
+            if args.json {
+                progress.suspend(|| print(&json(&drain)));
+            }
+            return ExitCode::from(match (drain.may_stop, drain.state.as_str()) {
+                (true, "safe") => 0,
+                (true, _) => 3,
+                (false, _) => 2,
+            });
         }
+        looks_left -= 1;
+        pause(PERIOD);
     }
-    ExitCode::from(2)
 }
 
 /// The exit status is 0 when the line is printed, 2 when the server has to wait, 1 when the sentinels do not know the server, or cannot
@@ -109,12 +120,21 @@ pub fn boot_role(args: &BootRoleArgs) -> ExitCode {
     let progress = waiting("waiting for a role");
     loop {
         let asked = http::get::<Boot>(&args.admin, &format!("{path}&waited={waited_ms}"));
+        let is_last = |boot: &&Boot| args.json && (boot.line.is_some() || !args.wait);
+        if let Some(boot) = asked.as_ref().ok().filter(is_last) {
+            progress.suspend(|| print(&json(boot)));
+            return ExitCode::from(if boot.line.is_some() { 0 } else { 2 });
+        }
         let (reason, status) = match asked {
             Ok(Boot { line: Some(line), .. }) => {
                 progress.suspend(|| print(&format!("{line}\n")));
                 return ExitCode::SUCCESS;
             }
-            Ok(boot) => (boot.reason.unwrap_or_default(), 2),
+            Ok(boot) => {
+                // Only this counts towards data-grace: while the sentinels cannot say anything, nobody who is waited for can start.
+                waited_ms = waited_ms.saturating_add(PERIOD_MS);
+                (boot.reason.unwrap_or_default(), 2)
+            }
             Err(text) => (text, 1),
         };
         // What is printed is for the server.
@@ -126,7 +146,6 @@ pub fn boot_role(args: &BootRoleArgs) -> ExitCode {
         }
         told = reason;
         pause(PERIOD);
-        waited_ms = waited_ms.saturating_add(PERIOD_MS);
     }
 }
 

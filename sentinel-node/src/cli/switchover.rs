@@ -8,6 +8,7 @@ use std::io::BufRead as _;
 use std::process::ExitCode;
 
 use clap::Parser;
+use sentinel_core::quorum::loss_text;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Master, MasterSummary, Prediction};
@@ -63,6 +64,7 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
         accept_loss: false,
         coordinated: false,
         dry_run: false,
+        json: false,
         change: args.change.clone(),
     };
     let predict = |wanted: &FailoverArgs| change::<Prediction>(&args.change, &order(wanted, true));
@@ -75,12 +77,16 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
             let named = answer.parse();
             wanted.to = Some(named.map_err(|_| format!("'{answer}' is no host:port: nothing was changed"))?);
             predicted = predict(&wanted)?;
+        } else {
+            // Until the yes another one may have become the best: it is said to this one.
+            wanted.to = predicted.to.as_deref().and_then(|to| to.parse().ok());
         }
     }
     let (from, to) = (&predicted.from, predicted.to.as_deref());
     let to = to.unwrap_or("the best replica");
+    let loss = loss_text(predicted.loss_bytes);
     print(&format!(
-        "This demotes {from}, and makes {to} the master of {master}.\n"
+        "This demotes {from}, and makes {to} the master of {master}, {loss}.\n"
     ));
     if !args.yes {
         print("Type yes to go on: ");

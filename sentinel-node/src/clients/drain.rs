@@ -46,29 +46,28 @@ fn look(context: &Context, server: &HostPort) -> Result<(MasterName, Drained), C
         ));
     }
     let (group, address) = reader.of_server(server).ok_or_else(|| unknown(server))?;
-    let judged = drained(group, &address, &seen(&reader, group));
+    let judged = drained(group, &address, &seen(&reader, group), context.clock.wall());
     Ok((group.name.clone(), judged))
 }
 
 fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
     let names = &reader.view.names;
     let master = reader.instance(group, &group.address);
-    let is_good = |replica: &&HostPort| {
-        reader.instance(group, replica).is_some_and(|view| {
-            let follows = view.follows.as_ref();
-            let follows = follows.is_some_and(|master| names.same(master, &group.address));
-            let answers = view.connected && view.sdown_since.is_none();
-            answers
-                && follows
-                && view.master_link_up
-                && view.role == ReportedRole::Replica
-                && view.priority > 0
-        })
+    let written = master.as_ref().map_or(0, |view| view.offset());
+    let follower = |replica: &HostPort| {
+        let view = reader.instance(group, replica)?;
+        let follows = view.follows.as_ref();
+        let follows = follows.is_some_and(|master| names.same(master, &group.address));
+        let answers = view.connected && view.sdown_since.is_none();
+        let is_linked = follows && view.master_link_up && view.role == ReportedRole::Replica;
+        let lacks = written.saturating_sub(view.offset());
+        (answers && is_linked && view.priority > 0).then(|| (replica.clone(), lacks))
     };
     Seen {
+        rate: master.as_ref().map_or(0, |view| view.rate),
         master: master.is_some_and(|view| {
             view.connected && view.sdown_since.is_none() && view.role == ReportedRole::Master
         }),
-        successors: group.replicas.keys().filter(is_good).cloned().collect(),
+        followers: group.replicas.keys().filter_map(follower).collect(),
     }
 }

@@ -99,7 +99,11 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
         }
         SentinelRequest::SimulateFailure(failures, reply) => simulate(context, &failures, reply),
         SentinelRequest::Help => help::lines(help::SENTINEL),
-        SentinelRequest::BootRole { server, has_data } => told_role(context, &server, has_data)?,
+        SentinelRequest::BootRole {
+            server,
+            has_data,
+            waited_ms,
+        } => told_role(context, &server, has_data, waited_ms)?,
         SentinelRequest::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
         SentinelRequest::RaftStatus => replies::text_map(context.control.raft_status()),
         SentinelRequest::RaftAudit(count) => audit::latest(&context.view.state.load(), count),
@@ -109,11 +113,16 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
     Ok(Action::Reply(frame))
 }
 
-fn told_role(context: &Context, server: &HostPort, has_data: Option<bool>) -> Result<Frame, ErrorReply> {
+fn told_role(
+    context: &Context,
+    server: &HostPort,
+    has_data: Option<bool>,
+    waited_ms: u64,
+) -> Result<Frame, ErrorReply> {
     let starting = Starting {
         server,
         has_data,
-        waited_ms: 0,
+        waited_ms,
     };
     let told = boot_role::run(context, starting, None).map_err(deferred::refusal)?;
     Ok(match told.role {

@@ -231,6 +231,8 @@ pub struct InstanceView {
     pub priority: u32,
     /// See [`Self::offset()`].
     pub offset: u64,
+    /// Bytes a second that it grew by lately, at most.
+    pub rate: u64,
     /// Replica: `replica_announced`.
     pub announced: bool,
     /// Master: restarted and not yet ready (`master_reboot`).

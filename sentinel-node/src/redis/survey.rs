@@ -25,11 +25,15 @@ const ORDERS: &[&[&str]] = &[
     &["CLIENT", "KILL", "TYPE", "normal"],
     &["CLIENT", "PAUSE", "1", "WRITE"],
     &["CLIENT", "UNPAUSE"],
+    &["CLIENT", "LIST"],
     &["ROLE"],
     &["INFO"],
     &["SCRIPT", "KILL"],
     &["PUBLISH", sentinel_proto::hello::HELLO_CHANNEL, ""],
 ];
+
+/// ... and a coordinated one, to a server that knows the command.
+const HAND_OVER: &[&str] = &["FAILOVER", "ABORT"];
 
 const OPTIONS: &[&str] = &[
     "save",
@@ -79,33 +83,48 @@ async fn ask(
     surveyed.version = report.valkey_version.or(report.version).unwrap_or_default();
     surveyed.has_config_file = report.config_file.is_none_or(|file| !file.is_empty());
     surveyed.received_per_s = received_per_s(&info);
-    surveyed.config = options(settings, dialogue).await?;
     let time = dialogue.ask(&[settings.name("TIME")]).await?;
     surveyed.clock_off_ms = clock_off_ms(&time, wall()).unwrap_or(0);
-
-    surveyed.refused = refused(settings, dialogue).await?;
+    surveyed.withheld.extend(is_denied(&time).then_some("time"));
+    match options(settings, dialogue).await? {
+        Some(options) => surveyed.config = options,
+        None => surveyed.withheld.push("config|get"),
+    }
+    let hand_over = report.failover_state.map(|_| HAND_OVER);
+    let orders: Vec<&[&str]> = ORDERS.iter().copied().chain(hand_over).collect();
+    surveyed.refused = refused(settings, dialogue, &orders).await?;
     Ok(surveyed)
 }
 
+fn is_denied(answer: &Frame) -> bool {
+    frame_error(answer).is_some_and(|error| error.starts_with("NOPERM"))
+}
+
+/// `None` = this user may not read them.
 async fn options(
     settings: &LinkSettings,
     dialogue: &mut Dialogue,
-) -> Result<BTreeMap<String, String>, Failure> {
+) -> Result<Option<BTreeMap<String, String>>, Failure> {
     let mut options = BTreeMap::new();
     for option in OPTIONS {
         let answer = dialogue.ask(&[settings.name("CONFIG"), "GET", option]).await?;
-        if let Frame::Array(words) = answer {
-            if let [_, value] = words.as_slice() {
-                let value = value.as_str().unwrap_or_default();
-                options.insert((*option).to_owned(), value.to_owned());
-            }
+        if is_denied(&answer) {
+            return Ok(None);
+        }
+        if let Some([_, value]) = answer.elements() {
+            let value = value.as_str().unwrap_or_default();
+            options.insert((*option).to_owned(), value.to_owned());
         }
     }
-    Ok(options)
+    Ok(Some(options))
 }
 
 /// Who may not begin a transaction is not asked further: without one an order would be carried out.
-async fn refused(settings: &LinkSettings, dialogue: &mut Dialogue) -> Result<Vec<(String, String)>, Failure> {
+async fn refused(
+    settings: &LinkSettings,
+    dialogue: &mut Dialogue,
+    orders: &[&[&str]],
+) -> Result<Vec<(String, String)>, Failure> {
     let begun = dialogue.ask(&[settings.name("MULTI")]).await?;
     if begun != Frame::OK {
         let error = frame_error(&begun).unwrap_or_else(|| "an answer that is not OK".to_owned());
@@ -118,7 +137,7 @@ async fn refused(settings: &LinkSettings, dialogue: &mut Dialogue) -> Result<Vec
         return Ok(vec![("MULTI".to_owned(), error)]);
     }
     let mut refused = Vec::new();
-    for order in ORDERS {
+    for order in orders {
         let (first, rest) = order.split_first().unwrap_or((&"", &[]));
         let mut words = vec![settings.name(first)];
         words.extend_from_slice(rest);

@@ -143,6 +143,7 @@ pub fn healthy(port: u16, role: ReportedRole, now: MonoTime) -> InstanceView {
         follows: (role == ReportedRole::Replica).then(|| at(6379)),
         priority: 100,
         offset: 7,
+        rate: 0,
         announced: true,
         rebooting: false,
         script_kill_sent: false,

@@ -87,16 +87,26 @@ pub(super) fn downtime(words: &[Bytes]) -> Parsed {
 }
 
 pub(super) fn boot_role(words: &[Bytes]) -> Parsed {
-    let (host, port, has_data) = match rest(words, 2) {
+    let (said, waited_ms) = match rest(words, 2) {
+        [said @ .., word, ms] if said.len() >= 2 && word.eq_ignore_ascii_case(b"waited") => {
+            (said, text(ms).parse().map_err(|_| ErrorReply::not_an_integer())?)
+        }
+        said => (said, 0),
+    };
+    let (host, port, has_data) = match said {
         [host, port] => (host, port, None),
         [host, port, word] if word.eq_ignore_ascii_case(b"data") => (host, port, Some(true)),
         [host, port, word] if word.eq_ignore_ascii_case(b"empty") => (host, port, Some(false)),
-        [_, _, _] => return Err(ErrorReply::err("BOOT-ROLE takes DATA or EMPTY after the port")),
+        [_, _, _] => {
+            let text = "BOOT-ROLE takes DATA or EMPTY after the port, and then WAITED <milliseconds>";
+            return Err(ErrorReply::err(text));
+        }
         _ => return Err(ErrorReply::wrong_arity("sentinel|boot-role")),
     };
     request(SentinelRequest::BootRole {
         server: server(host, port)?,
         has_data,
+        waited_ms,
     })
 }
 

@@ -87,6 +87,8 @@ pub enum SentinelRequest {
         server: HostPort,
         /// DATA or EMPTY: what is on its disk; `None` = not said.
         has_data: Option<bool>,
+        /// WAITED: for how many milliseconds it has been told to wait.
+        waited_ms: u64,
     },
     /// CKQUORUM.
     CkQuorum(String),

@@ -143,7 +143,7 @@ pub const HELP: &[&str] = &[
     "DRAIN <host> <port>",
     "    Move the master role away from a server that is to be stopped: OK when it",
     "    may be, else TRYAGAIN and the reason.",
-    "BOOT-ROLE <host> <port> [DATA|EMPTY]",
+    "BOOT-ROLE <host> <port> [DATA|EMPTY] [WAITED <milliseconds>]",
     "    Say what a server that starts is to be: master, replica and of whom, or wait",
     "    and for what.",
     "RAFT AUDIT [<count>]",
