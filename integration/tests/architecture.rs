@@ -43,12 +43,12 @@ const DIRECTION: [(&str, &[&str]); 5] = [
 ];
 
 /// Rooms of `sentinel-node`, each above those that it may import.
-const ROOMS: [&str; 26] = [
+const ROOMS: [&str; 22] = [
     "clock",
     "names",
     "net",
     "redis",
-    "config",
+    "file",
     "tls",
     "log",
     "read",
@@ -62,15 +62,14 @@ const ROOMS: [&str; 26] = [
     "write",
     "clients",
     "members",
-    "rewriting",
     "admin",
     "cli",
-    "front",
-    "ports",
-    "start",
-    "run",
+    "wiring",
     "main",
 ];
+
+/// The same inside of `file`.
+const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 
@@ -314,39 +313,34 @@ fn openraft_and_actix_are_named_in_one_crate_each() {
     });
 }
 
-#[test]
-fn rooms_import_what_is_below_them() {
-    let room_of = |path: &str| path.split(['/', '.']).next().unwrap_or_default().to_owned();
-    let place = |room: &str| ROOMS.iter().position(|known| *known == room);
-    let (mut upward, mut unknown) = (BTreeSet::new(), BTreeSet::new());
-    for (path, text) in sources("sentinel-node/src") {
-        let path = path.trim_start_matches("sentinel-node/src/");
-        if path.ends_with("tests.rs") || path == "lib.rs" {
+/// Each room of a folder names, behind `prefix`, only rooms that come before it.
+fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
+    let place = |room: &str| rooms.iter().position(|known| *known == room);
+    let mut wrong = BTreeSet::new();
+    for (path, text) in product() {
+        let Some(inside) = path.strip_prefix(folder) else {
             continue;
-        }
-        let from = room_of(path);
-        let own = text.split("#[cfg(test)]").next().unwrap_or_default();
-        let code: Vec<String> = own.lines().map(code_of).collect();
-        for name in code.iter().flat_map(|line| line.split("crate::").skip(1)) {
-            let to: String = name
-                .chars()
-                .take_while(|c| c.is_alphanumeric() || *c == '_')
-                .collect();
-            match (place(&from), place(&to)) {
-                (Some(from_place), Some(to_place)) if to_place > from_place => {
-                    upward.insert((from.clone(), to));
-                }
-                (Some(_), Some(_)) => {}
-                // `use crate::{...}` names them one by one.
-                _ if to.is_empty() => {}
-                _ => {
-                    unknown.insert((from.clone(), to));
-                }
+        };
+        let from = inside.split(['/', '.']).next().unwrap_or_default();
+        let code: Vec<String> = text.lines().map(code_of).collect();
+        for name in code.iter().flat_map(|line| line.split(prefix).skip(1)) {
+            let to = name.split(|c: char| !c.is_alphanumeric() && c != '_').next();
+            let places = place(from).zip(to.and_then(place));
+            if places.is_none_or(|(from, to)| to > from) {
+                wrong.insert(format!("{path}: {prefix}{name}"));
             }
         }
     }
-    assert!(unknown.is_empty(), "rooms without a place in ROOMS: {unknown:?}");
-    assert!(upward.is_empty(), "imports that run upward: {upward:?}");
+    assert!(
+        wrong.is_empty(),
+        "upward, or without a place in {rooms:?}: {wrong:#?}"
+    );
+}
+
+#[test]
+fn rooms_import_what_is_below_them() {
+    import_downward("sentinel-node/src/", "crate::", &ROOMS);
+    import_downward("sentinel-node/src/file/", "crate::file::", &FLOORS_OF_FILE);
 }
 
 /// The crates of the program, without their tests.

@@ -1,4 +1,4 @@
-//! The binary: arguments, configuration, log, then [`sentinel_node::run`].
+//! The binary: arguments, configuration, log, then [`sentinel_node::wiring::run`].
 
 use std::io::Read as _;
 use std::path::Path;
@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use sentinel_node::cli::{self, Invocation};
 use sentinel_node::clients::{OpenFiles, raise_open_files};
 use sentinel_node::clock::SystemClock;
-use sentinel_node::config::{self, Config};
+use sentinel_node::file::{self, Config};
 use sentinel_node::service::{background, title};
-use sentinel_node::{log, rewriting, run, tls};
+use sentinel_node::{log, tls, wiring};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -84,7 +84,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
         }
     };
     // Lines from stdin come before the options, which win.
-    let mut config = match config::load(Path::new(file), &format!("{more}\n{extra}"), tls::check) {
+    let mut config = match file::load(Path::new(file), &format!("{more}\n{extra}"), tls::check) {
         Ok(config) => config,
         Err(report) => {
             eprintln!("{report}");
@@ -117,14 +117,14 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
         return ExitCode::FAILURE;
     }
     if config.sentinel.rewrite_config {
-        if let Err(reason) = rewriting::check_writable(&config.path) {
+        if let Err(reason) = file::check_writable(&config.path) {
             let path = config.path.display();
             tracing::warn!("Sentinel config file {path} is not writable: {reason}. Exiting...");
             log::flush();
             return ExitCode::FAILURE;
         }
     }
-    let status = match run::run(config) {
+    let status = match wiring::run(config) {
         Ok(status) => status,
         Err(error) => {
             tracing::warn!("{error:#}");

@@ -9,7 +9,7 @@
 
 mod server_support;
 
-use sentinel_node::config::Config;
+use sentinel_node::file::Config;
 use sentinel_proto::MasterName;
 use sentinel_proto::event::Event;
 use sentinel_proto::resp::{Frame, Protocol};

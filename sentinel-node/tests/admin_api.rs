@@ -26,7 +26,7 @@ use sentinel_core::replicated::{
 };
 use sentinel_core::time::WallTime;
 use sentinel_node::admin::{self, Access, Admin, Surveyor};
-use sentinel_node::config::{self, AdminConfig, AdminToken};
+use sentinel_node::file::{self, AdminConfig, AdminToken};
 use sentinel_node::net::outgoing::Outgoing;
 use sentinel_node::read::view::{GroupView, ReportedRole};
 use sentinel_proto::peer::Opinion;
@@ -61,8 +61,8 @@ async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
 /// With the rules for that `admin-bind`, on loopback all the same.
 async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> SocketAddr {
     let tokens = [
-        AdminToken::of("grafana", config::Role::Reader, "look"),
-        AdminToken::of("anna", config::Role::Operator, "steer"),
+        AdminToken::of("grafana", file::Role::Reader, "look"),
+        AdminToken::of("anna", file::Role::Operator, "steer"),
     ];
     let listener = admin::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -12,7 +12,7 @@ mod server_support;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use sentinel_node::config::OutputLimit;
+use sentinel_node::file::OutputLimit;
 use sentinel_proto::{Event, MasterName};
 use server_support::{Client, Server, eventually, start};
 use tokio::io::AsyncReadExt as _;

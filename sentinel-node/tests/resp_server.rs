@@ -17,7 +17,7 @@ use rand::{Rng as _, SeedableRng as _};
 use sentinel_core::groups::Executing;
 use sentinel_core::replicated::{Command, Outcome, PlanCause, State, apply};
 use sentinel_core::time::{MonoTime, WallTime};
-use sentinel_node::config::StaleReads;
+use sentinel_node::file::StaleReads;
 use sentinel_node::read::view::{GroupView, ReportedRole};
 use sentinel_node::redis::info_text::InfoText;
 use sentinel_proto::resp::{Frame, Protocol};

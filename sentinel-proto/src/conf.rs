@@ -73,6 +73,25 @@ fn trim(mut line: &[u8]) -> &[u8] {
     line
 }
 
+/// A word in double quotes, so that blanks, quotes and control characters survive.
+#[must_use]
+pub fn quoted(word: &str) -> String {
+    let mut out = String::with_capacity(word.len().saturating_add(2));
+    out.push('"');
+    for c in word.chars() {
+        match c {
+            '"' | '\\' => out.extend(['\\', c]),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            '\t' => out.push_str("\\t"),
+            c if c.is_ascii_control() => out.push_str(&format!("\\x{:02x}", u32::from(c))),
+            c => out.push(c),
+        }
+    }
+    out.push('"');
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

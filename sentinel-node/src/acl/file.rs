@@ -5,8 +5,8 @@ use std::path::Path;
 
 use sentinel_core::acl::{Policy, Users, load};
 
-use crate::config::os_text;
-use crate::service::successor::{self, Step};
+use crate::file::os_text;
+use crate::file::successor::{self, Step};
 
 /// Of a file that does not exist yet: it holds hashes of passwords. One that exists keeps its mode.
 const MODE: u32 = 0o600;
@@ -46,7 +46,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::config::policy;
+    use crate::file::policy;
 
     #[test]
     fn what_is_written_is_read_and_nothing_else_is_left_behind() {

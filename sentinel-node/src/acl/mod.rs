@@ -25,8 +25,8 @@ use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::SharedClock;
-use crate::config::{Config, policy, sha256};
 use crate::connected::Clients;
+use crate::file::{Config, policy, sha256};
 
 use task::{Message, Task};
 

@@ -1,4 +1,4 @@
-//! `POST /v1/apply`: the masters are to be as a text says, see [`crate::config::declared`].
+//! `POST /v1/apply`: the masters are to be as a text says, see [`crate::file::declared`].
 
 use axum::Extension;
 use axum::extract::rejection::{QueryRejection, StringRejection};
@@ -9,8 +9,8 @@ use sentinel_core::replicated::options::Takes;
 use sentinel_core::replicated::{Command, Signature};
 
 use crate::clients::option_changes;
-use crate::config::declared::{Difference, Wanted, differences, remarks};
-use crate::config::{MasterConfig, NoIncludes, Role, parse};
+use crate::file::declared::{Difference, Wanted, differences, remarks};
+use crate::file::{MasterConfig, NoIncludes, Role, parse};
 use crate::write::control::Write;
 
 use super::failure::Failure;

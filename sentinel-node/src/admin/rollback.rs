@@ -9,7 +9,7 @@ use sentinel_core::replicated::rollback::{NoWayBack, options_before};
 use sentinel_core::replicated::{Command, Signature};
 use serde::Deserialize;
 
-use crate::config::declared::{Difference, Wanted};
+use crate::file::declared::{Difference, Wanted};
 
 use super::apply::shown;
 use super::failure::Failure;

@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use crate::actors::why::WhyPort;
 use crate::clients::Context;
-use crate::config::Role;
+use crate::file::Role;
 use crate::peers::SightPort;
 use crate::write::control::{ControlError, MembersWrite, Write};
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::clients;
-use crate::config::Role;
+use crate::file::Role;
 use crate::write::control::ControlError;
 
 use super::failure::Failure;

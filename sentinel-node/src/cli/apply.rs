@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use crate::admin::model::Applied;
-use crate::config::os_text;
+use crate::file::os_text;
 
 use super::args::{ChangeArgs, Token};
 use super::http;

@@ -8,7 +8,7 @@ use clap::{Args, Parser};
 use sentinel_proto::resp::split_words;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use crate::config::Role;
+use crate::file::Role;
 
 use super::apply::ApplyArgs;
 use super::audit::AuditArgs;
@@ -395,11 +395,7 @@ one whose admin port is open to other machines.
 /// What `--version` prints. Called as `redis-sentinel` (a link), it is the line that scripts read there.
 #[must_use]
 pub fn version(program: Option<&str>) -> String {
-    let (ours, theirs, bits) = (
-        env!("CARGO_PKG_VERSION"),
-        crate::config::REDIS_VERSION,
-        usize::BITS,
-    );
+    let (ours, theirs, bits) = (env!("CARGO_PKG_VERSION"), crate::file::REDIS_VERSION, usize::BITS);
     let name = program
         .and_then(|path| path.rsplit('/').next())
         .unwrap_or_default();
@@ -464,7 +460,7 @@ fn lines(words: &[String]) -> String {
     let mut value_is_due = false;
     for (at, word) in words.iter().enumerate() {
         let Some(name) = word.strip_prefix("--").filter(|_| !value_is_due) else {
-            text.push_str(&crate::config::quoted(word));
+            text.push_str(&sentinel_proto::conf::quoted(word));
             text.push(' ');
             value_is_due = false;
             continue;

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 use crate::admin::model::Problem;
-use crate::config::os_text;
+use crate::file::os_text;
 use crate::tls;
 
 use super::address::{Address, CA_VARIABLE};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::config::{AdminToken, Role};
+use crate::file::{AdminToken, Role};
 
 use super::args::TokenArgs;
 use super::status::print;

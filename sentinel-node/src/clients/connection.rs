@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{BufferLimits, OutputLimit};
+use crate::file::{BufferLimits, OutputLimit};
 use crate::net::stream::{Endpoint, Stream};
 use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 

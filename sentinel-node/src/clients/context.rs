@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::acl::{Acl, AclSettings};
 use crate::clock::SharedClock;
-use crate::config::{BindAddress, BufferLimits, Config, StaleReads};
+use crate::file::{BindAddress, BufferLimits, Config, StaleReads};
 use crate::net::stream::Stream;
 use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
@@ -27,8 +27,8 @@ use crate::write::rewriter::Rewriter;
 
 use super::pause::Pause;
 use super::rates::Rates;
-use crate::config::Parameters;
 use crate::connected::Clients;
+use crate::file::Parameters;
 
 /// Refuses all peers: for tests and a node without peers.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,7 @@ use sentinel_proto::command::{
 use sentinel_proto::reply::{ErrorReply, commands, help, session as replies};
 use sentinel_proto::resp::Frame;
 
-use crate::config::REDIS_VERSION;
+use crate::file::REDIS_VERSION;
 
 use super::acl::{self, AclOperation, Refusal};
 use super::context::Context;

@@ -10,7 +10,7 @@ use sentinel_proto::reply::info::{
 };
 use sentinel_proto::resp::Frame;
 
-use crate::config::REDIS_VERSION;
+use crate::file::REDIS_VERSION;
 
 use super::context::Context;
 use crate::read::instances::Reader;

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::config::BindAddress;
+use crate::file::BindAddress;
 use crate::net::stream::{Endpoint, Stream};
 
 use super::connection;
@@ -143,7 +143,7 @@ fn listen(address: SocketAddr, backlog: u32) -> Result<(TcpListener, SocketAddr)
         let local = listener.local_addr()?;
         Ok((listener, local))
     };
-    open().map_err(|error| crate::config::os_text(&error))
+    open().map_err(|error| crate::file::os_text(&error))
 }
 
 /// Accepts connections until the context is stopped. One task per listener; returns at once.
@@ -171,7 +171,7 @@ async fn accept_loop(context: &Arc<Context>, listener: &Listener) {
             }
             Err(error) => {
                 if !failing {
-                    tracing::warn!("Accepting client connection: {}", crate::config::os_text(&error));
+                    tracing::warn!("Accepting client connection: {}", crate::file::os_text(&error));
                 }
                 failing = true;
                 tokio::time::sleep(ACCEPT_PAUSE).await;

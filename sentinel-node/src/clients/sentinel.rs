@@ -28,7 +28,7 @@ use super::downtime;
 use super::members;
 use super::memo::Version;
 use super::set;
-use crate::config::{Change, Parameters, changes};
+use crate::file::{Change, Parameters, changes};
 use crate::read::instances::{Reader, master_address};
 
 /// Answers a SENTINEL request.

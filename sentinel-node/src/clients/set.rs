@@ -6,7 +6,7 @@ use sentinel_proto::command::SetPair;
 use sentinel_proto::reply::ErrorReply;
 use sentinel_proto::resp::parse_integer;
 
-use crate::config::is_executable;
+use crate::file::is_executable;
 
 use super::context::Context;
 

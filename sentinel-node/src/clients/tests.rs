@@ -17,7 +17,7 @@ use super::dispatch::{Action, dispatch};
 use super::session::Session;
 use super::{Context, NoPeers, Settings};
 use crate::clock::{Moment, SystemClock};
-use crate::config::Config;
+use crate::file::Config;
 use crate::pubsub::Hub;
 use crate::read::view::NodeView;
 use crate::write::control::{Answer, Control, ControlError, Write};

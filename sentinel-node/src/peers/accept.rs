@@ -13,7 +13,7 @@ use super::link::{self, Via};
 use super::roster::Note;
 use super::service::{Peers, Shared};
 use super::settings::Live;
-use crate::config::Parameters;
+use crate::file::Parameters;
 use crate::net::stream::Stream;
 
 /// Takes over a client connection that asked to become a peer connection. Called on the runtime of the clients.

@@ -17,8 +17,8 @@ use sentinel_proto::info::ReportedRole as WireRole;
 use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, MasterDescription, ReplicaDescription};
 use sentinel_proto::{HostPort, MasterName, NodeId};
 
-use crate::config::ScriptKind;
-use crate::config::StaleReads;
+use crate::file::ScriptKind;
+use crate::file::StaleReads;
 use crate::read::view::{GroupView, InstanceKey, InstanceView, LoneMet, NodeView, PeerView, ReportedRole};
 
 use super::stale::may_name;

@@ -6,7 +6,7 @@
 
 use sentinel_core::time::MonoTime;
 
-use crate::config::StaleReads;
+use crate::file::StaleReads;
 use crate::read::view::{InstanceView, ReportedRole};
 
 /// Probes are at most a second apart.

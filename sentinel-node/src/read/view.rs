@@ -27,7 +27,7 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId};
 use tokio::sync::watch;
 
-use crate::config::ScriptPaths;
+use crate::file::ScriptPaths;
 use crate::names::Resolver;
 use crate::read::freshness::Freshness;
 use crate::read::tuning::Tuning;

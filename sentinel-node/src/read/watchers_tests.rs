@@ -4,7 +4,7 @@ use sentinel_core::replicated::{Command, Expected, GroupOptions, Outcome, State,
 use sentinel_proto::{MasterName, WallTime};
 
 use super::*;
-use crate::config::StaleReads;
+use crate::file::StaleReads;
 use crate::read::view::NodeView;
 
 fn at(port: u16) -> HostPort {

@@ -31,7 +31,7 @@ use tokio::sync::mpsc;
 pub use calls::{ClientReconfig, ReconfigSink, client_reconfigs};
 
 use crate::clock::SharedClock;
-use crate::config::ScriptKind;
+use crate::file::ScriptKind;
 use crate::pubsub::Hub;
 use crate::read::view::NodeView;
 use runner::Runner;

@@ -3,6 +3,5 @@
 pub mod background;
 pub mod resign;
 pub mod signals;
-pub(crate) mod successor;
 pub mod supervise;
 pub mod title;

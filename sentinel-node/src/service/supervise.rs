@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Supervised;
+use crate::file::Supervised;
 use crate::read::view::NodeView;
 
 /// How often the status line is looked at where there is no watchdog.

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{Error, InconsistentKeys};
 use super::TlsError;
 use super::verify::Trust;
 use super::version1::Version1;
-use crate::config::{KeyPair, os_text};
+use crate::file::{KeyPair, os_text};
 
 /// Directives of a certificate, its key and the key's password.
 #[derive(Debug, Clone, Copy)]

@@ -1,7 +1,7 @@
 //! TLS on all links: what the `tls-*` lines and their files become, loaded again when the files change.
 //!
 //! ```text
-//! config/tls.rs (lines) -> files (PEM) -> verify (who is trusted) -> ServerConfig, ClientConfig
+//! file (lines) -> files (PEM) -> verify (who is trusted) -> ServerConfig, ClientConfig
 //!                            ^                                            |  swapped as a whole
 //!                          watch (SIGHUP, changed files)                  v
 //!                                            clients/listen.rs accepts, net/outgoing.rs connects
@@ -36,7 +36,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, ServerConfig, server};
 
 use crate::clock::{SharedClock, SystemClock};
-use crate::config::{AuthClients, TlsConfig};
+use crate::file::{AuthClients, TlsConfig};
 use sessions::Sessions;
 use verify::{CheckClient, CheckServer, Trust};
 

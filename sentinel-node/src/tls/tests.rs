@@ -19,7 +19,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::sessions::Sessions;
 use super::*;
 use crate::clock::Clock;
-use crate::config::ciphers;
+use crate::file::ciphers;
 
 type Issuer = CertifiedIssuer<'static, KeyPair>;
 

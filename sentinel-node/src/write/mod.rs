@@ -9,4 +9,5 @@ pub mod backing;
 pub mod control;
 pub mod proposals;
 pub mod rewriter;
+pub mod rewriting;
 pub mod seeding;

@@ -1,11 +1,11 @@
-//! Asks for the configuration file to be written (`crate::rewriting` does it).
+//! Asks for the configuration file to be written ([`super::rewriting`] does it).
 
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::config::Config;
+use crate::file::Config;
 
 /// How long a client waits for its FLUSHCONFIG.
 const FLUSH_WITHIN: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Brings the file's per-master lines into the log at start (docs/CONFIGURATION.md, "Edits"; the rule itself: `config::seed`).
+//! Brings the file's per-master lines into the log at start (docs/CONFIGURATION.md, "Edits"; the rule itself: `file::seed`).
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use sentinel_core::replicated::{Command, Rejection, Signature, State};
 use sentinel_core::time::WallTime;
 
 use crate::clock::SharedClock;
-use crate::config::{MasterConfig, seed};
+use crate::file::{MasterConfig, seed};
 use crate::names::Resolver;
 use crate::write::control::signed;
 

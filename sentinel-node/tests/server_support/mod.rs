@@ -15,7 +15,7 @@ use sentinel_core::replicated::{
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_node::clients::{self, Context, Settings};
 use sentinel_node::clock::{Clock as _, Moment, SystemClock};
-use sentinel_node::config::{BindAddress, Config};
+use sentinel_node::file::{BindAddress, Config};
 use sentinel_node::net::stream::Stream;
 use sentinel_node::peers::PeerAcceptor;
 use sentinel_node::pubsub::Hub;

@@ -1,0 +1,7 @@
+//! From a path, or a text, to what it says.
+
+pub(super) mod journal;
+pub(super) mod load;
+pub(super) mod parse;
+pub(super) mod plain;
+pub(super) mod sentinel;

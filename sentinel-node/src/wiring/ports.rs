@@ -1,0 +1,290 @@
+//! What the actors call on the outside: events, operations on Redis servers, simulated failures, forced choices.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Recipient;
+use futures::FutureExt as _;
+use raft_store::RaftHandle;
+use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish, request};
+use sentinel_core::groups::GroupsInput;
+use sentinel_core::odown::Opinions;
+use sentinel_core::standstill::standstill;
+use sentinel_proto::command::SimulatedFailure;
+use sentinel_proto::{HostPort, MasterName, NodeId};
+use tokio::runtime::Handle;
+
+use crate::actors::messages::{EventSink, ToQuorum};
+use crate::actors::monitor::KillScriptPort;
+use crate::actors::quorum::{AskFailover, ExecutePort};
+use crate::clock::SharedClock;
+use crate::members::Inputs;
+use crate::names::Resolver;
+use crate::pubsub::Hub;
+use crate::read::counted::Mailbox;
+use crate::read::view::NodeView;
+use crate::redis::hello::{HelloHeard, HelloNews, HelloSink};
+use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
+use crate::write::backing::Backing;
+use crate::write::control::ControlError;
+use crate::write::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
+
+/// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
+#[must_use]
+pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSink {
+    let (hub, scripts, names) = (hub.clone(), scripts.clone(), names.clone());
+    Arc::new(move |event| {
+        let event = event.respelled(&|address| names.shown(address));
+        hub.publish(event.clone());
+        scripts.notify(&event);
+    })
+}
+
+/// New addresses to the client-reconfig scripts.
+#[must_use]
+pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
+    Arc::new(move |call| {
+        let (from, to) = (names.shown(&call.from), names.shown(&call.to));
+        scripts.reconfigure(&ClientReconfig { from, to, ..call });
+    })
+}
+
+/// Operations; what changes anything is sent only with a fresh authority and while its guard holds. They run where they are
+/// awaited, on the thread of the links: clients wait for each change of threads.
+#[must_use]
+pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
+    Arc::new(move |link, what, guard| {
+        let (backing, clock) = (backing.clone(), Arc::clone(&clock));
+        let what = spelled(what, &view, &guard.master, &link.address());
+        async move {
+            let (text, master) = (format!("{what:?}"), guard.master.clone());
+            let (is_read, instance) = (what.is_read(), link.address());
+            let permit = move || match is_read {
+                true => std::future::ready(Ok(())).boxed(),
+                false => permit(backing.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
+            };
+            let result = link.operate(what, Box::new(permit)).await;
+            match &result {
+                OperationResult::Refused(why) => {
+                    tracing::warn!("{master}: {text} was refused: {why}")
+                }
+                OperationResult::Unfit(why) => {
+                    tracing::warn!("{master}: {instance} is left as it is: {}", why.name());
+                }
+                OperationResult::Unreachable(why) | OperationResult::Unanswered(why) => {
+                    tracing::debug!("{master}: {text}: {why}");
+                }
+                OperationResult::Done { .. } | OperationResult::Denied(_) => {}
+            }
+            result
+        }
+        .boxed()
+    })
+}
+
+/// `SCRIPT KILL`, for a server that says it is busy.
+#[must_use]
+pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
+    Arc::new(move |master, link| {
+        let backing = backing.clone();
+        let address = link.address();
+        let work = main.spawn(async move {
+            let permit = move || {
+                let (backing, master) = (backing.clone(), master.clone());
+                async move {
+                    backing.confirm().await?;
+                    // What this node has applied since it asked counts.
+                    standstill(&backing.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
+                }
+                .boxed()
+            };
+            let result = link.operate(Operation::KillScript, Box::new(permit)).await;
+            match &result {
+                OperationResult::Done { .. } | OperationResult::Unfit(_) => {
+                    tracing::warn!("{address} is busy: its script was killed");
+                }
+                OperationResult::Refused(why)
+                | OperationResult::Unreachable(why)
+                | OperationResult::Unanswered(why) => {
+                    tracing::warn!("{address} is busy, and SCRIPT KILL did not help: {why}");
+                }
+                OperationResult::Denied(why) => tracing::debug!("{address} is busy: {why}"),
+            }
+            !matches!(result, OperationResult::Denied(_))
+        });
+        work.map(|sent| sent.unwrap_or(false)).boxed()
+    })
+}
+
+/// A master is named to its replicas as it is to clients, and a replica to its master as that one lists it.
+fn spelled(what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
+    let names = &view.names;
+    match what {
+        Operation::HandOver { to, ms } => {
+            let info = view.instance(group, instance).and_then(|i| i.info_text.clone());
+            let listed = info.map(|text| text.report().replicas);
+            let same = |listed: &HostPort| names.same(listed, &to);
+            let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
+            let to = listed.unwrap_or_else(|| names.shown(&to));
+            Operation::HandOver { to, ms }
+        }
+        Operation::Follow {
+            master,
+            resume_writes,
+            judged,
+        } => Operation::Follow {
+            master: names.shown(&master),
+            resume_writes,
+            judged,
+        },
+        Operation::TakeBack { master } => Operation::TakeBack {
+            master: names.shown(&master),
+        },
+        Operation::StepDown { itself } => Operation::StepDown {
+            itself: names.shown(&itself),
+        },
+        other => other,
+    }
+}
+
+/// A Raft majority stands behind this node, and what it has applied since still wants the operation.
+async fn permit(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
+    backing.confirm().await?;
+    if guard.not_after.is_some_and(|until| clock.mono() > until) {
+        return Err("it is too late for it".to_owned());
+    }
+    let state = backing.state();
+    match standstill(&state, &guard.master) {
+        Some(why) => Err(why.to_string()),
+        None if guard.permits(&state) => Ok(()),
+        None => Err("the plan is not the applied one any more".to_owned()),
+    }
+}
+
+/// Ends the process as if it had died: status 99, nothing is cleaned up.
+pub(super) fn crash(_: Crash) {
+    tracing::warn!("Sentinel CRASH because of SENTINEL simulate-failure");
+    crate::log::flush();
+    std::process::exit(99);
+}
+
+/// `SENTINEL SIMULATE-FAILURE`.
+#[must_use]
+pub(super) fn simulate(quorum_actor: Recipient<ToQuorum>) -> SimulatePort {
+    Arc::new(move |crashes: Vec<SimulatedFailure>| {
+        let armed: BTreeSet<Crash> = crashes
+            .into_iter()
+            .map(|crash| match crash {
+                SimulatedFailure::AfterElection | SimulatedFailure::AfterOpen => Crash::AfterOpen,
+                SimulatedFailure::AfterChoose => Crash::AfterChoose,
+                SimulatedFailure::AfterPromotion => Crash::AfterPromotion,
+                SimulatedFailure::AfterSwitch => Crash::AfterSwitch,
+            })
+            .collect();
+        if quorum_actor.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {
+            Mailbox::Quorum.was_full();
+        }
+    })
+}
+
+/// Hellos that classic sentinels publish to this node: about the group of that name.
+#[must_use]
+pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
+    Arc::new(move |hello| {
+        let input = GroupsInput::Hello(hello.master_name.clone(), hello);
+        if quorum_actor.try_send(ToQuorum(input)).is_err() {
+            Mailbox::Quorum.was_full();
+        }
+    })
+}
+
+/// Hellos on the watched servers: all to the membership, and those of classic sentinels (others have other fields) as being
+/// about the group for which the server is watched.
+#[must_use]
+pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
+    Arc::new(move |news| {
+        members.hello(&news);
+        let HelloNews::Heard(HelloHeard { master, payload, .. }) = news else {
+            return;
+        };
+        let Ok(hello) = payload.parse() else {
+            return;
+        };
+        let input = GroupsInput::Hello(master, hello);
+        if quorum_actor.try_send(ToQuorum(input)).is_err() {
+            Mailbox::Quorum.was_full();
+        }
+    })
+}
+
+/// How long the replicas may take to be asked afresh, with all that waits before it.
+const CHOICE_WITHIN: Duration = Duration::from_millis(600);
+
+/// `SENTINEL FAILOVER`: refused at once when nothing may be done about the master, or nobody could be promoted. The sentinel
+/// that was asked executes it, and asks the replicas before it says OK; one that does not watch the master names another.
+#[must_use]
+pub(super) fn forced_choice(
+    view: Arc<NodeView>,
+    raft: RaftHandle,
+    quorum_actor: Recipient<AskFailover>,
+) -> ForcedChoicePort {
+    Arc::new(move |mut wish: Wish| {
+        let executor = executor(&view, raft.status().raft_leader, &wish.master);
+        let (me, quorum_actor) = (view.node(), quorum_actor.clone());
+        wish.target = wish
+            .target
+            .map(|target| spelled_as_known(&view, &wish.master, target));
+        async move {
+            let executor = executor.map_err(ControlError::from)?;
+            if executor != me {
+                return match wish.target {
+                    // Whom it can promote only a sentinel knows that watches it.
+                    Some(_) => Err(ControlError::from(NoChoice::NotWatched)),
+                    None => Ok(ForcedChoice {
+                        executor,
+                        wish,
+                        target: None,
+                    }),
+                };
+            }
+            let asked = quorum_actor.send(AskFailover(wish.clone()));
+            match tokio::time::timeout(CHOICE_WITHIN, asked).await {
+                Ok(Ok(Ok(target))) => Ok(ForcedChoice {
+                    executor,
+                    wish,
+                    target: Some(target),
+                }),
+                Ok(Ok(Err(why))) => Err(ControlError::from(why)),
+                Ok(Err(_)) | Err(_) => Err(ControlError::from(NoChoice::Busy)),
+            }
+        }
+        .boxed()
+    })
+}
+
+fn executor(view: &NodeView, raft_leader: Option<NodeId>, master: &MasterName) -> Result<NodeId, NoChoice> {
+    let (state, groups, peers) = (view.state.load(), view.groups.load(), view.peers.load());
+    let reached = peers.iter().filter(|(_, peer)| peer.connected);
+    let reached: BTreeSet<NodeId> = reached.map(|(node, _)| *node).chain([view.node()]).collect();
+    let group = groups.get(master).map(|group| group.load());
+    let nothing = Opinions::default();
+    let opinions = group.as_ref().map_or(&nothing, |group| &group.opinions);
+    request::executor(&state, view.node(), raft_leader, (opinions, &reached), master)
+}
+
+/// A replica may be named in any way that leads to it.
+fn spelled_as_known(view: &NodeView, master: &MasterName, target: HostPort) -> HostPort {
+    let state = view.state.load();
+    let mut replicas = state
+        .groups
+        .get(master)
+        .into_iter()
+        .flat_map(|g| g.replicas.keys());
+    let known = replicas.find(|replica| view.names.same(replica, &target));
+    known.cloned().unwrap_or(target)
+}
+
+#[cfg(test)]
+#[path = "ports_tests.rs"]
+mod tests;

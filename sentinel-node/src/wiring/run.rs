@@ -1,0 +1,409 @@
+//! Wiring of the process: who is started in which order, and how it ends.
+//!
+//! Start: listeners (a second process on the same port changes nothing) -> data directory -> peers -> log -> actors ->
+//! clients -> the file's lines. Stop: clients and admin first, then the role of raft_leader is handed over, then the actors
+//! (nothing acts any more), then peers, then the log, which closes its files.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow};
+use raft_store::{Applied, DataDir, DirOptions, LocalFacts, RaftHandle, RaftSettings};
+use sentinel_core::membership::Own;
+use sentinel_core::replicated::{Author, Signature, State};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::front::{Listeners, PidFile};
+use super::ports;
+use super::start::{ActorParts, Actors};
+use crate::actors::peers::PeerBridge;
+use crate::clients::{ClientThread, Context, Settings};
+use crate::clock::{SharedClock, SystemClock};
+use crate::file::settings::lone_settings;
+use crate::file::{AuthClients, Config, ScriptPaths};
+use crate::members::{Listener, Members, MembersParts};
+use crate::names;
+use crate::net::outgoing::Outgoing;
+use crate::peers::{KeyPair, PeerSecret, PeerSettings, PeerTiming, Peers};
+use crate::pubsub::Hub;
+use crate::read::view::NodeView;
+use crate::read::{counted, freshness};
+use crate::scripts::Scripts;
+use crate::service::resign::resign;
+use crate::service::signals::stop_on_signals;
+use crate::service::supervise::{Pulse, Systemd};
+use crate::tls::Tls;
+use crate::write::backing::Backing;
+use crate::write::proposals::{MembersPort, Proposals, propose_port};
+use crate::write::rewriter::{Requests, Rewriter};
+use crate::write::rewriting::Source;
+use crate::write::seeding;
+
+/// Applied entries that may wait for the actors; then the log waits.
+const APPLIED_QUEUE: usize = 1_024;
+
+/// Runs until stopped.
+///
+/// # Errors
+/// When the process cannot start: the text names what is wrong and what to do.
+pub fn run(config: Config) -> anyhow::Result<ExitCode> {
+    let mut settings = Settings::from_config(&config);
+    let read = settings.acl.read_file(&config);
+    read.map_err(|reason| anyhow!(reason))?;
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = runtime.context("cannot start the runtime")?;
+    let clients = ClientThread::start().context("cannot start the thread of the clients")?;
+    let status = runtime.block_on(serve(config, settings, clients.handle()));
+    clients.stop();
+    status
+}
+
+/// `clients`: the runtime on which they are served.
+async fn serve(config: Config, settings: Settings, clients: &Handle) -> anyhow::Result<ExitCode> {
+    let clock: SharedClock = Arc::new(SystemClock::start());
+    let stop = CancellationToken::new();
+    stop_on_signals(&stop)?;
+    let (tls, listeners) = open_listeners(&config, &clock, clients).await?;
+    let dir = open_dir(&config).await?;
+    let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
+    tracing::info!("Sentinel ID is {}", dir.myid());
+
+    let facts = dir.facts();
+    let view = start_view(&config, &dir, &clock).await?;
+    let names = view.names.clone();
+    let hub = Hub::start(Arc::clone(&clock));
+    let scripts = start_scripts(&config, &view, &hub, &clock)?;
+    let outgoing = outgoing(&config, tls.as_ref(), &stop)?.with_names(names.clone());
+    let (bridge, news) = PeerBridge::new();
+    let members = Members::new();
+    let settings_of_peers = peer_settings(&config, &dir, outgoing.clone())?;
+    let for_checks = outgoing.clone();
+    let listener = Arc::new(Listener::new(members.inputs(), bridge));
+    let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
+    let base = lone_settings(&config, clock.wall());
+    let own = own(&config, &dir, &base).await?;
+    let (applied_in, applied) = mpsc::channel(APPLIED_QUEUE);
+    let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
+    view.state.store(Arc::clone(&recovered));
+
+    let backing = Backing::new(raft.clone());
+    let parts = ActorParts {
+        clock: Arc::clone(&clock),
+        runtime: Handle::current(),
+        view: Arc::clone(&view),
+        raft: raft.clone(),
+        recovered,
+        applied,
+        news,
+        peers: peers.clone(),
+        events: ports::events(&hub, &scripts, &names),
+        reconfigured: ports::reconfigured(scripts, names.clone()),
+        propose: propose_port(raft.clone(), backing.clone()),
+        execute: ports::execute(backing.clone(), Arc::clone(&view), Arc::clone(&clock)),
+        outgoing,
+        kill_script: ports::kill_script(backing, Handle::current()),
+        members: members.inputs(),
+    };
+    let actors = Actors::start(parts).await?;
+    peers.serve_raft(Arc::new(raft.clone()));
+    let group = (own, raft.clone(), peers.clone());
+    let parts = members_parts(&config, group, &view, &clock, &actors, &facts);
+    let membership = members.start(parts);
+    let control = proposals(&actors, membership.handle.port(), &view, &raft, &clock);
+
+    let pulse = ClientThread::pulse(clients, actors.pulse());
+    let say_ready = watch_over(&config, pulse, &view, &stop);
+    let shared = (&clock, &stop);
+    let shown = (Arc::clone(&view), hub);
+    let (context, requests) = context(settings, &config, shown, control, &peers, shared, clients);
+    let asked = (actors.explain(&context.view), peers.sight_port());
+    listeners.serve(&context, &config, counted::install(), asked, for_checks);
+    say_ready();
+    let lines = source(config, &raft, context, facts);
+    let seeding = tokio::spawn(seed(lines, requests, clock)).abort_handle();
+    let [failure, fresh] = watch_log(&raft, view);
+
+    stop.cancelled().await;
+    let tasks = [seeding, failure, fresh, membership.task];
+    end(&tasks, actors, &peers, &raft, pidfile).await;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn watch_log(raft: &RaftHandle, view: Arc<NodeView>) -> [AbortHandle; 2] {
+    let failure = tokio::spawn(say_storage_failure(raft.clone()));
+    let fresh = tokio::spawn(freshness::keep(raft.clone(), view));
+    [failure.abort_handle(), fresh.abort_handle()]
+}
+
+fn members_parts(
+    config: &Config,
+    (own, raft, peers): (Own, RaftHandle, Peers),
+    view: &Arc<NodeView>,
+    clock: &SharedClock,
+    actors: &Actors,
+    facts: &LocalFacts,
+) -> MembersParts {
+    MembersParts {
+        own,
+        raft,
+        peers,
+        view: Arc::clone(view),
+        clock: Arc::clone(clock),
+        supervisor: actors.supervisor.clone(),
+        facts: facts.clone(),
+        bound: bound(config),
+    }
+}
+
+async fn open_log(
+    dir: DataDir,
+    peers: &Peers,
+    applied: mpsc::Sender<Applied>,
+    base: State,
+) -> anyhow::Result<(RaftHandle, Arc<State>)> {
+    let transport = Arc::new(peers.transport());
+    let opened = RaftHandle::open(dir, RaftSettings::default(), transport, applied, base).await;
+    opened.map_err(anyhow::Error::from)
+}
+
+/// Tells systemd how things are, if it started this process. To be called once clients are served: what is returned.
+fn watch_over(
+    config: &Config,
+    pulse: Pulse,
+    view: &Arc<NodeView>,
+    stop: &CancellationToken,
+) -> impl FnOnce() + use<> {
+    let systemd = Systemd::from_environment(config.supervised);
+    let (view, stop) = (Arc::clone(view), stop.clone());
+    move || {
+        if let Some(systemd) = systemd {
+            systemd.say_ready();
+            tokio::spawn(systemd.watch(pulse, view, stop));
+        }
+    }
+}
+
+/// The others get the role of raft_leader first; nothing acts any more once the actors are gone; the log closes last.
+async fn end(
+    tasks: &[AbortHandle],
+    actors: Actors,
+    peers: &Peers,
+    raft: &RaftHandle,
+    pidfile: Option<PidFile>,
+) {
+    tracing::warn!("User requested shutdown...");
+    tasks.iter().for_each(AbortHandle::abort);
+    resign(raft).await;
+    actors.stop().await;
+    peers.stop();
+    raft.shutdown().await;
+    drop(pidfile);
+    tracing::warn!("Sentinel is now ready to exit, bye bye...");
+}
+
+/// Where the writes of clients go.
+fn proposals(
+    actors: &Actors,
+    members: MembersPort,
+    view: &Arc<NodeView>,
+    raft: &RaftHandle,
+    clock: &SharedClock,
+) -> Proposals {
+    Proposals {
+        raft: raft.clone(),
+        main: Handle::current(),
+        clock: Arc::clone(clock),
+        shown: view.shown(),
+        forced_choice: ports::forced_choice(Arc::clone(view), raft.clone(), actors.ask_failover.clone()),
+        simulate: ports::simulate(actors.quorum_actor.clone()),
+        heard: ports::heard(actors.quorum_actor.clone()),
+        members,
+    }
+}
+
+fn start_scripts(
+    config: &Config,
+    view: &Arc<NodeView>,
+    hub: &Hub,
+    clock: &SharedClock,
+) -> anyhow::Result<Scripts> {
+    let (dir, view, hub, clock) = (
+        config.dir.clone(),
+        Arc::clone(view),
+        hub.clone(),
+        Arc::clone(clock),
+    );
+    Scripts::start(dir, view, hub, clock).context("cannot watch the end of scripts")
+}
+
+async fn open_listeners(
+    config: &Config,
+    clock: &SharedClock,
+    clients: &Handle,
+) -> anyhow::Result<(Option<Tls>, Listeners)> {
+    let tls = Tls::load(&config.tls, clock)?;
+    let opened = Listeners::open(config, tls.as_ref(), clients).await;
+    let listeners = opened.map_err(|reason| anyhow!(reason))?;
+    Ok((tls, listeners))
+}
+
+/// What clients read, empty but for what an earlier run found about host names. Nothing at the start waits for a lookup.
+async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyhow::Result<Arc<NodeView>> {
+    let sentinel = &config.sentinel;
+    let names = names::start(dir.facts(), Arc::clone(clock)).await?;
+    names.set_policy(sentinel.resolve_hostnames, sentinel.announce_hostnames);
+    let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
+    view.names = names;
+    view.script_paths
+        .store(Arc::new(ScriptPaths::from_config(config)));
+    Ok(Arc::new(view))
+}
+
+async fn open_dir(config: &Config) -> anyhow::Result<DataDir> {
+    let path = config.data_dir();
+    let options = DirOptions {
+        myid: config.sentinel.myid.clone(),
+        accept_moved: config.sentinel.accept_moved_data,
+    };
+    let open = move || DataDir::open(Path::new(&path), &options);
+    tokio::task::spawn_blocking(open)
+        .await?
+        .map_err(anyhow::Error::from)
+}
+
+/// How connections leave; also starts to watch the certificates, those of the listeners, too.
+fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> anyhow::Result<Outgoing> {
+    if let Some(tls) = tls {
+        tls.watch(stop).context("cannot watch for SIGHUP")?;
+    }
+    Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)))
+}
+
+fn peer_settings(config: &Config, dir: &DataDir, outgoing: Outgoing) -> anyhow::Result<PeerSettings> {
+    let sentinel = &config.sentinel;
+    let secret = PeerSecret::new(
+        sentinel.sentinel_user.clone(),
+        sentinel.sentinel_pass.clone(),
+        config.requirepass.clone(),
+    );
+    Ok(PeerSettings {
+        key: KeyPair::from_seed(dir.secret_key())?,
+        // Not the counter of starts: a copied directory has that, too.
+        boot: rand::random(),
+        announce_host: sentinel.announce_ip.clone(),
+        announce_port: sentinel.announce_port.unwrap_or(config.announced_port()),
+        port: config.announced_port(),
+        secret,
+        outgoing,
+        tls_proves: config.tls.replication && config.tls.auth_clients != AuthClients::No,
+        timing: PeerTiming::default(),
+    })
+}
+
+/// What the membership core is to know of this node before anything else.
+async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own> {
+    let facts = dir.facts();
+    let lines = tokio::task::spawn_blocking(move || Members::recall_lines(&facts)).await?;
+    let enough = config
+        .masters
+        .iter()
+        .filter(|master| master.options.odown_quorum == 1);
+    Ok(Own {
+        key: KeyPair::from_seed(dir.secret_key())?.public(),
+        myid: dir.myid().clone(),
+        watches: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
+        enough: enough.map(|master| master.name.clone()).collect(),
+        peers: config.sentinel.peers.clone(),
+        alone: config.sentinel.alone,
+        settings: Arc::new(dir.lone_settings(base)?),
+        lines_gid: lines,
+    })
+}
+
+/// The addresses where this node listens; empty = everywhere.
+fn bound(config: &Config) -> Vec<IpAddr> {
+    let ips = config.bind.iter().map(|bind| bind.host.parse::<IpAddr>().ok());
+    let specific = ips.map(|ip| ip.filter(|ip| !ip.is_unspecified()));
+    specific.collect::<Option<_>>().unwrap_or_default()
+}
+
+/// What client connections share, and what they ask of the file's writer.
+fn context(
+    settings: Settings,
+    config: &Config,
+    (view, hub): (Arc<NodeView>, Hub),
+    control: Proposals,
+    peers: &Peers,
+    (clock, stop): (&SharedClock, &CancellationToken),
+    clients: &Handle,
+) -> (Arc<Context>, Option<Requests>) {
+    // The tables of clients and users belong to the thread that asks them most.
+    let _on = clients.enter();
+    let (rewriter, requests) = Rewriter::new(config);
+    let settings = Settings { rewriter, ..settings };
+    let (control, acceptor) = (Arc::new(control), Arc::new(peers.clone()));
+    let context = Context::new(
+        view,
+        control,
+        hub,
+        acceptor,
+        Arc::clone(clock),
+        settings,
+        stop.clone(),
+    );
+    peers.check_users_of(context.acl.clone());
+    (Arc::new(context), requests)
+}
+
+fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: LocalFacts) -> Source {
+    Source {
+        config,
+        raft: raft.clone(),
+        view: Arc::clone(&context.view),
+        acl: context.acl.clone(),
+        parameters: Box::new(move || context.parameters.load_full()),
+        facts,
+    }
+}
+
+/// The file's lines go to the log; from then on the log's go to the file, if it is to be written.
+async fn seed(lines: Source, requests: Option<Requests>, clock: SharedClock) {
+    let names = &lines.view.names;
+    let by = |at| Signature {
+        author: Author {
+            name: "sentinel.conf".to_owned(),
+            request: "an edited line, at the start".to_owned(),
+            ..Author::default()
+        },
+        sentinel: lines.view.myid.clone(),
+        at,
+    };
+    seeding::run(
+        &lines.config.masters,
+        &lines.facts,
+        &lines.raft,
+        names,
+        &clock,
+        by,
+    )
+    .await;
+    if let Some(requests) = requests {
+        lines.run(requests).await;
+    }
+}
+
+/// A node whose disk failed neither votes nor acts any more, but goes on observing and answering: it says so.
+async fn say_storage_failure(raft: RaftHandle) {
+    let mut status = raft.watch();
+    if let Ok(failed) = status.wait_for(|s| s.failed.is_some()).await {
+        let why = failed.failed.clone().unwrap_or_default();
+        tracing::error!(
+            "The log cannot be written any more: {why}. This sentinel no longer votes; free or repair the disk of 'dir' and restart it."
+        );
+    }
+}
