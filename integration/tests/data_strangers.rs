@@ -94,6 +94,34 @@ fn a_failover_by_command_leaves_a_stranger_alone() {
 }
 
 #[test]
+fn a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow() {
+    scenario(
+        "a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, dir) = prepare(cluster)?;
+            let port = cluster.ports_but(master)[0];
+            cluster.server_at_mut(port)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, port, None)?;
+            for node in &cluster.nodes {
+                wait_for("it is warned of", PATIENCE, || {
+                    ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
+                    Ok(())
+                })?;
+            }
+            let mut client = stranger.client()?;
+            client.command(&["FLUSHALL"])?;
+            // Longer than from one INFO to the next.
+            holds_for("it is left alone", Duration::from_secs(12), || {
+                stranger.is_untouched(0)
+            })?;
+            client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
+            holds(cluster, port, KEYS)
+        },
+    );
+}
+
+#[test]
 fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
     scenario(
         "an_edited_monitor_line_leaves_the_servers_of_before_alone",

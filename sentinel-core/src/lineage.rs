@@ -2,6 +2,7 @@
 //! database must be neither overwritten nor adopted (docs/CONFIGURATION.md, "Servers and sentinels of others").
 //!
 //! ```text
+//! no keys, in a process that was warned of as somebody else's        foreign
 //! nothing to lose (no keys), or nothing known of the group yet       ours
 //! the same process as when it was a member                           ours
 //! a replica in sync with the group's master                          ours
@@ -138,6 +139,8 @@ pub enum Sign {
     OtherMaster,
     /// Nothing says that it was ever one of this group.
     NoHistory,
+    /// It has no keys now, and this process had those of others.
+    Emptied,
 }
 
 impl Sign {
@@ -149,6 +152,7 @@ impl Sign {
             Self::OtherReplicas => "replicas that are not of this group are attached to it",
             Self::OtherMaster => "it replicates a master that is not of this group",
             Self::NoHistory => "nothing that it shows is of this group",
+            Self::Emptied => "it is empty now, and held data of others before",
         }
     }
 }
@@ -176,6 +180,8 @@ pub struct Evidence<'a> {
     /// This very process was seen as a member, or is in its place: a replica in sync with the master, whose data is the
     /// group's whatever its ids say.
     pub is_member: bool,
+    /// This very process was warned of as somebody else's, in a replica's place.
+    pub was_foreign: bool,
     /// What the log remembers of the server at this address.
     pub record: Option<&'a Record>,
     /// Addresses of the group.
@@ -191,22 +197,31 @@ pub struct Evidence<'a> {
 pub fn judge(evidence: &Evidence<'_>) -> Kinship {
     let Evidence { origin, lineage, .. } = evidence;
     let ours = evidence.is_member
-        || origin.keys == 0
+        || origin.keys == 0 && !evidence.was_foreign
         || lineage.line.is_empty()
         || lineage.knows(&origin.id)
         || origin.former_id.as_ref().is_some_and(|id| lineage.knows(id));
     if ours {
         return Kinship::Ours;
     }
+    let follows = evidence.report.and_then(|r| r.follows.as_ref());
+    let follows = follows.or(evidence.shown.and_then(Shown::followed));
+    let is_attached = follows.is_some_and(|master| evidence.group.contains(master));
+    if origin.keys == 0 {
+        // Its clients go on writing to it, unless somebody has told it to follow one of the group.
+        return if is_attached {
+            Kinship::Ours
+        } else {
+            Kinship::Foreign(Sign::Emptied)
+        };
+    }
     if let Some(sign) = sign(evidence) {
         return Kinship::Foreign(sign);
     }
-    let follows = evidence.report.and_then(|r| r.follows.as_ref());
-    let follows = follows.or(evidence.shown.and_then(Shown::followed));
     let around = Surroundings {
         line: &lineage.line,
         record: evidence.record,
-        is_attached: follows.is_some_and(|master| evidence.group.contains(master)),
+        is_attached,
         is_alone: lineage.is_alone(evidence.record),
         is_stranger: false,
         ages_ms: None,
@@ -323,6 +338,7 @@ mod tests {
             shown: Some(&shown()),
             report: Some(&report(follows)),
             is_member,
+            was_foreign: false,
             record,
             group: &BTreeSet::from([at(6379), at(6380)]),
             names: &Names::default(),

@@ -404,11 +404,11 @@ pub fn standing(shown: Option<&Shown>, around: Surroundings<'_>) -> Standing {
         let at_least = remembered.filter(|_| record.is_some_and(|r| r.was_master));
         return Standing::Kin { at_least };
     }
-    if shown.keys == Some(0) && !(shown.is_linked && shown.has_grown()) {
-        return Standing::Blank(Blankness::Empty);
-    }
     if around.is_stranger {
         return Standing::Foreign;
+    }
+    if shown.keys == Some(0) && !(shown.is_linked && shown.has_grown()) {
+        return Standing::Blank(Blankness::Empty);
     }
     let is_attached = around.is_attached || around.line.is_empty();
     // A snapshot of the group has one of its ids: without one, only an append-only file can have brought its keys back, or the

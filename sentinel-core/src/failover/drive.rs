@@ -6,7 +6,7 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::coordinated::Handover;
-use super::inquire::may_choose;
+use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
 use super::park::skip_revocation;
 use super::promoting::Promoting;
 use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
@@ -17,8 +17,6 @@ use crate::lineage::Kinship;
 use crate::replicated::{Command, Conclusion, Phase, Plan, PlanCause, PlanOutcome, RefusalReason};
 use crate::time::MonoTime;
 
-/// Reachable replicas that have not reported yet are waited for this long.
-const REPORT_PATIENCE_MS: u64 = 200;
 /// No eligible replica for this long ends the attempt.
 const NO_REPLICA_PATIENCE_MS: u64 = 1_000;
 /// How often to look again while waiting for reports, in milliseconds.
@@ -82,7 +80,7 @@ impl GroupsCore {
             .refused
             .iter()
             .any(|r| r.reason == RefusalReason::StaleReport);
-        if incomplete && waited < REPORT_PATIENCE_MS
+        if incomplete && waited < ANSWERS_WITHIN_MS
             || selection.chosen.is_none() && waited < NO_REPLICA_PATIENCE_MS
             || selection.is_early(&scene.room(soft))
         {
@@ -125,6 +123,8 @@ impl GroupsCore {
         notice_promotion(attempt, facts, scene);
         let revokes = plan.cause.revokes();
         let promoted = attempt.target.promoted_at.is_some();
+        // A master that was gone in the middle of its hand-over may answer again before the switch is committed.
+        let is_by_this_node = attempt.handover == Handover::Over;
         // Who replaces a master that came back with less is not taken back for it.
         let may_go_back = |outcome: &PlanOutcome| {
             !promoted || plan.cause.is_requested() || *outcome == PlanOutcome::MasterReturned
@@ -136,7 +136,7 @@ impl GroupsCore {
             if self.release_promoted(scene, replica, effects) {
                 return;
             }
-            if revokes && self.revoke(scene, plan, replica, effects) {
+            if (revokes || is_by_this_node) && self.revoke(scene, plan, replica, effects) {
                 return;
             }
             return self.switch(scene, plan, replica, effects);

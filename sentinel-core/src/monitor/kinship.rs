@@ -78,6 +78,7 @@ impl MonitorCore {
             report: self.facts.report.as_ref(),
             record,
             is_member: adopted || known || in_sync,
+            was_foreign: !is_master && self.warned_run.as_ref() == Some(&origin.run_id),
             group: &self.assignment.group,
             lineage: &self.assignment.lineage,
             names: &self.names,

@@ -5,6 +5,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use crate::data::AttachRow;
 use crate::failover::left_alone;
 use crate::groups::GroupSoft;
+use crate::lineage::Kinship;
 use crate::replicated::Group;
 use crate::time::MonoTime;
 
@@ -23,6 +24,8 @@ enum Matter {
     Parked(Option<HostPort>),
     Held(AttachRow),
     Foreign,
+    /// In the master's place, and nobody is there to take it.
+    ForeignMaster,
 }
 
 pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Vec<Remark> {
@@ -41,7 +44,13 @@ pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: Wall
             row => Matter::Held(row),
         },
     });
-    parked.into_iter().chain(alone).collect()
+    let master = soft.instances.get(&group.address);
+    let is_foreign = master.is_some_and(|m| m.connected && matches!(m.kinship, Kinship::Foreign(_)));
+    let foreign = is_foreign.then(|| Remark {
+        server: group.address.clone(),
+        matter: Matter::ForeignMaster,
+    });
+    parked.into_iter().chain(foreign).chain(alone).collect()
 }
 
 impl Remark {
@@ -51,7 +60,7 @@ impl Remark {
         match self.matter {
             Matter::Parked(_) => "data-parked",
             Matter::Held(_) => "data-held",
-            Matter::Foreign => "foreign-instance",
+            Matter::Foreign | Matter::ForeignMaster => "foreign-instance",
         }
     }
 
@@ -64,6 +73,11 @@ impl Remark {
             Matter::Parked(Some(better)) => format!("{server} takes no writes: {better} holds more"),
             Matter::Held(row) => format!("{server} is left alone: {}", row.text()),
             Matter::Foreign => format!("{server} is left alone: {}", AttachRow::Foreign.text()),
+            Matter::ForeignMaster => {
+                format!(
+                    "{server} is in the master's place, and nothing shows that it is of this group: nobody is told to follow it"
+                )
+            }
         }
     }
 
@@ -87,6 +101,10 @@ impl Remark {
             Matter::Foreign => {
                 "move that server to another address, and start the group's own one there".to_owned()
             }
+            Matter::ForeignMaster => format!(
+                "if it holds the group's data: SENTINEL ACCEPT-LOSS {master}; else move it to another address, and start the group's own \
+                 server there"
+            ),
         }
     }
 }

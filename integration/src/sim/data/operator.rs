@@ -68,6 +68,8 @@ impl World {
         let decides = match returned(node) {
             Some((Return::Ask, row)) => Some(row),
             Some((Return::Replace, row @ ReturnRow::ForeignReplaced)) => is_disputed().then_some(row),
+            // Its replicas have copied it, so it stays; that it is of the group nobody has seen.
+            Some((Return::Keep, row)) => self.is_told_of(node, master).then_some(row),
             _ => None,
         };
         if let Some(row) = decides {
@@ -76,6 +78,18 @@ impl World {
             self.others_given_up(master);
             self.accept_loss(node, master);
         }
+    }
+
+    /// Whether `why` says that a server is somebody else's.
+    fn is_told_of(&self, node: usize, server: usize) -> bool {
+        let of = &self.nodes[node];
+        let (now, wall) = (of.mono(self.now), of.wall(self.now));
+        let explained = of
+            .memory
+            .as_ref()
+            .and_then(|m| m.groups.explain(&self.master, now, wall));
+        let mut remarks = explained.into_iter().flat_map(|explained| explained.remarks);
+        remarks.any(|r| r.server == self.servers.list[server].address && r.name() == "foreign-instance")
     }
 
     /// What a node knows while no plan is open.
