@@ -12,6 +12,7 @@ use sentinel_proto::types::HostPort;
 use super::types::{NoChoice, Operation, Wish};
 use super::work::{Scene, wake_at};
 use crate::data::{Relation, Shown};
+use crate::groups::choice::FRESH_REPORT_MS;
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
 use crate::lineage::Kinship;
@@ -20,9 +21,7 @@ use crate::select::tolerated_link_down_ms;
 use crate::time::MonoTime;
 
 /// Answers are waited for this long.
-const PATIENCE_MS: u64 = 200;
-/// Answers count as fresh for this long.
-const FRESH_MS: u64 = 300;
+pub(super) const ANSWERS_WITHIN_MS: u64 = 200;
 /// Clients that may wait for one group.
 const MAX_QUESTIONS: usize = 16;
 
@@ -46,9 +45,9 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return false;
         };
-        let fresh = |inquiry: &&Inquiry| scene.now.ms_since(inquiry.since) <= FRESH_MS;
+        let fresh = |inquiry: &&Inquiry| scene.now.ms_since(inquiry.since) <= FRESH_REPORT_MS;
         if let Some(inquiry) = soft.work.inquiry.as_ref().filter(fresh) {
-            let until = inquiry.since.plus(PATIENCE_MS);
+            let until = inquiry.since.plus(ANSWERS_WITHIN_MS);
             let ready = inquiry.waiting.is_empty() || scene.now >= until;
             if !ready {
                 wake_at(soft, until);
@@ -74,7 +73,7 @@ impl GroupsCore {
                 waiting,
             });
             if !ready {
-                wake_at(soft, scene.now.plus(PATIENCE_MS));
+                wake_at(soft, scene.now.plus(ANSWERS_WITHIN_MS));
             }
         }
         ready

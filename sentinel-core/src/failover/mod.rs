@@ -61,6 +61,7 @@ pub(crate) use held::left_alone;
 pub use types::{
     Crash, Guard, NoChoice, Operation, OperationResult, PERMITS_LAST_MS, PlanMark, Remembered, Wish,
 };
+pub use work::Reconf;
 pub(crate) use work::Work;
 
 #[cfg(test)]

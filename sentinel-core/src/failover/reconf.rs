@@ -412,7 +412,7 @@ impl GroupsCore {
         if in_plan && repair.stage.is_none() {
             repair.stage = Some(Reconf::Sent);
             repair.sent_at = scene.now;
-            effects.push(soft.work.flag(scene.name, replica, "reconf_sent"));
+            effects.push(soft.work.flag(scene.name, replica, Reconf::Sent));
         }
         let instance = InstanceRef::replica(replica, scene.name, &scene.group.address);
         effects.push(GroupsEffect::Event(Event::about(name, &instance)));
@@ -441,17 +441,17 @@ fn announce(
     let mut said = Vec::new();
     if repair.stage == Some(Reconf::Sent) && matches!(need, Need::Patience | Need::Nothing) {
         repair.stage = Some(Reconf::InProgress);
-        said.push((EventName::SlaveReconfInprog, "reconf_inprog"));
+        said.push((EventName::SlaveReconfInprog, Reconf::InProgress));
     }
     if repair.stage == Some(Reconf::InProgress) && need == Need::Nothing {
         repair.stage = Some(Reconf::Done);
-        said.push((EventName::SlaveReconfDone, "reconf_done"));
+        said.push((EventName::SlaveReconfDone, Reconf::Done));
     }
     let stuck = matches!(repair.stage, Some(Reconf::Sent | Reconf::InProgress))
         && scene.now.ms_since(repair.sent_at) > patience_ms;
     if stuck {
         repair.stage = Some(Reconf::Done);
-        said.push((EventName::SlaveReconfSentTimeout, "reconf_done"));
+        said.push((EventName::SlaveReconfSentTimeout, Reconf::Done));
     }
     let instance = InstanceRef::replica(replica, scene.name, &scene.group.address);
     for (name, flag) in said {

@@ -61,7 +61,7 @@ struct World {
     commits: bool,
     crashed: Option<Crash>,
     /// Reconf flags shown now.
-    flags: BTreeMap<HostPort, &'static str>,
+    flags: BTreeMap<HostPort, super::Reconf>,
     /// What clients were told.
     answers: BTreeMap<u64, Result<HostPort, NoChoice>>,
     /// Told to the core one after the other: what an effect leads to comes after the other effects of its step.

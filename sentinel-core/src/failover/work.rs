@@ -84,7 +84,7 @@ impl Work {
     }
 
     /// Shows a reconf flag at a replica.
-    pub(super) fn flag(&mut self, name: &MasterName, replica: &HostPort, flag: &'static str) -> GroupsEffect {
+    pub(super) fn flag(&mut self, name: &MasterName, replica: &HostPort, flag: Reconf) -> GroupsEffect {
         self.flagged.insert(replica.clone());
         GroupsEffect::ReplicaFlag(name.clone(), replica.clone(), Some(flag))
     }
@@ -111,9 +111,12 @@ pub(super) struct Repair {
 
 /// Sentinel's reconf flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reconf {
+pub enum Reconf {
+    /// `reconf_sent`: it was told to follow the new master.
     Sent,
+    /// `reconf_inprog`: it does.
     InProgress,
+    /// `reconf_done`: its link is up, or it is not waited for any more.
     Done,
 }
 

@@ -11,7 +11,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
-use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish, Work};
+use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Reconf, Wish, Work};
 use crate::instance::{InstanceFacts, Instances};
 use crate::monitor::{Attention, Listing};
 use crate::odown::Opinions;
@@ -124,7 +124,7 @@ pub enum GroupsEffect {
         guard: Guard,
     },
     /// `reconf_sent`, `reconf_inprog`, `reconf_done` of a replica; `None` = none.
-    ReplicaFlag(MasterName, HostPort, Option<&'static str>),
+    ReplicaFlag(MasterName, HostPort, Option<Reconf>),
     /// The answer to [`GroupsInput::Ask`].
     Answer {
         /// Its number.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use actix::Message;
+use sentinel_core::failover::Reconf;
 use sentinel_core::groups::{GroupsInput, Times};
 use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
 use sentinel_core::replicated::State;
@@ -29,7 +30,7 @@ pub struct Assign {
 /// From the quorum actor by way of the supervisor: a reconf flag to show, `None` = none.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ShowFlag(pub Option<&'static str>);
+pub struct ShowFlag(pub Option<Reconf>);
 
 /// From the supervisor: publish this hello on the instance.
 #[derive(Debug, Clone, Message)]
@@ -85,7 +86,7 @@ pub enum ToSupervisor {
         everywhere: bool,
     },
     /// Show a reconf flag at a replica.
-    ReplicaFlag(MasterName, HostPort, Option<&'static str>),
+    ReplicaFlag(MasterName, HostPort, Option<Reconf>),
 }
 
 /// Where events go: published to subscribers and logged, in order. Never blocks.

@@ -11,6 +11,7 @@ use actix::fut::ActorFuture;
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Recipient, WrapFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
+use sentinel_core::failover::Reconf;
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::monitor::{Attention, LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_proto::{EvidenceClass, MasterName};
@@ -54,7 +55,7 @@ pub struct Monitor {
     ports: Arc<MonitorPorts>,
     cell: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
-    flag: Option<&'static str>,
+    flag: Option<Reconf>,
     listed: Option<Listing>,
     unsent: bool,
     emptied: bool,
@@ -320,7 +321,7 @@ impl Handler<Stop> for Monitor {
 #[must_use]
 pub fn instance_view(
     core: &MonitorCore,
-    reconf_flag: Option<&'static str>,
+    reconf_flag: Option<Reconf>,
     last_answer: &Arc<LastAnswer>,
 ) -> InstanceView {
     let facts = core.facts();

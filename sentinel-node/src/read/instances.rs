@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
+use sentinel_core::failover::Reconf;
 use sentinel_core::replicated::{Group, Phase, State};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole as WireRole;
@@ -233,9 +234,9 @@ impl<'a> Reader<'a> {
         );
         let reconf = view.and_then(|view| view.reconf_flag);
         summary.flags.promoted = self.promotes(group, address);
-        summary.flags.reconf_sent = reconf == Some("reconf_sent");
-        summary.flags.reconf_inprog = reconf == Some("reconf_inprog");
-        summary.flags.reconf_done = reconf == Some("reconf_done");
+        summary.flags.reconf_sent = reconf == Some(Reconf::Sent);
+        summary.flags.reconf_inprog = reconf == Some(Reconf::InProgress);
+        summary.flags.reconf_done = reconf == Some(Reconf::Done);
         let (role_reported, role_reported_ms) = self.role(view, WireRole::Replica);
         ReplicaDescription {
             summary,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use sentinel_core::failover::Reconf;
 use sentinel_core::groups::{Chronicle, Executing};
 pub use sentinel_core::instance::ReportedRole;
 use sentinel_core::membership::MembersShown;
@@ -240,7 +241,7 @@ pub struct InstanceView {
     /// Told to kill its script (`script_kill_sent`).
     pub script_kill_sent: bool,
     /// Replica: `reconf_sent`, `reconf_inprog` or `reconf_done`, while a plan runs; executor only.
-    pub reconf_flag: Option<&'static str>,
+    pub reconf_flag: Option<Reconf>,
 }
 
 impl InstanceView {

@@ -93,8 +93,6 @@ catalogue! {
     SentinelAddressSwitch = "+sentinel-address-switch" Notice,
     /// The same, in other groups.
     SentinelAddressUpdate = "+sentinel-address-update" Notice,
-    /// Another sentinel claims this one's address.
-    SentinelInvalidAddr = "+sentinel-invalid-addr" Notice,
     /// The run id changed.
     Reboot = "+reboot" Notice,
     /// The reported role changed to the committed one.
@@ -145,8 +143,6 @@ catalogue! {
     SlaveReconfDone = "+slave-reconf-done" Notice,
     /// It did not follow in time.
     SlaveReconfSentTimeout = "-slave-reconf-sent-timeout" Notice,
-    /// Told once more at the end of the attempt.
-    SlaveReconfSentBe = "+slave-reconf-sent-be" Notice,
     /// The attempt ended by its time limit.
     FailoverEndForTimeout = "+failover-end-for-timeout" Warning,
     /// The attempt ended.
