@@ -89,8 +89,8 @@ const QUIET_MS: u64 = 3_000;
 pub const GONE_MS: u64 = 30_000;
 /// So long without a raft_leader, while a majority is connected, a half-made group is left: elections need no second.
 const STUCK_MS: u64 = 60_000;
-/// A node looks at least this often.
-const LOOKS_MS: u64 = 1_000;
+/// Who has not looked for so long does not know that it was quiet meanwhile, and begins to wait anew.
+pub const LOOKS_MS: u64 = 1_000;
 /// A raft_leader that was not heard for this long is none.
 const NO_LEADER_MS: u64 = 4_000;
 /// The raft_leader of a dissolved group waits this long for the others to have the entry.

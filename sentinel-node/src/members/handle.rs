@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle};
-use sentinel_core::membership::Removal;
+use sentinel_core::membership::{Input, MembershipCore, Removal, Word};
 use sentinel_core::replicated::{Command, Signature, State};
 use sentinel_proto::SentinelId;
 use sentinel_proto::peer::SIGNATURES_SINCE;
@@ -28,6 +28,23 @@ pub(super) enum Ask {
     Found,
     /// `SENTINEL RAFT REMOVE`: what it would do, and the membership it is judged by.
     Removal(SentinelId, oneshot::Sender<Result<(Removal, u64), String>>),
+}
+
+impl Ask {
+    /// Runs in the task. Returns what the core is to be told because of it.
+    pub(super) fn put_to(self, core: &MembershipCore) -> Option<Input> {
+        match self {
+            Self::Found => Some(Input::Word(Word::Found)),
+            Self::Removal(myid, answer) => {
+                let judged = core
+                    .removal(&myid)
+                    .map(|removal| (removal, core.raft().config.index));
+                // Whoever asked may have given up.
+                let _ = answer.send(judged.map_err(|why| why.to_string()));
+                None
+            }
+        }
+    }
 }
 
 /// What commands reach the task with. Cheap to clone.

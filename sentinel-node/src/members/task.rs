@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
 use sentinel_core::membership::{
-    ConfigChange, Effect, FoundedBy, Input, MembershipCore, Own, TICK_MS, Topic, Word,
+    ConfigChange, Effect, FoundedBy, Input, LOOKS_MS, MembershipCore, Own, TICK_MS, Topic,
 };
 use sentinel_core::names::Names;
 use sentinel_core::replicated::founding::{founded, refounded};
@@ -20,7 +20,7 @@ use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::handle::{Ask, MembersHandle};
+use super::handle::MembersHandle;
 use super::inputs::{Inputs, News, Received};
 use super::proposing::{PROPOSE_WITHIN, propose_all};
 use super::{facts, roll};
@@ -45,6 +45,8 @@ const LINES_FACT: &str = "lines-gid";
 const LOOK_SHARE: u64 = 20;
 /// ... but the next look, or tick, comes within this: what is slow because the machine is busy would else be waited for.
 const LONGEST_REST_MS: u64 = 1_000;
+/// ... and within this while a name waits to be settled: the quiet that it waits for counts only between looks.
+const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
 /// Own addresses that are remembered.
 const MAX_ADDRESSES: usize = 64;
 
@@ -196,9 +198,9 @@ impl Task {
                     let began = self.parts.clock.mono();
                     self.on_tick();
                     let took_ms = self.parts.clock.mono().ms_since(began);
-                    let rest_ms = took_ms.saturating_mul(LOOK_SHARE).max(self.rest_ms());
-                    let rest_ms = rest_ms.clamp(TICK_MS, LONGEST_REST_MS);
-                    tick.reset_after(Duration::from_millis(rest_ms));
+                    let state = &self.core.raft().state;
+                    let names = (state.groups.len(), state.membership.settled.len());
+                    tick.reset_after(Duration::from_millis(rest_between_ticks_ms(names, took_ms)));
                 }
             }
             if received.overflowed.swap(false, Ordering::AcqRel) {
@@ -206,19 +208,6 @@ impl Task {
                 tracing::warn!("too much news of other sentinels at once: connecting to them anew");
                 self.parts.peers.close_all("too much news at once");
             }
-        }
-    }
-
-    /// A look costs some 3 us for each name: no more than a hundredth of the CPU goes into looking, and a quarter of that once
-    /// the group acts on all of them.
-    fn rest_ms(&self) -> u64 {
-        let state = &self.core.raft().state;
-        let is_settled = state.membership.settled.len() >= state.groups.len();
-        let names = u64::try_from(state.groups.len()).unwrap_or(LONGEST_REST_MS);
-        if is_settled {
-            names.saturating_mul(2)
-        } else {
-            names / 2
         }
     }
 
@@ -243,12 +232,10 @@ impl Task {
                     self.look_at_address();
                 }
             }
-            News::Ask(Ask::Found) => self.step(Input::Word(Word::Found)),
-            News::Ask(Ask::Removal(myid, answer)) => {
-                let index = self.core.raft().config.index;
-                let judged = self.core.removal(&myid).map(|removal| (removal, index));
-                // Whoever asked may have given up.
-                let _ = answer.send(judged.map_err(|why| why.to_string()));
+            News::Ask(ask) => {
+                if let Some(input) = ask.put_to(&self.core) {
+                    self.step(input);
+                }
             }
         }
     }
@@ -532,6 +519,18 @@ impl Task {
     }
 }
 
+/// A tick costs some 3 us for each name: no more than a hundredth of the CPU goes into them, and a quarter of that once the group acts on
+/// all names.
+fn rest_between_ticks_ms((names, settled): (usize, usize), took_ms: u64) -> u64 {
+    let count = u64::try_from(names).unwrap_or(u64::MAX);
+    let (by_names_ms, longest_ms) = match settled >= names {
+        true => (count.saturating_mul(2), LONGEST_REST_MS),
+        false => (count / 2, LONGEST_UNSETTLED_REST_MS),
+    };
+    let rest_ms = took_ms.saturating_mul(LOOK_SHARE).max(by_names_ms);
+    rest_ms.clamp(TICK_MS, longest_ms)
+}
+
 fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts> {
     facts::raft_facts(
         &raft.status(),
@@ -552,4 +551,17 @@ fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
         return Err("a name is settled in the log".to_owned());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn however_many_names_wait_to_be_settled_their_quiet_adds_up() {
+        for (names, took_ms) in [(1, 0), (2_000, 6), (500, 60), (2_000, 400)] {
+            let period_ms = took_ms + rest_between_ticks_ms((names, names - 1), took_ms);
+            assert!(period_ms < LOOKS_MS, "{names} names: {period_ms} ms");
+        }
+    }
 }
