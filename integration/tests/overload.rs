@@ -4,9 +4,16 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use integration::bench::scale::{Crowd, crowd};
+use integration::harness::http::get;
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::{ms_since, now, pause_ms};
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions, limit_ms, scenario};
 
 const DOWN_AFTER_MS: u64 = 2_000;
+const PATIENCE: Duration = Duration::from_secs(40);
 
 #[test]
 fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
@@ -24,5 +31,60 @@ fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
     assert!(
         replaced_ms <= (DOWN_AFTER_MS + 2_000) as f64,
         "{replaced_ms:.0} ms"
+    );
+}
+
+/// Lets the sentinels run for a sixth of the time, as a CPU limit does, until `is_done`.
+fn starve(cluster: &mut Cluster, what: &str, is_done: impl Fn(&Cluster) -> Result<bool>) -> Result<()> {
+    wait_for(what, PATIENCE, || {
+        cluster
+            .nodes
+            .iter_mut()
+            .try_for_each(|node| node.process()?.freeze())?;
+        pause_ms(125);
+        cluster
+            .nodes
+            .iter_mut()
+            .try_for_each(|node| node.process()?.thaw())?;
+        pause_ms(25);
+        ensure!(is_done(cluster)?, "not yet");
+        Ok(())
+    })
+}
+
+fn all_logged(cluster: &Cluster, event: &str) -> Result<bool> {
+    let counts = cluster.nodes.iter().map(|node| node.log_count(event));
+    Ok(counts.collect::<Result<Vec<_>>>()?.iter().all(|count| *count > 0))
+}
+
+#[test]
+fn a_starved_sentinel_says_so_and_replaces_a_dead_master_in_twice_the_time() {
+    scenario(
+        "a_starved_sentinel_says_so_and_replaces_a_dead_master_in_twice_the_time",
+        ClusterOptions::down_after(DOWN_AFTER_MS),
+        |cluster| {
+            cluster.wait_ready()?;
+            let master = cluster.master_port()?;
+            starve(cluster, "+overload", |cluster| all_logged(cluster, "+overload"))?;
+            ensure!(cluster.master_port()? == master, "a healthy master was replaced");
+            let admin = cluster.node(0)?.admin_port();
+            let (_, metrics) = get(admin, "/metrics")?;
+            ensure!(metrics.contains("\nsentinel_overloaded 1"), "{metrics}");
+            let (_, why) = get(admin, &format!("/v1/masters/{GROUP}/why"))?;
+            ensure!(why.contains("too little CPU"), "{why}");
+
+            let since = now();
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            starve(cluster, "a switch", |cluster| {
+                all_logged(cluster, "+switch-master")
+            })?;
+            let replaced_ms = ms_since(since);
+            println!("replaced after {replaced_ms:.0} ms");
+            ensure!(
+                replaced_ms <= limit_ms(2.0 * DOWN_AFTER_MS as f64),
+                "{replaced_ms:.0} ms"
+            );
+            Ok(())
+        },
     );
 }

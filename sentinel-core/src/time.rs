@@ -21,3 +21,9 @@ impl MonoTime {
         self.0.saturating_sub(earlier.0)
     }
 }
+
+/// One of `slots`, always the same for a name: what is done for many groups is not done for all at one moment.
+pub(crate) fn spread(name: &sentinel_proto::MasterName, slots: u64) -> u64 {
+    let mix = |sum: u64, byte: u8| sum.wrapping_mul(31).wrapping_add(u64::from(byte));
+    name.as_str().bytes().fold(7, mix).checked_rem(slots).unwrap_or(0)
+}

@@ -11,9 +11,23 @@ use smol_str::SmolStr;
 use crate::literal::literal_ip;
 
 /// The name of a monitored master, as written in `sentinel monitor`. Case-sensitive, never empty. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct MasterName(SmolStr);
+
+/// As that of texts. Names are the keys of most maps, and short: a call of `memcmp` for each comparison was a twentieth of all CPU.
+impl Ord for MasterName {
+    #[inline]
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        self.0.bytes().cmp(other.0.bytes())
+    }
+}
+
+impl PartialOrd for MasterName {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// Why a text is not a usable name, identity or address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

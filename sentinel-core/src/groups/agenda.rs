@@ -7,12 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::types::MasterName;
 
-use crate::time::MonoTime;
+use crate::monitor::CROWD;
+use crate::time::{MonoTime, spread};
 
 /// Without any news a group is looked at this often, in milliseconds. Whatever is due before that asks for it.
 const CALM_MS: u64 = 3_000;
 /// ... and up to so much more often, so that groups that once were looked at together are not for ever.
 const SPREAD_MS: u64 = 600;
+/// In a crowd, at times at which replicas are probed anyway.
+const GRID_MS: u64 = 50;
 
 /// At most one time for each group.
 #[derive(Debug, Default)]
@@ -24,7 +27,11 @@ pub(crate) struct Agenda {
 impl Agenda {
     /// The group was looked at: next at `at`, if that is before its turn comes anyway.
     pub(crate) fn looked_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
-        let turn = now.plus(CALM_MS.saturating_sub(spread_ms(name)));
+        let turn = now.plus(CALM_MS.saturating_sub(spread(name, SPREAD_MS)));
+        let turn = match self.by_name.len() > CROWD {
+            true => MonoTime(turn.0.saturating_sub(turn.0 % GRID_MS)),
+            false => turn,
+        };
         let at = at.map_or(turn, |at| at.min(turn));
         let before = self.by_name.get_mut(name);
         if let Some(before) = before {
@@ -56,11 +63,6 @@ impl Agenda {
         let due = self.due.iter().take_while(|(at, _)| *at <= now);
         due.map(|(_, name)| name.clone()).collect()
     }
-}
-
-fn spread_ms(name: &MasterName) -> u64 {
-    let mix = |sum: u64, byte: u8| sum.wrapping_mul(31).wrapping_add(u64::from(byte));
-    name.as_str().bytes().fold(7, mix) % SPREAD_MS
 }
 
 #[cfg(test)]

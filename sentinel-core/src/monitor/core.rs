@@ -394,22 +394,15 @@ impl MonitorCore {
             });
         }
         if self.schedule.next_info <= now {
-            let due = self
-                .info_at
-                .is_none_or(|at| now.ms_since(at) >= self.conditions().periods.info_ms);
             let stranger = self.facts.origin.is_none();
             // Whether somebody writes to a replica that became a master decides what may be done about it.
             let is_turned = self.assignment.role == ReportedRole::Replica
                 && self.facts.role() == Some(ReportedRole::Master);
             let full =
-                due || self.wants_all || stranger || is_turned || self.is_new_master() || !self.watching();
-            self.schedule.next_info = now.plus(self.info_period_ms());
+                self.is_all_due(now) || self.wants_all || stranger || is_turned || self.is_new_master();
+            self.schedule.next_info = self.next_info(now);
             effects.push(MonitorEffect::SendInfo { full });
         }
-    }
-
-    fn watching(&self) -> bool {
-        self.is_attentive() || self.role_refused
     }
 
     /// A probe that is unanswered for this long makes the instance suspect.

@@ -5,7 +5,7 @@ use sentinel_proto::info::ReportedRole;
 use super::core::MonitorCore;
 use super::types::{Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
 use crate::instance::{ReplicationLink, Report};
-use crate::time::MonoTime;
+use crate::time::{MonoTime, spread};
 
 /// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
 const INFO_WATCH_PERIOD_MS: u64 = 1_000;
@@ -14,6 +14,12 @@ const INFO_WATCH_PERIOD_MS: u64 = 1_000;
 const MIN_GRID_MS: u64 = 5;
 /// ... and no more.
 const MAX_GRID_MS: u64 = 50;
+
+/// More groups than this are a crowd: enough to have some in each slot of the grid.
+pub const CROWD: usize = 32;
+
+/// An overloaded node asks a healthy instance for all of INFO once in so many of its usual periods.
+const SPARING_INFO_PERIODS: u64 = 6;
 
 /// A healthy instance is asked for its role this often at most: it is no news that nothing changed. Somewhat less than the second
 /// between two probes of a replica, which would else wait for the one after.
@@ -46,8 +52,11 @@ pub struct Conditions {
     /// In TILT nothing becomes, or ceases to be, subjectively down.
     pub in_tilt: bool,
     /// This node has too much to do ([`crate::overload`]): masters that are well are probed half as often, but
-    /// once a second, and INFO is asked for half as often.
+    /// once a second, and at half as many moments; INFO is asked for half as often, and all of it only once a minute.
     pub is_overloaded: bool,
+    /// It watches so many groups ([`CROWD`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
+    /// goes with a probe.
+    pub is_crowded: bool,
 }
 
 impl MonitorCore {
@@ -96,11 +105,47 @@ impl MonitorCore {
     /// When to probe after a probe at `now`. A process that is woken for many instances at once has much less to do than one
     /// that is woken for each: so probes are sent at times that many have in common, and never later than the period says.
     pub(super) fn next_probe(&self, now: MonoTime) -> MonoTime {
+        self.slot_until(now.plus(self.period_ms())).max(now.plus(1))
+    }
+
+    /// When to ask for INFO after it was asked for at `now`.
+    pub(super) fn next_info(&self, now: MonoTime) -> MonoTime {
+        let at = now.plus(self.info_period_ms());
+        let with_a_probe = Some(self.slot_until(at)).filter(|slot| self.has_a_slot() && *slot > now);
+        with_a_probe.unwrap_or(at)
+    }
+
+    fn has_a_slot(&self) -> bool {
+        self.conditions().is_crowded && !self.is_attentive()
+    }
+
+    /// The last time up to `at` at which this instance may be probed.
+    fn slot_until(&self, at: MonoTime) -> MonoTime {
         let period = self.period_ms();
-        let grid = (period / 8).clamp(MIN_GRID_MS, MAX_GRID_MS);
-        let at = now.plus(period);
-        let on_grid = MonoTime(at.0.saturating_sub(at.0.checked_rem(grid).unwrap_or(0)));
-        on_grid.max(now.plus(1))
+        let grid = match self.conditions().is_overloaded {
+            true => (period / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
+            false => (period / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
+        };
+        let slots = period
+            .checked_div(grid)
+            .filter(|_| self.has_a_slot())
+            .unwrap_or(1)
+            .max(1);
+        let phase = spread(&self.assignment.master, slots).saturating_mul(grid);
+        let beyond = at.0.saturating_sub(phase).checked_rem(slots.saturating_mul(grid));
+        MonoTime(at.0.saturating_sub(beyond.unwrap_or(0)))
+    }
+
+    /// Whether time alone asks for all sections of INFO.
+    pub(super) fn is_all_due(&self, now: MonoTime) -> bool {
+        let is_watched = self.is_attentive() || self.role_refused;
+        let periods = match (self.conditions().is_overloaded, is_watched) {
+            (_, true) => 1,
+            (true, false) => SPARING_INFO_PERIODS,
+            (false, false) => return true,
+        };
+        let period_ms = self.conditions().periods.info_ms.saturating_mul(periods);
+        self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
     }
 
     /// Whether a probe is to ask for the role.

@@ -119,7 +119,7 @@ impl World {
             MonitorEffect::SendProbe { generation, .. } => {
                 self.probes += 1;
                 let ping = match self.mode {
-                    Mode::Fine => Ok("PONG".to_owned()),
+                    Mode::Fine => Ok("PONG".into()),
                     Mode::Says(text) => Err(text.to_owned()),
                     Mode::Stopped | Mode::Dead | Mode::Denies | Mode::Barred => return,
                     Mode::HangsUp => {
@@ -646,4 +646,33 @@ fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_it
     let (seldom, later) = probes_in_two_seconds(true);
     assert!(seldom * 2 <= often + 1 && seldom >= 5, "{seldom} of {often}");
     assert!(soon <= 1_300 && later <= 1_500, "{soon} ms, {later} ms");
+}
+
+#[test]
+fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
+    let mut first_slots = std::collections::BTreeSet::new();
+    for n in 0..100 {
+        let mut assignment = assignment(2_400);
+        assignment.master = sentinel_proto::MasterName::new(format!("m{n}")).unwrap();
+        assignment.conditions.is_crowded = true;
+        let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
+        core.role_refused = true;
+        let first = core.next_probe(START);
+        assert!(first.ms_since(START) <= 400 && first.0 % 50 == 0, "{first:?}");
+        assert_eq!(core.next_probe(first.plus(3)), first.plus(400), "woken late");
+        assert_eq!(core.next_info(first.plus(3)), first.plus(800));
+        first_slots.insert(first);
+    }
+    assert_eq!(first_slots.len(), 8);
+}
+
+#[test]
+fn an_overloaded_node_asks_for_all_of_info_once_a_minute() {
+    let mut world = World::new(assignment(1_200));
+    world.run(1_200);
+    let told = world.core.info_at().unwrap();
+    assert!(world.core.is_all_due(told.plus(10_000)));
+    world.under(|node| node.is_overloaded = true);
+    assert!(!world.core.is_all_due(told.plus(40_000)));
+    assert!(world.core.is_all_due(told.plus(60_000)));
 }

@@ -1,5 +1,6 @@
 //! Inputs and effects of a monitor.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -117,7 +118,7 @@ impl LinkFailure {
 }
 
 /// Answer to PING: `Ok` = the status text, `Err` = the error text with its code first.
-pub type PingAnswer = Result<String, String>;
+pub type PingAnswer = Result<Cow<'static, str>, String>;
 
 /// Answer to ROLE.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish};
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
-use sentinel_core::monitor::Conditions;
+use sentinel_core::monitor::{Attention, CROWD, Conditions};
 use sentinel_core::overload::Load;
 use sentinel_core::replicated::Command;
 use sentinel_core::time::MonoTime;
@@ -74,6 +74,8 @@ pub struct Quorum {
     conditions: Conditions,
     /// Those that the monitors know.
     told: Conditions,
+    /// How closely they are to look at groups, where that did not fit into the supervisor's mailbox.
+    untold: BTreeMap<MasterName, Attention>,
     load: Load,
     /// Clients that wait for whether somebody could be promoted.
     asked: BTreeMap<u64, oneshot::Sender<Result<HostPort, NoChoice>>>,
@@ -96,6 +98,7 @@ impl Quorum {
             hosts: Hosts::default(),
             conditions: Conditions::default(),
             told: Conditions::default(),
+            untold: BTreeMap::new(),
             load: Load::default(),
             asked: BTreeMap::new(),
             questions: 0,
@@ -111,15 +114,26 @@ impl Quorum {
         for effect in effects {
             self.run(effect, &mut changed, ctx);
         }
-        // After a full mailbox again with the next input.
-        if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
-            self.told = self.conditions;
-        }
+        self.tell_monitors();
         if !changed.is_empty() || self.core.groups().len() != self.shown {
             self.publish(&changed);
         }
         self.timer
             .arm(ctx, now, Some(self.core.poll_timeout(now)), Self::wake);
+    }
+
+    /// After a full mailbox again with the next input: the core says each change once.
+    fn tell_monitors(&mut self) {
+        self.conditions.is_crowded = self.core.groups().len() > CROWD;
+        if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
+            self.told = self.conditions;
+        }
+        while let Some((master, attention)) = self.untold.pop_first() {
+            if !self.tell_supervisor(ToSupervisor::Attention(master.clone(), attention)) {
+                self.untold.insert(master, attention);
+                return;
+            }
+        }
     }
 
     fn wake(&mut self, ctx: &mut Context<Self>) {
@@ -154,7 +168,7 @@ impl Quorum {
                 self.view.confirmed.store(Arc::new(confirmed));
             }
             GroupsEffect::Attention(master, attention) => {
-                self.tell_supervisor(ToSupervisor::Attention(master, attention));
+                self.untold.insert(master, attention);
             }
             GroupsEffect::ReplicaFlag(master, replica, flag) => {
                 self.tell_supervisor(ToSupervisor::ReplicaFlag(master, replica, flag));

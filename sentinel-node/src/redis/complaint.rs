@@ -91,7 +91,7 @@ mod tests {
             Some("answers PING with an error: MISCONF cannot save")
         );
         assert_eq!(complaint.of_ping(&misconf), None);
-        assert_eq!(complaint.of_ping(&Ok("PONG".to_owned())), None);
+        assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
         assert!(complaint.of_ping(&misconf).is_some());
     }
 
@@ -106,7 +106,7 @@ mod tests {
                 "does not take 'sentinel auth-pass', and is watched without: ERR AUTH <password> called without any password"
             )
         );
-        assert_eq!(complaint.of_ping(&Ok("PONG".to_owned())), None);
+        assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
         assert_eq!(complaint.of_login(refused()), None);
         assert_eq!(complaint.of_login(None), None);
         assert!(complaint.of_login(refused()).is_some());

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use sentinel_core::monitor::LinkFailure;
 use sentinel_proto::resp::{Frame, FrameDecoder, Limits, ProtocolError, encode_command};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
@@ -37,6 +37,7 @@ thread_local! {
     static READ: RefCell<[u8; ROOM]> = const { RefCell::new([0; ROOM]) };
 }
 
+const PONG: &[u8] = b"+PONG\r\n";
 /// How a push on the channel of hellos begins.
 const HELLO: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
 /// Digits of the longest length, and its end.
@@ -135,19 +136,29 @@ impl Dialogue {
                 self.incoming.bytes = BytesMut::new();
             }
             match ready!(self.poll_read(cx)) {
-                Ok(0) => return Poll::Ready(Err(closed(io::ErrorKind::UnexpectedEof.into()))),
-                Ok(_) => {}
+                Ok(true) => {
+                    return Poll::Ready(Ok(Incoming::Reply(Frame::Simple(Bytes::from_static(b"PONG")))));
+                }
+                Ok(false) => {}
                 Err(error) => return Poll::Ready(Err(closed(error))),
             }
         }
     }
 
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    /// Returns whether the next thing is a PONG. That is most of what ever comes, and is copied nowhere.
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         READ.with_borrow_mut(|room| {
             let mut room = ReadBuf::new(room);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room))?;
-            self.incoming.bytes.extend_from_slice(room.filled());
-            Poll::Ready(Ok(room.filled().len()))
+            let read = room.filled();
+            if read.is_empty() {
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+            let after_pong = read
+                .strip_prefix(PONG)
+                .filter(|_| self.incoming.is_between_values());
+            self.incoming.bytes.extend_from_slice(after_pong.unwrap_or(read));
+            Poll::Ready(Ok(after_pong.is_some()))
         })
     }
 
@@ -170,6 +181,10 @@ impl Dialogue {
 }
 
 impl Inbox {
+    fn is_between_values(&self) -> bool {
+        self.bytes.is_empty() && !self.inside && self.skip == 0
+    }
+
     fn take(&mut self) -> Result<Option<Incoming>, ProtocolError> {
         loop {
             let dropped = self.skip.min(self.bytes.len());

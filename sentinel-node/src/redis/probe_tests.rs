@@ -136,7 +136,7 @@ impl World {
     /// Nothing but this probe reaches the server.
     async fn is_not_asked(&mut self, peer: &mut Peer) {
         for _ in 0..2 {
-            assert_eq!(self.probe(peer, "+PONG\r\n").await, Ok("PONG".to_owned()));
+            assert_eq!(self.probe(peer, "+PONG\r\n").await, Ok("PONG".into()));
         }
     }
 
@@ -172,7 +172,7 @@ async fn a_probe_waits_for_the_answer_to_info_and_a_hello_goes_over_the_same_con
     }
     peer.say("-NOPERM no channel\r\n").await;
     peer.say(&format!("+PONG\r\n{ROLE}")).await;
-    assert_eq!(world.probed().await.0, Ok("PONG".to_owned()));
+    assert_eq!(world.probed().await.0, Ok("PONG".into()));
     match world.reports.news().await {
         HelloNews::Published { result, .. } => {
             assert_eq!(result, PublishResult::Refused("NOPERM no channel".to_owned()));
@@ -204,7 +204,7 @@ async fn hellos_come_between_the_replies_and_are_none() {
     peer.say(&("+PONG\r\n".to_owned() + &pushed("c") + ROLE + &pushed("d")))
         .await;
     let (ping, role) = world.probed().await;
-    assert_eq!(ping, Ok("PONG".to_owned()));
+    assert_eq!(ping, Ok("PONG".into()));
     assert!(matches!(
         role,
         RoleAnswer::Role(RoleReport::Master { offset: 7, .. })
@@ -246,7 +246,7 @@ async fn a_probe_waits_for_the_answer_to_role_and_errors_are_handed_on() {
         assert_eq!(answered.1, expected, "{role}");
         match ping.strip_prefix('-') {
             Some(error) => assert_eq!(answered.0, Err(error.trim_end().to_owned())),
-            None => assert_eq!(answered.0, Ok("PONG".to_owned())),
+            None => assert_eq!(answered.0, Ok("PONG".into())),
         }
         // Between the first two: HELLO, which this server does not know.
         if ping == "+PONG\r\n" {
@@ -301,7 +301,7 @@ async fn where_the_subscription_is_refused_the_connection_goes_back_to_resp2() {
     world.ask_probe(false).await;
     peer.expect(&["PING"]).await;
     peer.say("*2\r\n$5\r\nproto\r\n:2\r\n+PONG\r\n").await;
-    assert_eq!(world.probed().await.0, Ok("PONG".to_owned()));
+    assert_eq!(world.probed().await.0, Ok("PONG".into()));
     world.until(Hearing::NoSubscription).await;
     world.is_not_asked(&mut peer).await;
 }

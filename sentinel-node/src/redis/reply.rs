@@ -52,9 +52,10 @@ pub(super) fn frame_error(frame: &Frame) -> Option<String> {
 
 /// Reads an answer to PING.
 pub(super) fn ping(frame: &Frame) -> PingAnswer {
-    match frame_error(frame) {
-        Some(error) => Err(error),
-        None => Ok(String::from_utf8_lossy(frame.as_bytes().unwrap_or_default()).into_owned()),
+    match (frame_error(frame), frame.as_bytes().unwrap_or_default()) {
+        (Some(error), _) => Err(error),
+        (None, b"PONG") => Ok("PONG".into()),
+        (None, other) => Ok(String::from_utf8_lossy(other).into_owned().into()),
     }
 }
 

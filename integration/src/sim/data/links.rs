@@ -206,7 +206,7 @@ impl World {
         }
         let ping = match self.servers.error_to(server, Asked::Ping) {
             Some(error) => Err(error.to_owned()),
-            None => Ok("PONG".to_owned()),
+            None => Ok("PONG".into()),
         };
         let role = match (with_role, self.servers.error_to(server, Asked::Role)) {
             (false, _) => RoleAnswer::NotAsked,
