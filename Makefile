@@ -4,7 +4,7 @@ CARGO ?= cargo
 RUNS ?= 10
 HISTORIES ?= 300000
 FROM ?= 1
-MASTERS ?= 10,100,500
+MASTERS ?= 10,100,500,1000,2000
 
 # cargo-nextest if it is there (it honours .config/nextest.toml), else cargo test, one real-process test at a time.
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
@@ -54,7 +54,7 @@ sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
 
-soak: deps ## The real-process tests with their full repetitions, strict limits of time, release build (half an hour)
+soak: deps ## The real-process tests with their full repetitions, strict limits of time, release build (hours)
 	@deploy/install-deps.sh openssl clients
 	$(CARGO) build --profile soak --bin sentinel-node
 	SENTINEL_TEST_SOAK=1 $(RUN_SOAK)
@@ -64,10 +64,10 @@ bench: deps ## Failover time and address queries beside the system's redis-senti
 	$(CARGO) build --release --bin sentinel-node --bin bench
 	@$(CARGO) run --release --quiet --bin bench -- --runs $(RUNS)
 
-bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100,500 ONLY=ours)
+bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@deploy/install-deps.sh bench
 	$(CARGO) build --release --bin sentinel-node --bin bench-scale
-	@$(CARGO) run --release --quiet --bin bench-scale -- --masters $(MASTERS) $(if $(ONLY),--only $(ONLY))
+	@$(CARGO) run --release --quiet --bin bench-scale -- --masters $(MASTERS) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 fuzz: ## Fuzz every parser, and the property tests with new inputs (TIME=600 seconds each; TARGETS="conf acl")
 	@integration/fuzz/run $(TARGETS)

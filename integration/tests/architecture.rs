@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use sentinel_core::replicated::options::{GroupOptions, OPTIONS, QUORUM};
 use serde_json::Value;
 
 /// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
@@ -517,6 +518,20 @@ fn functions(lines: &[&str]) -> Vec<(usize, usize)> {
         }
     }
     found
+}
+
+#[test]
+fn the_reference_page_has_each_option_with_its_default() {
+    let page = std::fs::read_to_string(root().join("docs/CONFIGURATION.md")).unwrap();
+    let usual = GroupOptions::with_quorum(1);
+    for option in OPTIONS.iter().filter(|option| option.name != QUORUM) {
+        let mut rows = page.lines().filter_map(|line| line.strip_prefix("| `sentinel "));
+        let row = rows.find(|row| row.contains(&format!("{} NAME", option.name)));
+        let shown = row.and_then(|row| row.split(" | ").nth(1)?.split(' ').next());
+        let value = option.of(&usual).value();
+        let default = if value.is_empty() { "none" } else { &value };
+        assert_eq!(shown, Some(default), "{}", option.name);
+    }
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! `make bench-scale`: hundreds of masters with two replicas each (model servers) under three sentinels, ours and the
 //! system's `redis-sentinel`, one after the other with the same settings.
 //!
-//! Options: `--masters N,...` (default 10,100,500), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
-//! they are watched at rest, default 10), `--deaths one,tenth,all|none` (default one,tenth), `--patience S` (default 120),
-//! `--json FILE`, `--known yes|no` (the files of stock sentinels name all replicas and sentinels from the start; default no).
+//! Options: `--masters N,...` (default 10,100,500,1000,2000), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
+//! they are watched at rest, default 10), `--deaths one,tenth,all|none` (default: all three), `--patience S` (default 120),
+//! `--json FILE`, `--known yes|no` (the files of stock sentinels name all replicas and sentinels from the start; default yes,
+//! for else they need minutes to find hundreds).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -73,6 +74,7 @@ fn run() -> Result<bool> {
         }
     }
     print(&figures);
+    print_ratios(&figures);
     if let Some(folder) = arguments.json.parent() {
         std::fs::create_dir_all(folder).context("folder of the report")?;
     }
@@ -85,15 +87,15 @@ fn run() -> Result<bool> {
 fn arguments(words: Vec<String>) -> Result<Arguments> {
     let names = |list: &str| list.split(',').map(str::to_owned).collect();
     let mut parsed = Arguments {
-        masters: vec![10, 100, 500],
+        masters: vec![10, 100, 500, 1_000, 2_000],
         only: None,
         plan: Plan {
             masters: 0,
             down_after_ms: 2_000,
             rest: Duration::from_secs(10),
             patience: Duration::from_secs(120),
-            is_known: false,
-            deaths: names("one,tenth"),
+            is_known: true,
+            deaths: names("one,tenth,all"),
         },
         json: PathBuf::from("target/bench/scale.json"),
     };
@@ -164,5 +166,29 @@ fn print(all: &[Figures]) {
                 deaths.needless
             );
         }
+    }
+}
+
+/// Ours as a part of what the stock sentinel takes, for each size that both were measured at.
+fn print_ratios(all: &[Figures]) {
+    let pairs = all.iter().zip(all.iter().skip(1));
+    for (at, (ours, stock)) in pairs
+        .filter(|(one, next)| one.masters == next.masters)
+        .enumerate()
+    {
+        if at == 0 {
+            println!(
+                "\n{:<15} {:>7} {:>7} {:>7} {:>8}",
+                "ours / stock", "masters", "CPU", "RSS", "descr."
+            );
+        }
+        println!(
+            "{:<15} {:>7} {:>7.2} {:>7.2} {:>8.2}",
+            "",
+            ours.masters,
+            ours.rest.cpu_percent / stock.rest.cpu_percent,
+            ours.rest.memory_mib / stock.rest.memory_mib,
+            ours.rest.descriptors / stock.rest.descriptors
+        );
     }
 }
