@@ -45,6 +45,7 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         master: name("m"),
         address: at(6379),
         stage: Stage::Healthy,
+        master_answers: true,
         agreeing: 0,
         odown_quorum: 2,
         obstacle: Some(Obstacle::NoReplica),

@@ -58,6 +58,7 @@ mod work;
 pub use fitness::{Expected, Unfit};
 pub use follower::Judged;
 pub(crate) use held::left_alone;
+pub(crate) use revoke::MASTER_PATIENCE_MS;
 pub use types::{
     Crash, Guard, NoChoice, Operation, OperationResult, PERMITS_LAST_MS, PlanMark, Remembered, Wish,
 };

@@ -48,7 +48,7 @@ const MAX_PAUSES: u32 = 2;
 /// ... and one more to compare a promotion that was found late.
 const MAX_PAUSES_PROMOTED: u32 = 3;
 /// A master without an answer for this long is not reachable.
-pub(super) const MASTER_PATIENCE_MS: u64 = 1_000;
+pub(crate) const MASTER_PATIENCE_MS: u64 = 1_000;
 /// What a promoted replica holds is looked for this long before it is left as it is.
 const LOOK_PATIENCE_MS: u64 = 3_000;
 /// A replica whose promotion is unresolved is asked this often.

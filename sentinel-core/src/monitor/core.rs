@@ -192,8 +192,8 @@ impl MonitorCore {
         let reported = std::mem::take(&mut self.reported_hosts);
         effects.extend(reported.into_iter().map(MonitorEffect::LookUp));
         let may_differ = is_told || evidence != self.facts.evidence();
-        let is_attentive = self.is_attentive();
-        if self.told.is_to_hear(&self.facts, may_differ, is_attentive, now) {
+        let repeat_ms = if self.is_attentive() { 0 } else { self.repeat_ms() };
+        if self.told.is_to_hear(&self.facts, may_differ, repeat_ms, now) {
             effects.push(MonitorEffect::Changed);
         }
         self.expected_wake = self.poll_timeout(now);

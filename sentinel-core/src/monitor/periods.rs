@@ -4,6 +4,7 @@ use sentinel_proto::info::ReportedRole;
 
 use super::core::MonitorCore;
 use super::types::{Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
+use crate::data::Shown;
 use crate::instance::{ReplicationLink, Report};
 use crate::time::{MonoTime, spread};
 
@@ -18,12 +19,13 @@ const MAX_GRID_MS: u64 = 50;
 /// More groups than this are a crowd: enough to have some in each slot of the grid.
 pub const CROWD: usize = 32;
 
-/// An overloaded node asks a healthy instance for all of INFO once in so many of its usual periods.
-const SPARING_INFO_PERIODS: u64 = 6;
+/// An overloaded node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
+const SPARING_INFO_PERIODS: u64 = 5;
 
-/// A healthy instance is asked for its role this often at most: it is no news that nothing changed. Somewhat less than the second
-/// between two probes of a replica, which would else wait for the one after.
-const ROLE_PERIOD_MS: u64 = 900;
+/// A healthy instance is asked for its role, and the others are told of it, this often at most: it is no news that nothing changed,
+/// and they reckon with reports that are two seconds old. Somewhat less than the second between two probes of a replica, which would
+/// else wait for the one after.
+const REPEAT_MS: u64 = 900;
 
 /// Longest gaps in milliseconds, as SENTINEL DEBUG sets them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,19 +140,29 @@ impl MonitorCore {
 
     /// Whether time alone asks for all sections of INFO.
     pub(super) fn is_all_due(&self, now: MonoTime) -> bool {
-        let is_watched = self.is_attentive() || self.role_refused;
-        let periods = match (self.conditions().is_overloaded, is_watched) {
-            (_, true) => 1,
-            (true, false) => SPARING_INFO_PERIODS,
+        let usual_ms = self.conditions().periods.info_ms;
+        // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
+        let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
+        let can_wait = self.conditions().is_overloaded && self.facts.shown.as_deref().is_some_and(is_filled);
+        let period_ms = match (self.is_attentive() || self.role_refused, can_wait) {
+            (true, _) => usual_ms,
+            (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
             (false, false) => return true,
         };
-        let period_ms = self.conditions().periods.info_ms.saturating_mul(periods);
         self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
+    }
+
+    /// How long nobody needs to hear again that all goes on as it was. A slot comes early after a probe that was late.
+    pub(super) fn repeat_ms(&self) -> u64 {
+        match self.has_a_slot() && self.period_ms() >= REPEAT_MS {
+            true => REPEAT_MS / 2,
+            false => REPEAT_MS,
+        }
     }
 
     /// Whether a probe is to ask for the role.
     pub(super) fn wants_role(&self, now: MonoTime) -> bool {
-        let is_recent = |report: &&Report| now.ms_since(report.at) < ROLE_PERIOD_MS;
+        let is_recent = |report: &&Report| now.ms_since(report.at) < self.repeat_ms();
         let recent = self.facts.report.as_ref().filter(is_recent);
         let is_settled = recent.is_some_and(|report| {
             let as_given = report.role == self.assignment.role;

@@ -667,12 +667,18 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
 }
 
 #[test]
-fn an_overloaded_node_asks_for_all_of_info_once_a_minute() {
-    let mut world = World::new(assignment(1_200));
-    world.run(1_200);
-    let told = world.core.info_at().unwrap();
-    assert!(world.core.is_all_due(told.plus(10_000)));
-    world.under(|node| node.is_overloaded = true);
-    assert!(!world.core.is_all_due(told.plus(40_000)));
-    assert!(world.core.is_all_due(told.plus(60_000)));
+fn an_overloaded_node_asks_for_all_of_info_once_a_minute_unless_it_waits_for_news() {
+    let keys = "db0:keys=7,expires=0,avg_ttl=0\n";
+    for (loading, keys, is_spared) in [(0, keys, true), (1, keys, false), (0, "", false)] {
+        let mut world = World::new(assignment(1_200));
+        world.run(1_200);
+        let text = format!("run_id:a\nrole:master\nloading:{loading}\n# Keyspace\n{keys}");
+        let report = sentinel_proto::info::InstanceReport::parse(text);
+        world.give(MonitorInput::Info(Box::new(report)));
+        let told = world.core.info_at().unwrap();
+        assert!(world.core.is_all_due(told.plus(10_000)));
+        world.under(|node| node.is_overloaded = true);
+        assert_eq!(world.core.is_all_due(told.plus(40_000)), !is_spared);
+        assert!(world.core.is_all_due(told.plus(59_900)));
+    }
 }

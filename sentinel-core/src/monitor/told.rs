@@ -5,10 +5,6 @@ use std::sync::Arc;
 use crate::instance::InstanceFacts;
 use crate::time::MonoTime;
 
-/// Of an instance that is well, and of which nothing else is new, the others hear this often at most. As long as nothing is
-/// suspected, they reckon with reports that are two seconds old.
-const REPEAT_MS: u64 = 900;
-
 /// See the module's description.
 #[derive(Debug)]
 pub(super) struct Told {
@@ -32,18 +28,18 @@ impl Told {
     }
 
     /// Whether these facts are to be told now; then they count as told. `may_differ`: in more than when somebody answered last.
-    /// Texts are compared only then: most steps are for a probe, or its answer.
+    /// Texts are compared only then: most steps are for a probe, or its answer. Where nothing is new, not within `repeat_ms`.
     pub(super) fn is_to_hear(
         &mut self,
         facts: &InstanceFacts,
         may_differ: bool,
-        is_attentive: bool,
+        repeat_ms: u64,
         now: MonoTime,
     ) -> bool {
         if may_differ {
             self.goes_on = facts.goes_on(&self.facts);
         }
-        let waits = now.ms_since(self.at) < REPEAT_MS && !is_attentive && self.goes_on;
+        let waits = now.ms_since(self.at) < repeat_ms && self.goes_on;
         if waits || *facts == *self.facts {
             return false;
         }

@@ -183,7 +183,7 @@ impl Explanation {
     pub fn loss_if_asked(&self, target: Option<&HostPort>, accepts_loss: bool) -> Option<u64> {
         match self.stage {
             _ if accepts_loss => None,
-            Stage::Healthy => Some(0),
+            Stage::Healthy => self.master_answers.then_some(0),
             Stage::Down if target == self.forecast.target.as_ref() => self.forecast.loss_bytes,
             Stage::Down | Stage::Parked | Stage::Suspect | Stage::FailingOver => None,
         }

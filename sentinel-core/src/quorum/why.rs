@@ -17,6 +17,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use super::Hold;
 use super::open::{self, Council, REPORT_PATIENCE_MS};
 use super::remark::{Remark, remarks};
+use crate::failover::MASTER_PATIENCE_MS;
 use crate::groups::GroupSoft;
 use crate::groups::GroupsCore;
 use crate::groups::choice::Occasion;
@@ -83,6 +84,8 @@ pub struct Explanation {
     pub address: HostPort,
     /// How it is.
     pub stage: Stage,
+    /// It could be told to hold its writes back. One that hangs is healthy until down-after is over, and could not.
+    pub master_answers: bool,
     /// Sentinels that find it down.
     pub agreeing: u32,
     /// Sentinels that have to agree.
@@ -129,10 +132,12 @@ impl GroupsCore {
         let until_ms = rules
             .as_ref()
             .and_then(|o| self.until(o, group, subject, (now, wall)));
+        let master = soft.instances.get(&group.address);
         Some(Explanation {
             master: name.clone(),
             address: group.address.clone(),
             stage,
+            master_answers: master.is_some_and(|facts| facts.is_reachable(now, MASTER_PATIENCE_MS)),
             agreeing: soft.agreeing,
             odown_quorum: group.options.odown_quorum,
             forecast: forecast(group, subject, now, wall),

@@ -245,3 +245,14 @@ fn a_suspicion_that_passed_is_not_where_the_next_failover_begins() {
         Some(WallTime(world.now.0))
     );
 }
+
+#[test]
+fn no_loss_is_promised_only_of_a_master_that_answers() {
+    let mut world = World::new();
+    world.see(6379, |_| {});
+    assert_eq!(world.explain().loss_if_asked(None, false), Some(0));
+    let since = MonoTime(world.now.0 - 1_001);
+    world.see(6379, |f| f.silent_since = Some(since));
+    assert_eq!(world.explain().stage, Stage::Healthy);
+    assert_eq!(world.explain().loss_if_asked(None, false), None);
+}
