@@ -392,7 +392,10 @@ async fn a_failover_is_tried_dry_and_to_a_named_replica() {
     let dry = ["failover", "m", "--dry-run"];
     let (status, text, _) = binary(address, &dry, Some("t0ken")).await;
     assert_eq!(status, Some(0));
-    assert_eq!(text, "127.0.0.1:6380 would take the place of 127.0.0.1:6379.\n");
+    assert_eq!(
+        text,
+        "127.0.0.1:6380 would take the place of 127.0.0.1:6379, and nothing would be lost.\n"
+    );
     assert!(server.writes.try_recv().unwrap().starts_with("would"));
     assert!(server.writes.try_recv().is_err(), "nothing was done");
 }

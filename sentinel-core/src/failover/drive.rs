@@ -9,6 +9,7 @@ use super::coordinated::Handover;
 use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
 use super::park::skip_revocation;
 use super::promoting::Promoting;
+use super::revoke::Revoke;
 use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
 use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
@@ -117,6 +118,8 @@ impl GroupsCore {
         skip_revocation(soft, scene, plan, replica);
         let facts = soft.instances.get(replica);
         let facts = facts.filter(|facts| !soft.work.may_be_other(plan, facts));
+        let old = soft.instances.get(&plan.old_address);
+        let old_says_master = old.is_some_and(|old| old.role() == Some(ReportedRole::Master));
         let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
@@ -124,7 +127,8 @@ impl GroupsCore {
         let revokes = plan.cause.revokes();
         let promoted = attempt.target.promoted_at.is_some();
         // A master that was gone in the middle of its hand-over may answer again before the switch is committed.
-        let is_by_this_node = attempt.handover == Handover::Over;
+        let is_back =
+            attempt.handover == Handover::Over && (old_says_master || attempt.old.revoke != Revoke::Idle);
         // Who replaces a master that came back with less is not taken back for it.
         let may_go_back = |outcome: &PlanOutcome| {
             !promoted || plan.cause.is_requested() || *outcome == PlanOutcome::MasterReturned
@@ -136,7 +140,7 @@ impl GroupsCore {
             if self.release_promoted(scene, replica, effects) {
                 return;
             }
-            if (revokes || is_by_this_node) && self.revoke(scene, plan, replica, effects) {
+            if (revokes || is_back) && self.revoke(scene, plan, replica, effects) {
                 return;
             }
             return self.switch(scene, plan, replica, effects);

@@ -674,7 +674,7 @@ fn an_overloaded_node_asks_for_all_of_info_once_a_minute_unless_it_waits_for_new
         world.run(1_200);
         let text = format!("run_id:a\nrole:master\nloading:{loading}\n# Keyspace\n{keys}");
         let report = sentinel_proto::info::InstanceReport::parse(text);
-        world.give(MonitorInput::Info(Box::new(report)));
+        world.give(MonitorInput::FullInfo(Box::new(report)));
         let told = world.core.info_at().unwrap();
         assert!(world.core.is_all_due(told.plus(10_000)));
         world.under(|node| node.is_overloaded = true);
