@@ -15,7 +15,7 @@ use crate::file::values::types::Config;
 pub struct Rewritten {
     /// The text.
     pub text: String,
-    /// What [`Config::seed_lines`] will say of it.
+    /// What [`crate::file::seed::to_lines`] will say of its masters.
     pub seed_lines: String,
 }
 
