@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde::Serialize;
 
 use super::asker::Asker;
@@ -53,7 +53,7 @@ pub struct Rest {
 pub struct Deaths {
     /// How many.
     pub masters: usize,
-    /// Not switched in time.
+    /// Not switched in time. Where that is all of them, the times below are no numbers.
     pub left: usize,
     /// From the death.
     pub median_ms: f64,
@@ -133,7 +133,12 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
             }
             let figures = strike(house, models, &doomed, plan)?;
             eprintln!("  {who}: {figures:?}");
+            let is_stuck = figures.left > 0;
             deaths.insert(who.to_owned(), figures);
+            if is_stuck {
+                // The next deaths would begin with what is left of these.
+                break;
+            }
         }
     }
     Ok((ready_s, rest, deaths))
@@ -184,11 +189,6 @@ fn strike(house: &House, models: &mut Models, doomed: &[usize], plan: &Plan) -> 
         })
         .collect();
     let (from_death, from_odown): (Vec<f64>, Vec<f64>) = times.iter().copied().unzip();
-    ensure!(
-        !from_death.is_empty(),
-        "nothing was switched within {:?}",
-        plan.patience
-    );
     let needless = seen
         .switches
         .iter()
