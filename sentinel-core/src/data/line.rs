@@ -6,6 +6,8 @@
 //! bbbb                 +------------->
 //! ```
 
+use std::collections::BTreeSet;
+
 use sentinel_proto::info::InstanceReport;
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +102,7 @@ impl Line {
     /// Whether this id is one of the group's.
     #[must_use]
     pub fn knows(&self, id: &str) -> bool {
-        self.branches.iter().any(|branch| branch.id == id)
+        self.branches.iter().rev().any(|branch| branch.id == id)
     }
 
     /// Whether no id was ever recorded.
@@ -137,38 +139,39 @@ impl Line {
         news.cloned().collect()
     }
 
-    fn fork_of(&self, id: &str) -> Option<&Fork> {
-        let branch = self.branches.iter().find(|branch| branch.id == id)?;
-        branch.fork.as_ref()
+    /// Where an id is in the line. Looked for from `below` backwards: mostly it is the one before, so a way back through all ids
+    /// costs a step for each.
+    fn index_of(&self, id: &str, below: usize) -> Option<usize> {
+        let is_it = |branch: &Branch| branch.id == id;
+        let before = self.branches.get(..below).unwrap_or(&self.branches);
+        let found = before.iter().rposition(is_it);
+        found.or_else(|| self.branches.iter().rposition(is_it))
+    }
+
+    fn fork_of(&self, place: &Place<'_>) -> Option<&Fork> {
+        self.branches.get(place.index?)?.fork.as_ref()
     }
 
     /// The places on the way from a position to where its line begins: the position, then each fork in turn.
     fn ancestry<'a>(&'a self, from: &'a Position) -> impl Iterator<Item = Place<'a>> {
         let first = Place {
             id: &from.id,
+            index: self.index_of(&from.id, self.branches.len()),
             offset: from.offset,
             beyond: 0,
             is_exact: true,
         };
         let before = move |place: &Place<'a>| {
-            let fork = self.fork_of(place.id)?;
-            let parent = &fork.parent;
-            Some(match place.offset.checked_sub(fork.start) {
-                Some(beyond) => Place {
-                    id: &parent.id,
-                    offset: parent.offset,
-                    beyond: place.beyond.saturating_add(beyond),
-                    is_exact: place.is_exact && !fork.is_fuzzy,
-                },
-                // It did not get as far as the fork: it is an older place of the parent, if that is where it forked off.
-                None => Place {
-                    id: &parent.id,
-                    offset: parent
-                        .offset
-                        .saturating_sub(fork.start.saturating_sub(place.offset)),
-                    is_exact: place.is_exact && !fork.is_fuzzy,
-                    ..*place
-                },
+            let fork = self.fork_of(place)?;
+            // One that did not get as far as the fork is an older place of the parent, if that is where it forked off.
+            let short = fork.start.saturating_sub(place.offset);
+            let beyond = place.offset.saturating_sub(fork.start);
+            Some(Place {
+                id: &fork.parent.id,
+                index: self.index_of(&fork.parent.id, place.index?),
+                offset: fork.parent.offset.saturating_sub(short),
+                beyond: place.beyond.saturating_add(beyond),
+                is_exact: place.is_exact && !fork.is_fuzzy,
             })
         };
         // A line has no circles; should one say that it has, its length is the bound.
@@ -182,22 +185,35 @@ impl Line {
         way.find(|place| place.id == id).map(|place| place.offset)
     }
 
+    /// The ids of which `own` has more than `other`: mostly its last one, or none.
+    pub(super) fn ids_beyond<'a>(&'a self, own: &'a Position, other: Option<&Position>) -> Vec<&'a str> {
+        let mut reaches = vec![None; self.branches.len()];
+        for place in other.into_iter().flat_map(|other| self.ancestry(other)) {
+            if let Some(reach) = place.index.and_then(|index| reaches.get_mut(index)) {
+                *reach = reach.or(Some(place.offset));
+            }
+        }
+        let reach = |place: &Place<'_>| *reaches.get(place.index?)?;
+        let beyond = self
+            .ancestry(own)
+            .filter(|place| reach(place) < Some(place.offset));
+        beyond.map(|place| place.id).collect()
+    }
+
     /// Whether what one goes back to was known before what the other goes back to.
     pub(super) fn began_before(&self, one: &Position, other: &Position) -> bool {
-        let began = |position: &Position| {
-            let first = self.ancestry(position).last();
-            first.and_then(|first| self.branches.iter().position(|branch| branch.id == first.id))
-        };
+        let began = |position: &Position| self.ancestry(position).last()?.index;
         began(one) < began(other)
     }
 
     /// Whether `own` has something of an id that `other` goes back to and `before` does not, and that `own` does not write itself.
     pub(super) fn has_more_of(&self, own: &Position, other: &Position, before: &Position) -> bool {
-        let mut way = self.ancestry(own).skip(1);
-        way.any(|place| {
-            let start = self.fork_of(place.id).map(|fork| fork.start);
-            let is_others = self.reach(other, place.id).is_some() && self.reach(before, place.id).is_none();
-            is_others && start.is_some_and(|start| place.offset > start)
+        let ids = |of| self.ancestry(of).filter_map(|place| place.index);
+        let known: BTreeSet<usize> = ids(before).collect();
+        let others: BTreeSet<usize> = ids(other).filter(|id| !known.contains(id)).collect();
+        self.ancestry(own).skip(1).any(|place| {
+            let is_others = place.index.is_some_and(|id| others.contains(&id));
+            is_others && self.fork_of(&place).is_some_and(|fork| place.offset > fork.start)
         })
     }
 
@@ -222,6 +238,8 @@ impl Line {
 #[derive(Debug, Clone, Copy)]
 struct Place<'a> {
     id: &'a str,
+    /// Of that id in the line; `None` = it is not remembered.
+    index: Option<usize>,
     offset: u64,
     /// Bytes between the position that the way began at and this place.
     beyond: u64,
@@ -290,6 +308,17 @@ mod tests {
         );
         assert_eq!(excess(at("b", 800), at("k", 20)), Some((300, true)));
         assert_eq!(excess(at("x", 1), at("a", 650)), None);
+    }
+
+    #[test]
+    fn only_ids_since_the_last_common_place_are_beyond_another() {
+        let line = line();
+        let (own, none) = (at("c", 950), Vec::<&str>::new());
+        assert_eq!(line.ids_beyond(&own, Some(&at("c", 960))), none);
+        assert_eq!(line.ids_beyond(&own, Some(&at("b", 999))), ["c"]);
+        assert_eq!(line.ids_beyond(&own, Some(&at("b", 800))), ["c", "b"]);
+        assert_eq!(line.ids_beyond(&own, Some(&at("k", 20))), ["c", "b", "a"]);
+        assert_eq!(line.ids_beyond(&own, None), ["c", "b", "a"]);
     }
 
     /// A master that was replaced at 700 of `a`, and is a master again.

@@ -15,7 +15,13 @@ impl Room<'_> {
         }
         let (master, other) = (self.server(m), self.server(y));
         // Each fork is a place that a master of the group had; who came back from an older file has a part of it.
-        let mut forks = self.group.lineage.line.forks().filter(|fork| !fork.is_fuzzy);
+        let forks = self.group.lineage.line.forks().filter(|fork| !fork.is_fuzzy);
+        // What both have nobody has lost, and after many failovers that is nearly all.
+        let beyond = other
+            .position()
+            .map(|own| self.line.ids_beyond(own, master.position()));
+        let is_beyond = |id: &str| beyond.as_ref().is_some_and(|ids| ids.contains(&id));
+        let mut forks = forks.filter(|fork| has_all(other) || is_beyond(&fork.parent.id));
         forks.any(|fork| {
             let had = self.part_of(other, fork);
             had.is_some_and(|had| self.has_lost(master, &had))
@@ -58,11 +64,8 @@ impl Room<'_> {
     /// As much of what was there before a fork as a server has.
     fn part_of(&self, server: &Server<'_>, fork: &Fork) -> Option<Position> {
         let parent = &fork.parent;
-        // An append-only file brings back all that its server had, and it was the master.
-        let has_all = matches!(server.standing, Standing::Kin { at_least: Some(_) })
-            && server.shown.is_some_and(|shown| shown.has_aof);
         let reach = self.line.reach(server.position()?, &parent.id)?;
-        let offset = if has_all && !fork.is_end() {
+        let offset = if has_all(server) && !fork.is_end() {
             parent.offset
         } else {
             reach.min(parent.offset)
@@ -114,4 +117,10 @@ impl Room<'_> {
         };
         self.others(m).any(streams)
     }
+}
+
+/// An append-only file brings back all that its server had, and it was the master.
+fn has_all(server: &Server<'_>) -> bool {
+    let is_kin = matches!(server.standing, Standing::Kin { at_least: Some(_) });
+    is_kin && server.shown.is_some_and(|shown| shown.has_aof)
 }
