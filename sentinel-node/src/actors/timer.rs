@@ -171,7 +171,9 @@ impl Timer {
     ) where
         A: Actor<Context = Context<A>>,
     {
-        if self.armed == at && at.is_none_or(|at| at > now) {
+        // What is due stays due since then. Set anew with each message, it would never fire for an actor that always has one.
+        let is_due = |time: Option<MonoTime>| time.is_some_and(|time| time <= now);
+        if self.armed == at || is_due(self.armed) && is_due(at) {
             return;
         }
         let bell = self.bell.get_or_insert_with(|| {
@@ -282,6 +284,43 @@ mod tests {
                 .arm(ctx, MonoTime(0), Some(MonoTime(60_000)), Self::wake);
             self.next(ctx);
         }
+    }
+
+    /// Has something due, and a message whenever it is polled.
+    struct Busy {
+        timer: Timer,
+        now: MonoTime,
+        told: mpsc::UnboundedSender<Option<MonoTime>>,
+    }
+
+    #[derive(actix::Message)]
+    #[rtype(result = "()")]
+    struct Work;
+
+    impl Actor for Busy {
+        type Context = Context<Self>;
+    }
+
+    impl actix::Handler<Work> for Busy {
+        type Result = ();
+
+        fn handle(&mut self, _: Work, ctx: &mut Context<Self>) {
+            let wake = |busy: &mut Self, _: &mut Context<Self>| busy.told.send(busy.timer.fired()).unwrap();
+            self.timer.arm(ctx, self.now, Some(self.now), wake);
+            self.now = self.now.plus(1);
+        }
+    }
+
+    #[test]
+    fn messages_do_not_put_off_what_is_due() {
+        System::new().block_on(async {
+            let (told, mut heard) = mpsc::unbounded_channel();
+            let clock: SharedClock = Arc::new(Start);
+            let (timer, now) = (Timer::new(&clock), MonoTime(0));
+            let busy = Busy { timer, now, told }.start();
+            (0..5).for_each(|_| busy.do_send(Work));
+            assert_eq!(heard.recv().await, Some(Some(MonoTime(0))));
+        });
     }
 
     #[test]
