@@ -146,7 +146,8 @@ fn write(db: &Database, group: &[Op]) -> Result<(), redb::Error> {
     transaction.set_durability(Durability::Immediate)?;
     {
         let mut log = transaction.open_table(LOG)?;
-        let mut meta = transaction.open_table(META)?;
+        // Opened where it is needed: most transactions only append.
+        let meta = || transaction.open_table(META);
         for op in group {
             match op {
                 Op::Append(records, _) => {
@@ -155,12 +156,12 @@ fn write(db: &Database, group: &[Op]) -> Result<(), redb::Error> {
                     }
                 }
                 Op::Vote(record, _) => {
-                    meta.insert(VOTE, record.as_slice())?;
+                    meta()?.insert(VOTE, record.as_slice())?;
                 }
                 Op::Truncate(from, _) => log.retain_in(*from.., |_, _| false)?,
                 Op::Purge(upto, record) => {
                     log.retain_in(..=*upto, |_, _| false)?;
-                    meta.insert(PURGED, record.as_slice())?;
+                    meta()?.insert(PURGED, record.as_slice())?;
                 }
                 Op::Stop(_) => {}
             }

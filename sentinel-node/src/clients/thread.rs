@@ -1,5 +1,5 @@
 //! The thread that serves clients: a runtime of its own, so that many requests hold up neither the log nor the peers, and
-//! the other way round.
+//! the other way round. The admin port has another one: an answer about a thousand masters takes its time.
 //!
 //! One thread, as in Redis. A request takes a few microseconds, nearly all of them in the kernel; several threads that
 //! share connections spend more than that on waking each other.
@@ -25,14 +25,12 @@ impl ClientThread {
     ///
     /// # Errors
     /// When the system gives no thread or no descriptors.
-    pub fn start() -> std::io::Result<Self> {
+    pub fn start(name: &str) -> std::io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
         let ended = end.clone();
         let body = move || runtime.block_on(ended.cancelled());
-        let thread = std::thread::Builder::new()
-            .name("clients".to_owned())
-            .spawn(body)?;
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(body)?;
         Ok(Self { handle, end, thread })
     }
 
@@ -62,7 +60,7 @@ impl ClientThread {
     pub fn stop(self) {
         self.end.cancel();
         if self.thread.join().is_err() {
-            tracing::error!("the thread of the clients ended badly");
+            tracing::error!("a thread that served clients ended badly");
         }
     }
 }

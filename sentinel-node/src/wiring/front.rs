@@ -23,6 +23,7 @@ use crate::tls::Tls;
 pub(super) struct Listeners {
     clients: Bound,
     admin: AdminPort,
+    admin_runtime: Handle,
     /// For the admin port; `None` = it speaks plain HTTP.
     rules: Option<Arc<ArcSwap<ServerConfig>>>,
 }
@@ -40,7 +41,11 @@ impl Listeners {
     ///
     /// # Errors
     /// Text for the log: the process cannot run without them.
-    pub(super) async fn open(config: &Config, tls: Option<&Tls>, clients: &Handle) -> Result<Self, String> {
+    pub(super) async fn open(
+        config: &Config,
+        tls: Option<&Tls>,
+        (clients, admin_runtime): (&Handle, &Handle),
+    ) -> Result<Self, String> {
         let mut clients = Bound::on(clients);
         let backlog = config.tcp_backlog;
         if config.port != 0 {
@@ -61,7 +66,8 @@ impl Listeners {
         let admin = match config.admin_port() {
             Some(port) => {
                 let address = SocketAddr::new(config.admin.bind, port);
-                match admin::bind(address).await {
+                let bound = admin_runtime.spawn(admin::bind(address)).await;
+                match bound.map_err(|error| error.to_string())? {
                     Ok(listener) => AdminPort::Open(listener),
                     // Nobody asked for this port: a stock file must not fail because something else has it.
                     Err(reason) if config.admin.port.is_none() => {
@@ -77,6 +83,7 @@ impl Listeners {
         Ok(Self {
             clients,
             admin,
+            admin_runtime: admin_runtime.clone(),
             rules,
         })
     }
@@ -101,9 +108,15 @@ impl Listeners {
         };
         match self.admin {
             AdminPort::Off => {}
-            AdminPort::Open(listener) => drop(tokio::spawn(admin::serve(listener, self.rules, admin))),
+            AdminPort::Open(listener) => drop(
+                self.admin_runtime
+                    .spawn(admin::serve(listener, self.rules, admin)),
+            ),
             AdminPort::Taken(address) => {
-                drop(tokio::spawn(admin::serve_when_free(address, self.rules, admin)));
+                drop(
+                    self.admin_runtime
+                        .spawn(admin::serve_when_free(address, self.rules, admin)),
+                );
             }
         }
     }

@@ -55,20 +55,28 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
     let mut settings = Settings::from_config(&config);
     let read = settings.acl.read_file(&config);
     read.map_err(|reason| anyhow!(reason))?;
-    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    // One worker: a heartbeat passes half a dozen tasks, and two workers spent more on waking each other than on those.
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
-    let clients = ClientThread::start().context("cannot start the thread of the clients")?;
-    let status = runtime.block_on(serve(config, settings, clients.handle()));
+    let clients = ClientThread::start("clients").context("cannot start the thread of the clients")?;
+    let admin = ClientThread::start("admin").context("cannot start the thread of the admin port")?;
+    let status = runtime.block_on(serve(config, settings, clients.handle(), admin.handle()));
+    admin.stop();
     clients.stop();
     status
 }
 
-/// `clients`: the runtime on which they are served.
-async fn serve(config: Config, settings: Settings, clients: &Handle) -> anyhow::Result<ExitCode> {
+/// `clients`, `admin`: the runtimes on which they are served.
+async fn serve(
+    config: Config,
+    settings: Settings,
+    clients: &Handle,
+    admin: &Handle,
+) -> anyhow::Result<ExitCode> {
     let clock: SharedClock = Arc::new(SystemClock::start());
     let stop = CancellationToken::new();
     stop_on_signals(&stop)?;
-    let (tls, listeners) = open_listeners(&config, &clock, clients).await?;
+    let (tls, listeners) = open_listeners(&config, &clock, (clients, admin)).await?;
     let dir = open_dir(&config).await?;
     let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
     tracing::info!("Sentinel ID is {}", dir.myid());
@@ -244,10 +252,10 @@ fn start_scripts(
 async fn open_listeners(
     config: &Config,
     clock: &SharedClock,
-    clients: &Handle,
+    runtimes: (&Handle, &Handle),
 ) -> anyhow::Result<(Option<Tls>, Listeners)> {
     let tls = Tls::load(&config.tls, clock)?;
-    let opened = Listeners::open(config, tls.as_ref(), clients).await;
+    let opened = Listeners::open(config, tls.as_ref(), runtimes).await;
     let listeners = opened.map_err(|reason| anyhow!(reason))?;
     Ok((tls, listeners))
 }
