@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -31,6 +32,25 @@ fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
     assert!(
         replaced_ms <= (DOWN_AFTER_MS + 2_000) as f64,
         "{replaced_ms:.0} ms"
+    );
+}
+
+/// More than have their turn at once, and so many that they count as an outage.
+#[test]
+fn masters_that_all_die_at_once_are_all_replaced_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let report = dir.path().join("report.json");
+    let status = Command::new(env!("CARGO_BIN_EXE_bench-scale"))
+        .args("--only ours --masters 60 --deaths all --rest 1 --patience 60 --json".split(' '))
+        .arg(&report)
+        .status()
+        .unwrap();
+    assert!(status.success(), "{status}");
+    let report: serde_json::Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
+    let all = &report[0]["deaths"]["all"];
+    assert!(
+        all["masters"] == 60 && all["left"] == 0 && all["needless"] == 0,
+        "{report}"
     );
 }
 

@@ -8,6 +8,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::agenda::Agenda;
 use super::attention::Attended;
+use super::away::Away;
 use super::proposing::{Proposer, Proposing};
 use super::refresh::Refresh;
 use super::tilt::Tilt;
@@ -38,6 +39,7 @@ pub struct GroupsCore {
     pub(crate) next_operation: u64,
     pub(super) refresh: Refresh,
     agenda: Agenda,
+    away: Away,
 }
 
 impl GroupsCore {
@@ -60,6 +62,7 @@ impl GroupsCore {
             next_operation: 1,
             refresh: Refresh::default(),
             agenda: Agenda::default(),
+            away: Away::default(),
         };
         for name in core.adopt(state, now) {
             core.agenda.looked_at(&name, Some(now), now);
@@ -73,6 +76,12 @@ impl GroupsCore {
         &self.groups
     }
 
+    /// See [`crate::monitor::Conditions::many_are_away`].
+    #[must_use]
+    pub fn many_are_away(&self) -> bool {
+        self.away.are_many()
+    }
+
     /// Takes one input at `now`; `wall` goes into proposals.
     pub fn step(
         &mut self,
@@ -84,6 +93,7 @@ impl GroupsCore {
         let mut changed = Vec::new();
         let moved = self.watch_tilt(now, effects);
         let touched = self.take((now, wall), input, effects);
+        self.attended.many_are_away = self.away.are_many();
         match if moved { Touched::All } else { touched } {
             Touched::None => {}
             Touched::One(name) => self.look(&name, now, wall, &mut changed, effects),
@@ -98,7 +108,11 @@ impl GroupsCore {
                 }
             }
         }
+        while let Some(name) = self.attended.next() {
+            self.look(&name, now, wall, &mut changed, effects);
+        }
         if now >= self.refresh.due {
+            self.away.count(&self.groups);
             self.refresh(now, &mut changed, effects);
         }
         if !changed.is_empty() {
@@ -202,6 +216,7 @@ impl GroupsCore {
         if soft.chronicle.awaits_write(now) && is_master() {
             soft.chronicle.look_for_write(&facts, wall);
         }
+        self.away.note(soft.instances.get(&facts.address), &facts);
         match soft.take_facts(facts) {
             true => Touched::One(name),
             // Nothing new of a group for which nothing is done: its turn comes.
@@ -268,6 +283,7 @@ impl GroupsCore {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let Some(group) = self.state.groups.get(name).cloned() else {
+            self.attended.keep(|other| other != name);
             return self.agenda.forget(name);
         };
         self.judge(&group, now, wall, changed, effects);
@@ -295,7 +311,7 @@ impl GroupSoft {
 
     /// Takes in what a monitor tells. Returns whether the group is to be looked at because of it.
     fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
-        let rests = !self.is_suspect() && self.work.is_at_rest();
+        let rests = !self.is_attended() && self.work.is_at_rest();
         let before = self.instances.insert(Arc::clone(&facts));
         let repeats = before.is_some_and(|before| facts.repeats(&before));
         if !repeats {

@@ -18,6 +18,7 @@
 mod adopt;
 mod agenda;
 pub(crate) mod attention;
+mod away;
 pub(crate) mod choice;
 mod chronicle;
 mod core;

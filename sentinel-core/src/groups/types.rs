@@ -8,6 +8,7 @@ use sentinel_proto::hello::Hello;
 use sentinel_proto::peer::{Digest, Opinion};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 
+use super::attention::Turn;
 use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
@@ -174,6 +175,9 @@ pub struct GroupSoft {
     pub(crate) odown_at: Option<WallTime>,
     pub(crate) reached_since: Option<MonoTime>,
     pub(crate) attention: Attention,
+    /// It is suspect, and gets no closer looks for now: too many are.
+    pub(crate) is_put_off: bool,
+    pub(crate) turn: Turn,
     pub(crate) proposing: Proposing,
     pub(crate) failures: u32,
     pub(crate) not_before: Option<MonoTime>,

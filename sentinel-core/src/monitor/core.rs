@@ -10,6 +10,7 @@ use sentinel_proto::types::HostPort;
 
 use super::judge::judge;
 use super::links;
+use super::periods::Conditions;
 use super::reports::classify;
 use super::told::Told;
 use super::types::{
@@ -260,8 +261,8 @@ impl MonitorCore {
         if assignment.role != self.assignment.role {
             self.role_taken = assignment.role;
         }
-        let pace = |of: &Assignment| (of.conditions.periods, of.conditions.is_overloaded);
-        let is_retimed = pace(&assignment) != pace(&self.assignment);
+        let pace = |of: &Conditions| (of.periods, of.is_overloaded, of.many_are_away);
+        let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
         self.assignment = assignment;
         if is_retimed {
             self.schedule.next_info = self.schedule.next_info.min(now.plus(self.info_period_ms()));

@@ -2,9 +2,10 @@
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::Event;
+use sentinel_proto::info::ReportedRole;
 
 use super::core::{Link, MonitorCore};
-use super::types::{LinkFailure, MonitorEffect, Schedule};
+use super::types::{LinkFailure, MAX_PROBE_PERIOD_MS, MonitorEffect, Schedule};
 use crate::time::MonoTime;
 
 /// Pause between connects to an instance that went away less than a minute ago.
@@ -84,6 +85,19 @@ impl MonitorCore {
     }
 
     fn reconnect_ms(&self, now: MonoTime) -> u64 {
+        let is_master = self.assignment.role == ReportedRole::Master;
+        if self.conditions().many_are_away && !self.is_attentive() {
+            match (
+                is_master && self.facts.sdown_since.is_none(),
+                self.assignment.crash_down_after_ms,
+            ) {
+                (false, _) => return MAX_PROBE_PERIOD_MS,
+                // It may be back before it is called down.
+                (true, 0) => return self.period_ms().max(RECONNECT_MS),
+                // Its verdict counts the refusals.
+                (true, _) => {}
+            }
+        }
         if now.ms_since(self.facts.last_ok) > RECONNECT_SLOW_AFTER_MS {
             return RECONNECT_SLOW_MS;
         }

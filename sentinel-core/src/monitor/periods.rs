@@ -59,6 +59,9 @@ pub struct Conditions {
     /// It watches so many groups ([`CROWD`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
     /// goes with a probe.
     pub is_crowded: bool,
+    /// Dozens of servers take no connection: those of groups that are not looked at closely are tried once a second, as Sentinel does,
+    /// and replicas that wait for one of them are asked for INFO no more often than others.
+    pub many_are_away: bool,
 }
 
 impl MonitorCore {
@@ -180,6 +183,14 @@ impl MonitorCore {
                 .report
                 .as_ref()
                 .is_none_or(|r| r.link != ReplicationLink::Up);
+        // Where it stands does not change without a master, and ROLE tells when it has one again.
+        let has_said_where = self.facts.is_shown
+            && self
+                .facts
+                .shown
+                .as_ref()
+                .is_some_and(|s| !s.is_linked && !s.is_loading);
+        let link_down = link_down && !(self.conditions().many_are_away && has_said_where);
         if self.is_attentive() && replica {
             SUSPECT_PROBE_PERIOD_MS
         } else if link_down

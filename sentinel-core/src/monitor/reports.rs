@@ -143,6 +143,10 @@ impl MonitorCore {
         let up = |r: &&Report| {
             r.link != ReplicationLink::Up && link == ReplicationLink::Up && r.follows == follows
         };
+        if same.filter(up).is_some() && self.assignment.conditions.many_are_away {
+            // It was not watched meanwhile.
+            self.schedule.next_info = now;
+        }
         let received_after = moved
             .or(same.filter(up))
             .map(|r| r.at)

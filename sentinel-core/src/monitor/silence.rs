@@ -22,6 +22,9 @@ impl MonitorCore {
         let gap = now.ms_since(expected);
         let late = gap >= STALL_MS.max(self.period_ms() / 4);
         let stopped = gap >= self.assignment.down_after_ms / 2;
+        // A refusal is an answer, however late it is read: hundreds of verdicts do not go and come with this node's load.
+        let has_answered = self.conditions().many_are_away && self.facts.class == EvidenceClass::Refused;
+        let late = late && (stopped || !has_answered);
         let lag = if late && !stopped { gap } else { 0 };
         self.lag_ms = lag.max(self.lag_ms / 2);
         if !late {

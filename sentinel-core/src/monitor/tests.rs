@@ -649,6 +649,26 @@ fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_it
 }
 
 #[test]
+fn where_many_are_away_a_dead_master_is_called_down_as_ever_and_tried_once_a_second() {
+    let end_of_one = |many_are_away| {
+        let mut world = World::new(assignment(2_000));
+        world.under(|node| node.many_are_away = many_are_away);
+        world.mode = Mode::Dead;
+        let generation = world.core.generation();
+        let failure = LinkFailure::Closed;
+        world.give(MonitorInput::LinkFailed { generation, failure });
+        world.run(3_000);
+        let down = world.events.iter().find(|(_, event)| event.starts_with("+sdown"));
+        let (down_at, before) = (down.unwrap().0, world.connects);
+        world.run(10_000);
+        (down_at, world.connects - before)
+    };
+    let ((usually, often), (then, seldom)) = (end_of_one(false), end_of_one(true));
+    assert_eq!(usually, then);
+    assert!(often > 90 && (9..=10).contains(&seldom), "{often}, {seldom}");
+}
+
+#[test]
 fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
     let mut first_slots = std::collections::BTreeSet::new();
     for n in 0..100 {

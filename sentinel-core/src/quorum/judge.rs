@@ -38,7 +38,7 @@ impl GroupsCore {
             let same = before.filter(|(before, _)| !differs(before, &opinion));
             let repeats = same.is_some_and(|(_, at)| now.ms_since(*at) <= OPINION_TTL_MS);
             group.is_asked |= opinion.down && !had_it_down;
-            if !repeats || group.is_suspect() {
+            if !repeats || group.is_attended() {
                 touched.push(name);
             }
             group.opinions.insert(from, (opinion, now));
@@ -55,7 +55,7 @@ impl GroupsCore {
         changed: &mut Vec<Opinion>,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let (name, tilt) = (&group.name, self.in_tilt());
+        let (name, tilt, leads) = (&group.name, self.in_tilt(), self.leads());
         let Some(soft) = self.groups.get_mut(name) else {
             return;
         };
@@ -78,10 +78,10 @@ impl GroupsCore {
         }
         // A stalled node changes no verdict until it has looked again.
         if tilt {
-            return attend(name, group, soft, &mut self.attended, effects);
+            return attend(group, soft, &mut self.attended, (me, leads), now, effects);
         }
         judge(group, soft, watches.then_some(me), now, wall, effects);
-        attend(name, group, soft, &mut self.attended, effects);
+        attend(group, soft, &mut self.attended, (me, leads), now, effects);
         self.discover(name, group, now, wall, effects);
         lineage::record(self, name, group, (now, wall), effects);
         open::consider(self, name, group, now, wall, effects);
@@ -116,10 +116,15 @@ impl GroupSoft {
         self.attention > Attention::Calm
     }
 
+    /// It is suspect, and looked at with all that is said of it, also what is no news.
+    pub(crate) fn is_attended(&self) -> bool {
+        self.is_suspect() && !self.is_put_off
+    }
+
     /// When time alone may change something, if that is soon.
     pub(crate) fn next_look(&self, leads: bool, now: MonoTime) -> Option<MonoTime> {
         let times = [
-            (leads && self.odown_since.is_some()).then(|| now.plus(50)),
+            (leads && self.odown_since.is_some() && !self.is_put_off).then(|| now.plus(50)),
             self.not_before,
             self.reached_since.map(|t| t.plus(OUTVOTED_MS)),
         ];

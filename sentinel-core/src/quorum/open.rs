@@ -11,6 +11,7 @@ use super::Hold;
 use super::judge::set_hold;
 use crate::data::{Return, Room};
 use crate::groups::GroupsCore;
+use crate::groups::attention::{TURN_MS, Turn};
 use crate::groups::choice::Occasion;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::{InstanceFacts, ReplicationLink, ReportedRole};
@@ -289,6 +290,12 @@ pub(super) fn decide(
     if soft.not_before.is_some_and(|t| t > now) {
         return Err(Hold::Backoff);
     }
+    // Reports are waited for from when they were asked for.
+    let odown_since = match soft.turn {
+        Turn::AtOnce => odown_since,
+        Turn::Awaited => return Err(Hold::Reports),
+        Turn::Since(since) => odown_since.max(since),
+    };
     let replicas = soft.replicas(group);
     // One that the group's master itself follows is beyond doubt: it is the one to be chosen.
     let report = soft.instances.get(&group.address).and_then(|m| m.report.as_ref());
@@ -393,7 +400,13 @@ fn is_early(
         let lost = f.report.as_ref().is_some_and(|r| r.link != ReplicationLink::Up);
         f.connected && lost && f.shown.as_ref().is_some_and(|shown| shown.is_linked)
     };
-    is_stale && odown_ms < REPORT_PATIENCE_MS
+    // Who has had to wait for its turn is judged by a node that is busy.
+    let patience_ms = if soft.turn == Turn::AtOnce {
+        REPORT_PATIENCE_MS
+    } else {
+        TURN_MS
+    };
+    is_stale && odown_ms < patience_ms
         || odown_ms < PLACE_PATIENCE_MS && soft.replicas(group).iter().any(has_old_place)
         || selection.is_early(&soft.room(group, now, wall))
 }

@@ -125,6 +125,7 @@ impl Quorum {
     /// After a full mailbox again with the next input: the core says each change once.
     fn tell_monitors(&mut self) {
         self.conditions.is_crowded = self.core.groups().len() > CROWD;
+        self.conditions.many_are_away = self.core.many_are_away();
         if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
             self.told = self.conditions;
         }
