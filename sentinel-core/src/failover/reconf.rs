@@ -8,7 +8,7 @@ use sentinel_proto::types::HostPort;
 use super::drive::close;
 use super::follower::judged;
 use super::held::announce_held;
-use super::permitted::{permitted, traced};
+use super::permitted::{await_new_master, may_follow_at_once, permitted, traced};
 use super::types::{Operation, OperationResult};
 use super::work::{Reconf, Repair, Scene, wake_at};
 use crate::data::{AttachRow, Return};
@@ -143,7 +143,8 @@ impl GroupsCore {
         let switched_since = attempt.since;
         let loss = counted.or(attempt.loss_bound_bytes);
         let handed_over = attempt.was_handed_over;
-        let needs = needs(soft, scene);
+        let mut needs = needs(soft, scene);
+        await_new_master(soft, scene, &mut needs);
         announce_all(soft, scene, &needs, patience, effects);
         let releasing = handed_over && self.release(scene, plan, effects);
         self.repoint(scene, plan, &needs, handed_over, effects);
@@ -193,18 +194,13 @@ impl GroupsCore {
                 .groups
                 .get(scene.name)
                 .is_some_and(|g| !g.work.repairs.contains_key(replica));
-            // One that follows already, and would copy a master that came back without its data, is not hurried on.
-            let may_follow = |g: &GroupSoft| {
-                let room = scene.room(g);
-                let need = permitted(&room, replica, Need::Demotion);
-                let is_kept = matches!(room.returned(), None | Some((Return::Keep, _)));
-                is_kept && !matches!(need, Need::Foreign | Need::Held(_))
-            };
-            let is_left_alone = !self.groups.get(scene.name).is_some_and(|soft| may_follow(soft));
             let need = if forced
                 && untouched
                 && !handed_over
-                && !is_left_alone
+                && self
+                    .groups
+                    .get(scene.name)
+                    .is_some_and(|soft| may_follow_at_once(soft, scene, replica))
                 && self.is_same_process(scene, replica)
             {
                 Need::Demotion
