@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use integration::harness::cli::{cli, options};
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
@@ -28,6 +28,7 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             }
             let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
             writer.wait_more(100, PATIENCE)?;
+            let copied = full_syncs(cluster)?;
             let mut moments = vec![now()];
             for _ in 0..runs(2, 50) {
                 let old = cluster.master_port()?;
@@ -35,8 +36,10 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
                 ensure!(drained.status == 0, "{drained:?}");
                 ensure!(cluster.master_port()? != old, "it is the master yet");
                 writer.wait_more(100, PATIENCE)?;
+                files_follow(cluster, old)?;
                 moments.push(now());
             }
+            ensure!(full_syncs(cluster)? == copied, "a server had to copy everything");
             let stopped = stop_a_replica(cluster)?;
             writer.wait_more(100, PATIENCE)?;
             let master = cluster.master_port()?;
@@ -73,6 +76,32 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             Ok(())
         },
     );
+}
+
+/// Of each server. One whose writes were left paused needs one when its master changes the next time.
+fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
+    let count = |port| {
+        let info = cluster.server_at(port)?.client()?.command(&["INFO", "stats"])?;
+        let info = info.text()?;
+        let line = info.lines().find(|line| line.starts_with("sync_full:"));
+        Ok(line.context("no sync_full")?.to_owned())
+    };
+    cluster.ports_but(0).into_iter().map(count).collect()
+}
+
+/// Each would be started again as what it is, though their files are written after clients have moved.
+fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
+    let master = cluster.master_port()?;
+    wait_for("the files say the new roles", PATIENCE, || {
+        let text = |port| anyhow::Ok(std::fs::read_to_string(cluster.server_at(port)?.config_path())?);
+        let (of_new, of_old) = (text(master)?, text(old)?);
+        ensure!(!of_new.contains("replicaof "), "{of_new}");
+        ensure!(
+            of_old.contains(&format!("replicaof 127.0.0.1 {master}")),
+            "{of_old}"
+        );
+        Ok(())
+    })
 }
 
 fn stop_a_replica(cluster: &mut Cluster) -> Result<u16> {

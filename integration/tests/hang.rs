@@ -14,6 +14,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_between, now, pause, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::watch;
+use integration::harness::writer::Writer;
 use integration::harness::{Cluster, ClusterOptions, limit_ms, runs, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -178,6 +179,49 @@ fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
             cluster.wait_ready()?;
             ensure!(cluster.master_port()? == new, "the master changed again");
             holds(cluster, chosen, KEYS)
+        },
+    );
+}
+
+/// The same disk under the target of a planned failover: nobody is sent there.
+#[test]
+fn a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off() {
+    scenario(
+        "a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off",
+        ClusterOptions::default(),
+        |cluster| {
+            if !cluster.is_ours() {
+                println!("skipped: FAILOVER TO is ours");
+                return Ok(());
+            }
+            let old = cluster.master_port()?;
+            let chosen = *cluster.ports_but(old).first().context("no replica")?;
+            let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
+            writer.wait_more(100, PATIENCE)?;
+            let file = HangingFile::in_place_of(cluster.server_at(chosen)?.config_path())?;
+            let order = [
+                "SENTINEL",
+                "FAILOVER",
+                GROUP,
+                "TO",
+                "127.0.0.1",
+                &chosen.to_string(),
+            ];
+            let reply = cluster.node(0)?.command(&order)?;
+            ensure!(reply.error().is_none(), "{reply}");
+            wait_for("the failover is called off", PATIENCE, || {
+                ensure!(cluster.node(0)?.log_count("-failover-abort")? > 0, "not yet");
+                Ok(())
+            })?;
+            writer.wait_more(100, PATIENCE)?;
+            ensure!(
+                cluster.node(0)?.log_count("+switch-master")? == 0,
+                "clients were sent there"
+            );
+            file.answer(PATIENCE)?;
+            let missing = writer.stop()?.missing(old, None)?;
+            ensure!(missing.is_empty(), "lost: {missing:?}");
+            cluster.wait_ready()
         },
     );
 }

@@ -233,7 +233,15 @@ impl GroupsCore {
         // A replica that stands still takes the order when it wakes: the others may hold more by then.
         let not_after = not_after.or_else(|| may_choose(plan).then(|| scene.now.plus(ORDER_STANDS_MS)));
         let concluded = super::switch::concluded(soft, scene, replica);
-        let order = (Operation::Promote { expected }, not_after);
+        let is_rehearsed = |a: &Promoting| a.target.is_rehearsed && a.is_compared_with(replica);
+        let is_rehearsed = soft.work.promoting().is_some_and(is_rehearsed);
+        let order = (
+            Operation::Promote {
+                expected,
+                is_rehearsed,
+            },
+            not_after,
+        );
         if self.execute_until(scene, replica, order, effects) {
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.promotion_sent();

@@ -324,7 +324,7 @@ impl Late {
         let server = self.servers.get_mut(instance).unwrap();
         let mut report = None;
         match what {
-            Operation::PauseWrites { ms } => {
+            Operation::PauseWrites { ms, .. } => {
                 if server.refuses_pause {
                     return OperationResult::Refused("ERR unknown command".into());
                 }

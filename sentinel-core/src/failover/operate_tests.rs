@@ -41,7 +41,7 @@ impl World {
     fn obey(&mut self, instance: &HostPort, what: &Operation) -> Result<String, OperationResult> {
         let server = self.servers.get_mut(instance).unwrap();
         Ok(match what {
-            Operation::Promote { expected } => {
+            Operation::Promote { expected, .. } => {
                 if let Err(unfit) = expected.judge(&server.info()) {
                     let _ = writeln!(self.transcript, "  {instance} is not promoted: {}", unfit.name());
                     return Err(OperationResult::Unfit(unfit));
@@ -71,6 +71,7 @@ impl World {
                 server.paused = true;
                 "CLIENT PAUSE".to_owned()
             }
+            Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
             Operation::KillScript => "SCRIPT KILL".to_owned(),
             Operation::ResumeWrites => {
                 server.paused = false;

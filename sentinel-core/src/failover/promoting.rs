@@ -35,6 +35,8 @@ pub(super) struct Target {
     pub(super) since: MonoTime,
     /// It is not what was chosen any more.
     pub(super) is_unfit: bool,
+    /// It was told to write its file before the pause.
+    pub(super) is_rehearsed: bool,
     /// It refused the promotion.
     pub(super) is_refused: bool,
     /// A promotion may be on its way, or done, without an answer: the plan must not be closed.

@@ -143,7 +143,7 @@ impl GroupsCore {
             Revoke::Blind => return false,
             Revoke::Idle | Revoke::NoPause if !is_answered => return true,
             Revoke::Idle | Revoke::NoPause if !reachable => return false,
-            Revoke::Idle => return self.pause(scene, plan, effects),
+            Revoke::Idle => return self.pause(scene, plan, replica, effects),
             Revoke::NoPause => return self.step_down(scene, plan, effects),
             Revoke::Paused(pause) => pause,
         };
@@ -203,14 +203,19 @@ impl GroupsCore {
         true
     }
 
-    fn pause(&mut self, scene: &Scene<'_>, plan: &Plan, effects: &mut Vec<GroupsEffect>) -> bool {
+    fn pause(
+        &mut self,
+        scene: &Scene<'_>,
+        plan: &Plan,
+        replica: &HostPort,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> bool {
         let Some(attempt) = self.promoting_mut(scene.name) else {
             return true;
         };
-        let limit = if attempt.target.promoted_at.is_some() {
-            MAX_PAUSES_PROMOTED
-        } else {
-            MAX_PAUSES
+        let (limit, rehearsal) = match attempt.target.promoted_at {
+            Some(_) => (MAX_PAUSES_PROMOTED, None),
+            None => (MAX_PAUSES, Some(replica.clone())),
         };
         if attempt.old.pauses >= limit {
             attempt.way_back = Some(PlanOutcome::RevokeTimeout);
@@ -238,7 +243,12 @@ impl GroupsCore {
                 return true;
             }
         };
-        if self.execute(scene, &plan.old_address, Operation::PauseWrites { ms }, effects) {
+        if self.execute(
+            scene,
+            &plan.old_address,
+            Operation::PauseWrites { ms, rehearsal },
+            effects,
+        ) {
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.old.pauses = attempt.old.pauses.saturating_add(1);
                 attempt.old.paused_until = Some(scene.now.plus(ms));

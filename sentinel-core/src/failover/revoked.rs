@@ -21,7 +21,11 @@ pub(super) fn advance(
     wall: WallTime,
 ) {
     match (what, result) {
-        (Operation::PauseWrites { ms }, _) => paused(attempt, result, *ms, (sent, now), wall),
+        (Operation::PauseWrites { ms, rehearsal }, _) => {
+            let is_paused = matches!(result, OperationResult::Done { .. });
+            attempt.target.is_rehearsed = is_paused && rehearsal.as_ref() == replica;
+            paused(attempt, result, *ms, (sent, now), wall);
+        }
         (Operation::ResumeWrites, OperationResult::Done { .. }) => attempt.resumed(false, now),
         (Operation::ResumeWrites, OperationResult::Refused(_)) => attempt.resumed(true, now),
         (Operation::StepDown { .. }, OperationResult::Done { role, report }) => {

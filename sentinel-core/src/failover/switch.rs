@@ -23,7 +23,8 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let loss = scene.room(soft).loss_bound(&plan.old_address, replica);
+        let estimate = || scene.room(soft).loss_bound(&plan.old_address, replica);
+        let loss = (!plan.cause.revokes()).then(estimate).flatten();
         let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };

@@ -14,6 +14,9 @@ use crate::time::MonoTime;
 /// time, and the look at the server beside it may take the other half.
 pub const PERMITS_LAST_MS: u64 = 20;
 
+/// A pause of writes waits no longer than this for the file of the replica that is to be promoted, in milliseconds.
+pub const REHEARSAL_MS: u64 = 100;
+
 /// A deliberate crash, armed by `SENTINEL SIMULATE-FAILURE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Crash {
@@ -39,7 +42,12 @@ pub enum Operation {
     PauseWrites {
         /// Milliseconds after which the server ends the pause by itself.
         ms: u64,
+        /// Before that, [`Operation::RewriteFile`] on this replica, for [`REHEARSAL_MS`] at most: one that hangs over its disk is found
+        /// out by the comparison then, and its promotion need not wait for the file.
+        rehearsal: Option<HostPort>,
     },
+    /// `CONFIG REWRITE`.
+    RewriteFile,
     /// `CLIENT UNPAUSE`.
     ResumeWrites,
     /// `SCRIPT KILL`: ends a script that has not written anything yet.
@@ -71,9 +79,12 @@ pub enum Operation {
     Promote {
         /// What was chosen.
         expected: Expected,
+        /// It has just written its file, and clients wait: CONFIG REWRITE follows when they are served again. Beside the commit
+        /// of the switch it would keep that waiting, too, where both are on one disk.
+        is_rehearsed: bool,
     },
     /// The same transaction with SLAVEOF `<master>` and, when asked, CLIENT UNPAUSE at its end: writes are never let go on
-    /// a server that did not become a replica. Then ROLE.
+    /// a server that did not become a replica, and its file is rewritten a moment later. Then ROLE.
     Follow {
         /// New master.
         master: HostPort,

@@ -41,7 +41,7 @@ mod unanswered;
 
 pub use self::core::MonitorCore;
 pub use judge::{Cause, Judgement, judge};
-pub use periods::{CROWD, Conditions, Periods};
+pub use periods::{CROWD, Conditions, Periods, hush_ms};
 pub use types::{
     Assignment, Attention, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer,
     probe_period_ms,

@@ -27,6 +27,14 @@ const SPARING_INFO_PERIODS: u64 = 5;
 /// else wait for the one after.
 const REPEAT_MS: u64 = 900;
 
+/// For how many milliseconds the monitors of a group keep still when its clients are about to wait for a planned failover. Each of its
+/// steps is news, and what three sentinels then ask of three servers, and tell each other, took longer than the steps. The executor asks
+/// by itself. Too short to count as a stall, or to move a verdict.
+#[must_use]
+pub fn hush_ms(down_after_ms: u64) -> u64 {
+    (down_after_ms / 20).min(25)
+}
+
 /// Longest gaps in milliseconds, as SENTINEL DEBUG sets them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Periods {

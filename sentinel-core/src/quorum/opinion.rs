@@ -8,7 +8,7 @@ use sentinel_proto::types::WallTime;
 use super::open;
 use crate::data::Return;
 use crate::groups::{GroupSoft, GroupsEffect};
-use crate::instance::InstanceFacts;
+use crate::instance::{InstanceFacts, Report};
 use crate::replicated::Group;
 use crate::time::MonoTime;
 
@@ -21,6 +21,9 @@ pub(super) fn own_opinion(
     wall: WallTime,
 ) -> Option<Opinion> {
     let facts = soft.instances.get(&group.address)?;
+    if is_of_before_the_switch(group, soft, facts) {
+        return None;
+    }
     // An emptied master is given up only if somebody else still has the data: not what it was written to since.
     let copied = |r: &InstanceFacts| {
         let ids = r.shown.as_ref().zip(facts.shown.as_ref());
@@ -67,6 +70,13 @@ pub(super) fn own_opinion(
         promotable_replicas: open::promotable(group, soft, &room, now),
         holds_candidate: open::holds(group, soft, &room, now),
     })
+}
+
+/// In a planned failover the monitors keep still ([`crate::monitor::hush_ms`]): that the new master is a replica is no news for anybody.
+fn is_of_before_the_switch(group: &Group, soft: &GroupSoft, master: &InstanceFacts) -> bool {
+    let is_planned = group.plan.as_ref().is_some_and(|plan| plan.cause.revokes());
+    let is_old = |report: &Report| report.role == ReportedRole::Replica && report.at < soft.config_since;
+    is_planned && master.is_well() && master.report.as_ref().is_some_and(is_old)
 }
 
 /// Readers see how old each opinion is: one that only repeats the last is news, too.

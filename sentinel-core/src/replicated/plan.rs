@@ -218,6 +218,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether clients of a master that serves are about to wait for it.
+    #[must_use]
+    pub fn holds_writes_back(&self) -> bool {
+        self.cause.revokes() && matches!(self.phase, Phase::Chosen { .. })
+    }
+
     /// How far a wall clock is from when it was opened, by its proposer's, in milliseconds.
     #[must_use]
     pub fn age_ms(&self, wall: WallTime) -> u64 {

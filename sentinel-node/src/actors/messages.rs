@@ -32,6 +32,11 @@ pub struct Assign {
 #[rtype(result = "()")]
 pub struct ShowFlag(pub Option<Reconf>);
 
+/// From the supervisor: do nothing for so long, see [`sentinel_core::monitor::hush_ms`].
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct Hush(pub std::time::Duration);
+
 /// From the supervisor: publish this hello on the instance.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]

@@ -16,7 +16,7 @@ use sentinel_core::groups::GroupsInput;
 use sentinel_core::monitor::{Attention, LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_proto::{EvidenceClass, MasterName};
 
-use super::messages::{Assign, EventSink, Observed, SayHello, ShowFlag, Stop, ToQuorum};
+use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Stop, ToQuorum};
 use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::names::Resolver;
@@ -288,6 +288,14 @@ impl Handler<Assign> for Monitor {
             self.link.prepare();
         }
         self.input(MonitorInput::Assigned(message.assignment), ctx);
+    }
+}
+
+impl Handler<Hush> for Monitor {
+    type Result = ();
+
+    fn handle(&mut self, Hush(time): Hush, ctx: &mut Context<Self>) {
+        ctx.wait(tokio::time::sleep(time).into_actor(self));
     }
 }
 

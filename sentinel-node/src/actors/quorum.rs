@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish};
+use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, REHEARSAL_MS, Wish};
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{Attention, CROWD, Conditions};
 use sentinel_core::overload::Load;
@@ -225,16 +226,17 @@ impl Quorum {
         guard: Guard,
         ctx: &mut Context<Self>,
     ) {
-        let key = (guard.master.clone(), instance.clone());
-        let work: BoxFuture<'static, OperationResult> = match self.links.get(&key) {
-            Some(link) if !takes_turns(&what) => (self.ports.execute)(link.clone(), what, guard.clone()),
-            Some(link) => {
-                let order = (self.ports.execute)(link.clone(), what, guard.clone());
-                self.hosts.in_turn(&instance.host, order)
-            }
-            None => Box::pin(async { OperationResult::Unreachable("not monitored here yet".to_owned()) }),
+        let rehearsal = match &what {
+            Operation::PauseWrites { rehearsal, .. } => rehearsal.as_ref(),
+            _ => None,
         };
+        let rehearsal = rehearsal.map(|replica| self.order(replica, Operation::RewriteFile, &guard));
+        let work = self.order(&instance, what, &guard);
         later(ctx, async move {
+            if let Some(rehearsal) = rehearsal {
+                // Whatever comes of it: who does not answer is not found to be equal.
+                let _ = tokio::time::timeout(Duration::from_millis(REHEARSAL_MS), rehearsal).await;
+            }
             GroupsInput::Operated {
                 operation,
                 instance,
@@ -242,6 +244,24 @@ impl Quorum {
                 result: work.await,
             }
         });
+    }
+
+    /// Nothing is sent before it is polled.
+    fn order(
+        &mut self,
+        instance: &HostPort,
+        what: Operation,
+        guard: &Guard,
+    ) -> BoxFuture<'static, OperationResult> {
+        let Some(link) = self.links.get(&(guard.master.clone(), instance.clone())) else {
+            return Box::pin(async { OperationResult::Unreachable("not monitored here yet".to_owned()) });
+        };
+        let takes_turns = takes_turns(&what);
+        let order = (self.ports.execute)(link.clone(), what, guard.clone());
+        match takes_turns {
+            true => self.hosts.in_turn(&instance.host, order),
+            false => order,
+        }
     }
 
     /// Publishes the groups named, and forgets those that are gone.

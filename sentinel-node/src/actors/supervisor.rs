@@ -8,14 +8,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::prelude::SendError;
 use actix::{Actor, Addr, AsyncContext as _, Context, Handler, Recipient};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorCore, MonitorInput};
-use sentinel_core::replicated::{Group, State};
+use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorCore, MonitorInput, hush_ms};
+use sentinel_core::replicated::{Group, Plan, State};
 use sentinel_core::watching::{watchers_differ, watches_here};
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::info::ReportedRole;
@@ -24,7 +25,7 @@ use tokio::runtime::Handle;
 
 use super::hellos::{Place, listens_on, publishes_on};
 use super::messages::{
-    Assign, LinkChanged, Observed, SayHello, ShowFlag, StateApplied, Stop, ToQuorum, ToSupervisor,
+    Assign, Hush, LinkChanged, Observed, SayHello, ShowFlag, StateApplied, Stop, ToQuorum, ToSupervisor,
 };
 use super::monitor::{Monitor, MonitorPorts, instance_view};
 use crate::clock::SharedClock;
@@ -37,8 +38,6 @@ use crate::redis::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 8192;
-/// What a master without replicas says in INFO.
-const NO_REPLICAS: &str = "connected_slaves:0";
 /// After this the replicas that a master lists are connected, or cannot be reached.
 const REPLICAS_MS: u64 = 2_000;
 /// ... unless they are not in the log yet, or were not asked yet: at a start that takes so much longer for each master.
@@ -123,6 +122,7 @@ impl Supervisor {
         };
         let mut topology = false;
         for group in &changed {
+            self.hush(group, &before);
             topology |= self.reconcile(group);
         }
         let added = changed
@@ -141,10 +141,8 @@ impl Supervisor {
             let stays = |(name, address): &InstanceKey, child: &Child| {
                 watches_here(&state, me, name) && belongs(&state, name, address, child.incarnation)
             };
-            let first = (name.clone(), HostPort::new("", 0));
-            let of_group = self.children.range(first..).take_while(|((of, _), _)| of == name);
             gone.extend(
-                of_group
+                self.children_of(name)
                     .filter(|(key, child)| !stays(key, child))
                     .map(|(key, _)| key.clone()),
             );
@@ -161,6 +159,26 @@ impl Supervisor {
             let children = self.children.iter();
             let cells = children.map(|(key, child)| (key.clone(), Arc::clone(&child.cell)));
             self.parts.view.instances.store(Arc::new(cells.collect()));
+        }
+    }
+
+    fn children_of<'a>(
+        &'a self,
+        name: &'a MasterName,
+    ) -> impl Iterator<Item = (&'a InstanceKey, &'a Box<Child>)> {
+        let first = (name.clone(), HostPort::new("", 0));
+        self.children
+            .range(first..)
+            .take_while(move |((of, _), _)| of == name)
+    }
+
+    /// Once for each planned failover.
+    fn hush(&self, group: &Group, before: &State) {
+        let holds = |group: &Group| group.plan.as_ref().is_some_and(Plan::holds_writes_back);
+        if holds(group) && !before.groups.get(&group.name).is_some_and(|group| holds(group)) {
+            let time = Duration::from_millis(hush_ms(group.options.down_after_ms));
+            self.children_of(&group.name)
+                .for_each(|(_, child)| deliver(&child.monitor, Hush(time)));
         }
     }
 
@@ -274,8 +292,7 @@ impl Supervisor {
                     && (*address != group.address || view.class == EvidenceClass::Alive),
                 says_replica: view.role == ReportedRole::Replica && view.follows.is_some(),
                 is_known: view.info_text.as_ref().is_some_and(|info| {
-                    now.ms_since(view.role_since) >= patience_ms
-                        || String::from_utf8_lossy(&info.bytes()).contains(NO_REPLICAS)
+                    now.ms_since(view.role_since) >= patience_ms || info.has_no_replicas()
                 }),
                 hearing: child.link.hearing(),
             })

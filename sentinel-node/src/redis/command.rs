@@ -6,27 +6,28 @@
 //! connection after a moment. (Under CLIENT PAUSE a server answers it, and whatever follows it on its connection, when the
 //! pause is over: an order to end the pause must not stand behind it.)
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
-use sentinel_core::failover::{Operation, OperationResult, PERMITS_LAST_MS};
+use sentinel_core::failover::{Operation, OperationResult};
 use sentinel_core::monitor::MonitorInput;
 use sentinel_proto::hello::HELLO_CHANNEL;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Sleep;
 
 use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit};
+use super::look::{AT_ONCE, look, look_ahead};
 use super::operate;
 
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 /// CONFIG REWRITE writes a file: a slow disk may take its time.
 const OPERATION_LIMIT: Duration = Duration::from_millis(2_000);
-/// What is this old is as good as asked for right before an order.
-const AT_ONCE: Duration = Duration::from_millis(PERMITS_LAST_MS / 2);
 const PUBLISH_LIMIT: Duration = Duration::from_millis(1_000);
 /// How long a request waits for the answer to a PUBLISH that was sent before it came. Longer than a usual way there and
 /// back: a new connection takes several of them.
@@ -34,6 +35,8 @@ const PUBLISH_GRACE: Duration = Duration::from_millis(50);
 
 /// Longer than most failovers take.
 const IDLE: Duration = Duration::from_secs(30);
+/// ... and than the time between two hellos: at a start most masters get one or two, before their replicas are known.
+const IDLE_AFTER_HELLO: Duration = Duration::from_secs(3);
 
 type Link = (Arc<LinkSettings>, Connection);
 
@@ -45,6 +48,10 @@ pub(super) struct Commands {
     ports: LinkPorts,
     link: Option<Link>,
     publishing: Option<Publishing>,
+    /// See [`operate::file_after`].
+    file_due: Option<Pin<Box<Sleep>>>,
+    /// The connection is not only for hellos.
+    was_asked: bool,
     /// A connection that was not used for so long is closed.
     pub(super) idle: Duration,
 }
@@ -56,6 +63,8 @@ impl Commands {
             ports,
             link: None,
             publishing: None,
+            file_due: None,
+            was_asked: false,
             idle: IDLE,
         }
     }
@@ -68,7 +77,8 @@ impl Commands {
     ) {
         loop {
             let is_publishing = self.publishing.is_some();
-            let idle = (self.link.is_some() && !is_publishing).then_some(self.idle);
+            let longest = if self.was_asked { IDLE } else { IDLE_AFTER_HELLO };
+            let idle = (self.link.is_some() && !is_publishing).then_some(self.idle.min(longest));
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
@@ -79,6 +89,7 @@ impl Commands {
                         Box::pin(self.serve(*request)).await;
                     }
                 },
+                () = come(&mut self.file_due) => Box::pin(self.rewrite_file()).await,
                 (link, result) = ended(&mut self.publishing) => self.published(link, result),
                 changed = texts.changed(), if !is_publishing => {
                     let text = texts.borrow_and_update().clone();
@@ -88,7 +99,7 @@ impl Commands {
                         (Ok(()), None) => {}
                     }
                 }
-                () = rested(idle) => self.link = None,
+                () = rested(idle) => (self.link, self.was_asked) = (None, false),
             }
         }
     }
@@ -102,43 +113,62 @@ impl Commands {
     }
 
     async fn serve(&mut self, request: CommandRequest) {
+        self.was_asked = true;
         let current = self.current();
-        if self.link.is_none() {
-            match connect(&current, "cmd", CONNECT_LIMIT).await {
-                Ok(connection) => self.link = Some((Arc::clone(&current), connection)),
-                Err((_, why)) => return refuse(request, why),
-            }
-        }
-        let Some((_, connection)) = &mut self.link else {
+        let connection = match connected(&mut self.link, &current).await {
+            Ok(connection) => connection,
+            Err(why) => return refuse(request, why),
+        };
+        let CommandRequest::Operate { what, permit, answer } = request else {
             return;
         };
-        let deliver = &self.ports.deliver;
-        let usable = match request {
-            CommandRequest::Connect => true,
-            CommandRequest::Operate { what, permit, answer } => {
-                let result = match prepare(&current, connection, &what, &permit).await {
-                    Ok(()) => operate_within(&current, connection, &what).await,
-                    Err(why) => why,
-                };
-                let usable = !matches!(
-                    result,
-                    OperationResult::Unreachable(_) | OperationResult::Unanswered(_)
-                );
-                // Clients wait for what a promotion is followed by, and for nothing that its monitor learns.
-                if matches!(what, Operation::Promote { .. }) {
-                    let _ = answer.send(result.clone());
-                    tell(&what, &result, deliver).await;
-                } else {
-                    tell(&what, &result, deliver).await;
-                    // Whoever asked may have given up.
-                    let _ = answer.send(result);
-                }
-                usable
-            }
-        };
-        if !usable {
+        let result = carry_out(&current, connection, &what, &permit).await;
+        if matches!(
+            result,
+            OperationResult::Unreachable(_) | OperationResult::Unanswered(_)
+        ) {
             self.link = None;
         }
+        let may_be_done = matches!(
+            result,
+            OperationResult::Done { .. } | OperationResult::Unanswered(_)
+        );
+        if let Some(after) = operate::file_after(&what).filter(|_| may_be_done) {
+            self.file_due = Some(Box::pin(tokio::time::sleep(after)));
+        }
+        let deliver = &self.ports.deliver;
+        // Clients wait for what a promotion is followed by, and for nothing that its monitor learns.
+        if matches!(what, Operation::Promote { .. }) {
+            let _ = answer.send(result.clone());
+            tell(&what, &result, deliver).await;
+        } else {
+            tell(&what, &result, deliver).await;
+            // Whoever asked may have given up.
+            let _ = answer.send(result);
+        }
+    }
+
+    /// What an order left to be done. It needs no permit: the file is to say what the server is, whatever that is by now.
+    async fn rewrite_file(&mut self) {
+        self.file_due = None;
+        let current = self.current();
+        let result = match connected(&mut self.link, &current).await {
+            Ok(connection) => operate_within(&current, connection, &Operation::RewriteFile).await,
+            Err(why) => OperationResult::Unreachable(why),
+        };
+        let why = match result {
+            // A server without a file has none that could be out of date.
+            OperationResult::Refused(why) if !why.contains("without a config file") => why,
+            OperationResult::Unreachable(why) | OperationResult::Unanswered(why) => {
+                self.link = None;
+                why
+            }
+            _ => return,
+        };
+        tracing::warn!(
+            "{} has another role, and its file may not say so: CONFIG REWRITE: {why}",
+            current.address
+        );
     }
 
     fn publish(&mut self, text: Arc<str>) {
@@ -182,6 +212,41 @@ impl Commands {
     }
 }
 
+/// The connection, made if there is none.
+async fn connected<'l>(
+    link: &'l mut Option<Link>,
+    settings: &Arc<LinkSettings>,
+) -> Result<&'l mut Connection, String> {
+    let present = match link.take() {
+        Some(present) => present,
+        None => {
+            let made = connect(settings, "cmd", CONNECT_LIMIT).await;
+            (Arc::clone(settings), made.map_err(|(_, why)| why)?)
+        }
+    };
+    Ok(&mut link.insert(present).1)
+}
+
+/// One operation, and the looks that are taken before a pause.
+async fn carry_out(
+    settings: &LinkSettings,
+    connection: &mut Connection,
+    what: &Operation,
+    permit: &Permit,
+) -> OperationResult {
+    if matches!(what, Operation::PauseWrites { .. }) {
+        let _ = tokio::time::timeout(AT_ONCE, look_ahead(connection, settings)).await;
+    }
+    if let Err(why) = prepare(settings, connection, what, permit).await {
+        return why;
+    }
+    let result = operate_within(settings, connection, what).await;
+    if *what == Operation::RewriteFile && !matches!(result, OperationResult::Unanswered(_)) {
+        let _ = tokio::time::timeout(AT_ONCE, look_ahead(connection, settings)).await;
+    }
+    result
+}
+
 /// Permission and the look at the server, side by side, for clients wait for both. Each is about the moment of the order: where
 /// one keeps the other waiting, they are asked for anew, one after the other.
 async fn prepare(
@@ -190,15 +255,13 @@ async fn prepare(
     what: &Operation,
     permit: &Permit,
 ) -> Result<(), OperationResult> {
-    let look = operate::look(&mut connection.commands, settings, what);
-    let both = async { tokio::join!(permit(), look) };
+    let both = async { tokio::join!(permit(), look(connection, settings, what)) };
     if let Ok((permitted, looked)) = tokio::time::timeout(AT_ONCE, both).await {
         permitted.map_err(OperationResult::Denied)?;
         return looked;
     }
     // A server that stands still answers when it wakes: by then somebody else may be the one who gives orders.
-    let look = operate::look(&mut connection.commands, settings, what);
-    tokio::time::timeout(OPERATION_LIMIT, look)
+    tokio::time::timeout(OPERATION_LIMIT, look(connection, settings, what))
         .await
         .unwrap_or_else(|_| Err(OperationResult::Unanswered("no answer in time".to_owned())))?;
     permit().await.map_err(OperationResult::Denied)
@@ -258,6 +321,13 @@ async fn operate_within(
 fn refuse(request: CommandRequest, why: String) {
     if let CommandRequest::Operate { answer, .. } = request {
         let _ = answer.send(OperationResult::Unreachable(why));
+    }
+}
+
+async fn come(time: &mut Option<Pin<Box<Sleep>>>) {
+    match time {
+        Some(time) => time.await,
+        None => std::future::pending().await,
     }
 }
 

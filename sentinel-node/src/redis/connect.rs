@@ -13,6 +13,7 @@ use tokio::time::error::Elapsed;
 
 use super::dialogue::{Dialogue, Failure};
 use super::link::LinkSettings;
+use super::look::Ahead;
 use super::own_fault;
 use super::reply;
 use crate::net::stream::Stream;
@@ -22,6 +23,8 @@ use crate::net::stream::Stream;
 pub(super) struct Connection {
     pub(super) commands: MultiplexedConnection,
     pub(super) driver: JoinHandle<()>,
+    /// What the server was asked ahead of an order for which clients will wait.
+    pub(super) ahead: Option<Ahead>,
 }
 
 impl Connection {
@@ -175,6 +178,7 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
     let mut connection = Connection {
         commands: commands.clone(),
         driver,
+        ahead: None,
     };
     let refused = log_in(settings, &mut commands).await?;
     // A user without the right to name connections still may probe: the answer is not examined (as in Sentinel).

@@ -3,6 +3,7 @@
 //! Its 5 KB would be a third of all that is kept of a server, and most of them are the same everywhere. So it is packed, with the first
 //! one that this process saw as the dictionary.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
@@ -15,14 +16,26 @@ static DICTIONARY: OnceLock<Vec<u8>> = OnceLock::new();
 
 /// See the module's description. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct InfoText(Arc<[u8]>);
+pub struct InfoText {
+    packed: Arc<[u8]>,
+    has_no_replicas: bool,
+}
 
 impl InfoText {
     /// Packs what a server said.
     #[must_use]
     pub fn new(text: &[u8]) -> Self {
         let dictionary = DICTIONARY.get_or_init(|| text.get(..DICTIONARY_BYTES).unwrap_or(text).to_vec());
-        Self(compress_prepend_size_with_dict(text, dictionary).into())
+        Self {
+            packed: compress_prepend_size_with_dict(text, dictionary).into(),
+            has_no_replicas: text_of(text).contains("connected_slaves:0"),
+        }
+    }
+
+    /// Whether it said so. Asked with each hello, for which nothing is unpacked.
+    #[must_use]
+    pub fn has_no_replicas(&self) -> bool {
+        self.has_no_replicas
     }
 
     /// What it said, byte for byte.
@@ -30,7 +43,7 @@ impl InfoText {
     pub fn bytes(&self) -> Vec<u8> {
         let unpacked = DICTIONARY
             .get()
-            .map(|with| decompress_size_prepended_with_dict(&self.0, with));
+            .map(|with| decompress_size_prepended_with_dict(&self.packed, with));
         // Nothing is unpacked but what was packed here.
         unpacked.and_then(Result::ok).unwrap_or_default()
     }
@@ -40,6 +53,11 @@ impl InfoText {
     pub fn report(&self) -> InstanceReport {
         InstanceReport::parse(self.bytes())
     }
+}
+
+/// The strict way is several times as fast, and mostly enough.
+fn text_of(bytes: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use sentinel_core::failover::Expected;
 use super::super::fake::{Fake, Reports, master, soon};
 use super::super::hello::{HelloNews, PublishResult};
 use super::*;
+use crate::redis::look::AT_ONCE;
 
 fn granted() -> Permit {
     Box::new(|| std::future::ready(Ok(())).boxed())
@@ -130,8 +131,32 @@ async fn a_look_that_waited_for_the_permission_is_repeated() {
     assert!(matches!(result, OperationResult::Unfit(_)), "{result:?}");
 }
 
+/// What was seen before a pause stands for the look of the next moment, and no longer.
+#[tokio::test]
+async fn a_look_that_was_taken_ahead_is_repeated_when_the_promotion_comes_late() {
+    let (fake, link, _reports) = world().await;
+    let orders = async {
+        link.operate(Operation::RewriteFile, granted()).await;
+        tokio::time::sleep(2 * AT_ONCE).await;
+        link.operate(promotion(), granted()).await
+    };
+    let server = async {
+        let mut peer = fake.accept_named("cmd").await;
+        peer.expect(&["CONFIG", "REWRITE"]).await;
+        peer.say("+OK\r\n").await;
+        peer.expect(&["INFO"]).await;
+        peer.say("$9\r\nrun_id:a\n\r\n").await;
+        peer.expect(&["INFO"]).await;
+        peer.say("$9\r\nrun_id:b\n\r\n").await;
+        peer
+    };
+    let (result, _peer) = tokio::join!(orders, server);
+    assert!(matches!(result, OperationResult::Unfit(_)), "{result:?}");
+}
+
 fn promotion() -> Operation {
     Operation::Promote {
+        is_rehearsed: false,
         expected: Expected {
             run_id: Some("a".to_owned()),
             id: None,

@@ -17,6 +17,7 @@ pub mod hello_link;
 pub mod hosts;
 pub mod info_text;
 pub mod link;
+mod look;
 mod operate;
 mod own_fault;
 pub mod probe;

@@ -1,5 +1,7 @@
 //! Operations on a Redis server: the commands, and what each reply means.
 
+use std::time::Duration;
+
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, RedisError, Value};
 use sentinel_core::failover::{Operation, OperationResult};
@@ -20,6 +22,21 @@ pub(super) async fn send(
     commands.send_packed_commands(pipe, 0, count).await
 }
 
+/// After how long the file is to be rewritten, where the order itself leaves that out because clients wait.
+pub(super) fn file_after(what: &Operation) -> Option<Duration> {
+    match what {
+        // By then clients have moved, and the other servers and the log are done with their disks.
+        Operation::Promote {
+            is_rehearsed: true, ..
+        } => Some(Duration::from_millis(60)),
+        // Clients that look for the master still ask here. Soon: it may be stopped once the failover is over.
+        Operation::Follow {
+            resume_writes: true, ..
+        } => Some(Duration::from_millis(5)),
+        _ => None,
+    }
+}
+
 /// Does one operation.
 pub(super) async fn operate(
     commands: &mut MultiplexedConnection,
@@ -28,7 +45,8 @@ pub(super) async fn operate(
 ) -> OperationResult {
     let result = match what {
         Operation::CutConnections { of } => cut(commands, settings, of.short()).await,
-        Operation::PauseWrites { ms } => pause(commands, settings, *ms).await,
+        Operation::PauseWrites { ms, .. } => pause(commands, settings, *ms).await,
+        Operation::RewriteFile => one(commands, settings, "CONFIG", "REWRITE").await,
         Operation::ResumeWrites => one(commands, settings, "CLIENT", "UNPAUSE").await,
         Operation::KillScript => one(commands, settings, "SCRIPT", "KILL").await,
         Operation::ReadRole => read_role(commands, settings).await,
@@ -37,9 +55,11 @@ pub(super) async fn operate(
         Operation::HandOver { to, ms } => coordinated::hand_over(commands, settings, to, *ms).await,
         Operation::CallOff => coordinated::call_off(commands, settings).await,
         Operation::Release { demoted } => release(commands, settings, *demoted).await,
+        Operation::Promote {
+            is_rehearsed: true, ..
+        } => reconfigure(commands, settings, PROMOTE, &AWAY).await,
         Operation::Promote { .. } | Operation::StepUp => {
-            let order = ["SLAVEOF", "NO", "ONE"];
-            reconfigure(commands, settings, Change::Promote(&order), &AWAY_FILE).await
+            reconfigure(commands, settings, PROMOTE, &AWAY_FILE).await
         }
         Operation::Follow {
             master,
@@ -55,42 +75,12 @@ pub(super) async fn operate(
             reconfigure(commands, settings, Change::Follow(&order), replicas).await
         }
         Operation::Unpark => {
-            let order = ["SLAVEOF", "NO", "ONE"];
             let clients: &[&[&str]] = &[&["CLIENT", "KILL", "TYPE", "normal"]];
-            reconfigure(commands, settings, Change::Promote(&order), clients).await
+            reconfigure(commands, settings, PROMOTE, clients).await
         }
     };
     // The connection was there: what was written to it may have arrived.
     result.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string()))
-}
-
-/// Only what was chosen is promoted, and only what was judged is made a replica: a process that is started again has another
-/// connection, so what INFO shows here still holds for the order behind it. An error is what the operation comes to instead.
-pub(super) async fn look(
-    commands: &mut MultiplexedConnection,
-    settings: &LinkSettings,
-    what: &Operation,
-) -> Result<(), OperationResult> {
-    let judge = |shown: &InstanceReport| match what {
-        Operation::Promote { expected } => expected.judge(shown),
-        Operation::Follow { judged, .. } => judged.as_ref().map_or(Ok(()), |judged| judged.judge(shown)),
-        _ => Ok(()),
-    };
-    if !matches!(
-        what,
-        Operation::Promote { .. } | Operation::Follow { judged: Some(_), .. }
-    ) {
-        return Ok(());
-    }
-    let shown = read_all(commands, settings).await;
-    match shown.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
-        OperationResult::Done {
-            report: Some(report), ..
-        } => judge(&report).map_err(OperationResult::Unfit),
-        // Without the right to INFO there is nothing to be judged.
-        OperationResult::Refused(error) if error.starts_with("NOPERM") => Ok(()),
-        other => Err(other),
-    }
 }
 
 async fn follow(
@@ -101,11 +91,10 @@ async fn follow(
 ) -> Answer {
     let port = master.port.to_string();
     let order = ["SLAVEOF", &master.host, &port];
-    let courtesies: &[&[&str]] = match resume_writes {
-        true => &AWAY_WRITES_FILE,
-        false => &AWAY_FILE,
-    };
-    reconfigure(commands, settings, Change::Follow(&order), courtesies).await
+    match resume_writes {
+        true => reconfigure(commands, settings, Change::Leave(&order), &[AWAY[1], UNPAUSE]).await,
+        false => reconfigure(commands, settings, Change::Follow(&order), &AWAY_FILE).await,
+    }
 }
 
 /// What a master says about its stream, and its end, are one transaction: no write is between them.
@@ -129,7 +118,7 @@ async fn step_down(
     after(commands, settings, role.as_ref(), before).await
 }
 
-async fn read_all(commands: &mut MultiplexedConnection, settings: &LinkSettings) -> Answer {
+pub(super) async fn read_all(commands: &mut MultiplexedConnection, settings: &LinkSettings) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("INFO"));
     let replies = send(commands, &pipe).await?;
@@ -291,7 +280,11 @@ enum Change<'a> {
     Promote(&'a [&'a str]),
     /// With what the server showed before it, as the receipt.
     Follow(&'a [&'a str]),
+    /// The same, where clients wait: they are sent away first.
+    Leave(&'a [&'a str]),
 }
+
+const PROMOTE: Change<'_> = Change::Promote(&["SLAVEOF", "NO", "ONE"]);
 
 /// What to ask for the receipt.
 const RECEIPT: [&str; 2] = ["INFO", "replication"];
@@ -305,9 +298,10 @@ async fn reconfigure(
 ) -> Answer {
     let receipt: Option<&[&str]> = Some(&RECEIPT);
     let (order, ordered) = match change {
-        Change::None => (None, [None, None]),
-        Change::Promote(order) => (Some(order), [Some(order), receipt]),
-        Change::Follow(order) => (Some(order), [receipt, Some(order)]),
+        Change::None => (None, [None, None, None]),
+        Change::Promote(order) => (Some(order), [None, Some(order), receipt]),
+        Change::Follow(order) => (Some(order), [None, receipt, Some(order)]),
+        Change::Leave(order) => (Some(order), [Some(AWAY[0]), receipt, Some(order)]),
     };
     // A refused courtesy aborts the transaction: it is sent once more without that one. The receipt is one, too.
     let ordered = ordered.into_iter().flatten();

@@ -58,7 +58,11 @@ pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock)
         let (backing, clock) = (backing.clone(), Arc::clone(&clock));
         let what = spelled(what, &view, &guard.master, &link.address());
         async move {
-            let (text, master) = (format!("{what:?}"), guard.master.clone());
+            let (asked, master) = (what.clone(), guard.master.clone());
+            if matches!(what, Operation::PauseWrites { .. }) {
+                // Asked before clients wait, it serves the orders that follow, too.
+                backing.renew().await;
+            }
             let (is_read, instance) = (what.is_read(), link.address());
             let permit = move || match is_read {
                 true => std::future::ready(Ok(())).boxed(),
@@ -66,14 +70,14 @@ pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock)
             };
             let result = link.operate(what, Box::new(permit)).await;
             match &result {
-                OperationResult::Refused(why) => {
-                    tracing::warn!("{master}: {text} was refused: {why}")
-                }
+                // Said when it matters: after the promotion.
+                OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
+                OperationResult::Refused(why) => tracing::warn!("{master}: {asked:?} was refused: {why}"),
                 OperationResult::Unfit(why) => {
                     tracing::warn!("{master}: {instance} is left as it is: {}", why.name());
                 }
                 OperationResult::Unreachable(why) | OperationResult::Unanswered(why) => {
-                    tracing::debug!("{master}: {text}: {why}");
+                    tracing::debug!("{master}: {asked:?}: {why}");
                 }
                 OperationResult::Done { .. } | OperationResult::Denied(_) => {}
             }

@@ -53,6 +53,15 @@ impl Backing {
         heard(&self.until, asked);
     }
 
+    /// Asks now, for orders that are to come. Who gets no answer in time finds that out with the first of them.
+    pub async fn renew(&self) {
+        let asked = Moment::now();
+        let answer = tokio::time::timeout(COUNTS_FOR, self.raft.confirm_authority(WITHIN));
+        if let Ok(Authority::Granted { .. }) = answer.await {
+            self.heard(asked);
+        }
+    }
+
     /// Returns when a majority stands behind this node, with all applied that was committed when it was asked.
     ///
     /// # Errors

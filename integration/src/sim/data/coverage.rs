@@ -89,6 +89,7 @@ impl DataCoverage {
             Operation::PauseWrites { .. } => "order: pause writes",
             Operation::ResumeWrites => "order: resume writes",
             Operation::KillScript => "order: kill script",
+            Operation::RewriteFile => "order: rewrite file",
             Operation::ReadRole => "order: read role",
             Operation::ReadReplication => "order: read replication",
             Operation::ReadAll => "order: read all",

@@ -127,7 +127,7 @@ impl Servers {
     pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> Came {
         match what {
             Operation::CutConnections { .. } => answer(NOTHING),
-            Operation::PauseWrites { ms } => self.pause_writes(server, *ms),
+            Operation::PauseWrites { ms, .. } => self.pause_writes(server, *ms),
             Operation::ResumeWrites => {
                 if let Some(error) = self.error_to(server, Asked::Pause) {
                     return refused(error);
@@ -136,6 +136,8 @@ impl Servers {
                 answer(NOTHING)
             }
             Operation::KillScript => self.kill_script(server),
+            // The core never asks for it by itself, and no disk hangs here.
+            Operation::RewriteFile => answer(NOTHING),
             Operation::ReadRole => answer(self.read_role(server)),
             Operation::ReadReplication => answer(self.read_replication(server)),
             Operation::HandOver { to, ms } => self.order_hand_over(server, to, *ms),
@@ -153,7 +155,7 @@ impl Servers {
                 self.transaction(server, None, true, sending)
             }
             Operation::ReadAll => answer(self.read_all(server)),
-            Operation::Promote { expected } => self.promote(server, expected, sending),
+            Operation::Promote { expected, .. } => self.promote(server, expected, sending),
             Operation::Park { .. } => self.park(server, sending),
             Operation::Unpark => self.unpark(server),
             Operation::StepUp => self.transaction(server, Some(None), false, sending),

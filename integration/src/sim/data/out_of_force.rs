@@ -166,8 +166,11 @@ impl World {
             (DataMutant::FollowsNobody, Operation::Follow { .. })
             | (DataMutant::PausesStay, Operation::ResumeWrites)
             | (DataMutant::OldReports, Operation::ReadAll) => Came::nothing(),
-            (DataMutant::PausesStay, Operation::PauseWrites { ms }) => {
-                let longer = Operation::PauseWrites { ms: ms * 10 };
+            (DataMutant::PausesStay, Operation::PauseWrites { ms, .. }) => {
+                let longer = Operation::PauseWrites {
+                    ms: ms * 10,
+                    rehearsal: None,
+                };
                 self.servers.operate(server, &longer, sending)
             }
             (DataMutant::OffsetsAhead, Operation::ReadRole) => {
@@ -177,9 +180,12 @@ impl World {
                 self.servers.operate(server, what, sending).ahead()
             }
             (DataMutant::NotDemoted, Operation::StepDown { itself }) => self.demoted_in_name(server, itself),
-            (DataMutant::PauseTrusted, Operation::PauseWrites { ms }) => {
+            (DataMutant::PauseTrusted, Operation::PauseWrites { ms, .. }) => {
                 self.paused_at = self.servers.process(server).map(|p| p.offset);
-                let shorter = Operation::PauseWrites { ms: ms / 100 };
+                let shorter = Operation::PauseWrites {
+                    ms: ms / 100,
+                    rehearsal: None,
+                };
                 self.servers.operate(server, &shorter, sending)
             }
             (DataMutant::PauseTrusted, Operation::StepDown { .. }) => self
@@ -187,14 +193,20 @@ impl World {
                 .operate(server, what, sending)
                 .ended_at(self.paused_at),
             (DataMutant::NoLook, Operation::Promote { .. }) => self.promote_unseen(server, sending),
-            (DataMutant::HollowCounts, Operation::Promote { expected }) => {
+            (DataMutant::HollowCounts, Operation::Promote { expected, .. }) => {
                 let expected = Expected {
                     id: None,
                     must_hold_keys: false,
                     ..expected.clone()
                 };
-                self.servers
-                    .operate(server, &Operation::Promote { expected }, sending)
+                self.servers.operate(
+                    server,
+                    &Operation::Promote {
+                        expected,
+                        is_rehearsed: false,
+                    },
+                    sending,
+                )
             }
             // What it is told about them is not what they say themselves.
             (
@@ -204,14 +216,20 @@ impl World {
             (DataMutant::LookOnce, Operation::Promote { .. }) if self.is_sent_again(guard) => {
                 self.promote_unseen(server, sending)
             }
-            (DataMutant::OldReports, Operation::Promote { expected }) => {
+            (DataMutant::OldReports, Operation::Promote { expected, .. }) => {
                 let expected = Expected {
                     id: None,
                     is_named: true,
                     ..expected.clone()
                 };
-                self.servers
-                    .operate(server, &Operation::Promote { expected }, sending)
+                self.servers.operate(
+                    server,
+                    &Operation::Promote {
+                        expected,
+                        is_rehearsed: false,
+                    },
+                    sending,
+                )
             }
             _ => self.servers.operate(server, what, sending),
         }
@@ -261,8 +279,14 @@ impl World {
             ..sending
         };
         let expected = Expected::default();
-        self.servers
-            .operate(server, &Operation::Promote { expected }, unseen)
+        self.servers.operate(
+            server,
+            &Operation::Promote {
+                expected,
+                is_rehearsed: false,
+            },
+            unseen,
+        )
     }
 
     /// What is committed instead.

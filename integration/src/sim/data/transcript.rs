@@ -153,10 +153,11 @@ fn command(what: &Operation) -> Option<String> {
         | Operation::Park { itself: master } => {
             format!("REPLICAOF {} {}", master.host, master.port)
         }
-        Operation::PauseWrites { ms } => format!("CLIENT PAUSE {ms} WRITE"),
+        Operation::PauseWrites { ms, .. } => format!("CLIENT PAUSE {ms} WRITE"),
         Operation::ResumeWrites => "CLIENT UNPAUSE".to_owned(),
         Operation::HandOver { to, ms } => format!("FAILOVER TO {} {} TIMEOUT {ms}", to.host, to.port),
         Operation::CallOff => "FAILOVER ABORT".to_owned(),
+        Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
         Operation::KillScript => "SCRIPT KILL".to_owned(),
         _ => return None,
     })

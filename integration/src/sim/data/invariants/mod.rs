@@ -198,7 +198,7 @@ impl World {
         if matches!(what, Operation::Follow { .. }) {
             self.note_traces(server);
         }
-        if let (Operation::Promote { expected }, true) = (what, came.is_master()) {
+        if let (Operation::Promote { expected, .. }, true) = (what, came.is_master()) {
             self.judge_going_on();
             self.judge_promotion(node, server);
             // A master does not tell its priority; and what is sent once more rests on what INFO said just before.

@@ -1,0 +1,62 @@
+//! The look at a server before an order: only what was chosen is promoted, and only what was judged is made a replica. A process that
+//! is started again has another connection, so what INFO shows here still holds for the order behind it.
+//!
+//! In a planned failover clients wait for each round trip, so both servers are looked at before the pause begins.
+
+use std::time::Duration;
+
+use sentinel_core::failover::{Operation, OperationResult, PERMITS_LAST_MS};
+use sentinel_proto::info::InstanceReport;
+
+use super::connect::Connection;
+use super::link::LinkSettings;
+use super::operate::read_all;
+use crate::clock::Moment;
+
+/// What is this old is as good as asked for right before an order.
+pub(super) const AT_ONCE: Duration = Duration::from_millis(PERMITS_LAST_MS / 2);
+
+/// What a server showed on this connection.
+#[derive(Debug)]
+pub(super) struct Ahead {
+    shown: Box<InstanceReport>,
+    /// Afterwards it only says which process that is.
+    fresh_until: Moment,
+}
+
+/// Looks now, for an order that is to come. Where nothing comes of it, that order looks by itself.
+pub(super) async fn look_ahead(connection: &mut Connection, settings: &LinkSettings) {
+    let fresh_until = Moment::now().plus(AT_ONCE);
+    connection.ahead = match read_all(&mut connection.commands, settings).await {
+        Ok(OperationResult::Done { report, .. }) => report.map(|shown| Ahead { shown, fresh_until }),
+        _ => None,
+    };
+}
+
+/// An error is what the operation comes to instead.
+pub(super) async fn look(
+    connection: &mut Connection,
+    settings: &LinkSettings,
+    what: &Operation,
+) -> Result<(), OperationResult> {
+    let (judge, needs_all): (&(dyn Fn(&InstanceReport) -> _ + Sync), _) = match what {
+        Operation::Promote { expected, .. } => (&|shown| expected.judge(shown), true),
+        Operation::Follow {
+            judged: Some(judged), ..
+        } => (&|shown| judged.judge(shown), judged.until.is_some()),
+        _ => return Ok(()),
+    };
+    let holds = |ahead: &Ahead| !needs_all || ahead.fresh_until.is_to_come();
+    if let Some(ahead) = connection.ahead.take().filter(holds) {
+        return judge(&ahead.shown).map_err(OperationResult::Unfit);
+    }
+    let shown = read_all(&mut connection.commands, settings).await;
+    match shown.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
+        OperationResult::Done {
+            report: Some(report), ..
+        } => judge(&report).map_err(OperationResult::Unfit),
+        // Without the right to INFO there is nothing to be judged.
+        OperationResult::Refused(error) if error.starts_with("NOPERM") => Ok(()),
+        other => Err(other),
+    }
+}
