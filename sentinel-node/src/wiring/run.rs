@@ -60,23 +60,18 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
     let runtime = runtime.context("cannot start the runtime")?;
     let clients = ClientThread::start("clients").context("cannot start the thread of the clients")?;
     let admin = ClientThread::start("admin").context("cannot start the thread of the admin port")?;
-    let status = runtime.block_on(serve(config, settings, clients.handle(), admin.handle()));
+    let status = runtime.block_on(serve(config, settings, (clients.handle(), admin.handle())));
     admin.stop();
     clients.stop();
     status
 }
 
-/// `clients`, `admin`: the runtimes on which they are served.
-async fn serve(
-    config: Config,
-    settings: Settings,
-    clients: &Handle,
-    admin: &Handle,
-) -> anyhow::Result<ExitCode> {
+/// `runtimes`: those on which clients and the admin port are served.
+async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle)) -> anyhow::Result<ExitCode> {
     let clock: SharedClock = Arc::new(SystemClock::start());
     let stop = CancellationToken::new();
     stop_on_signals(&stop)?;
-    let (tls, listeners) = open_listeners(&config, &clock, (clients, admin)).await?;
+    let (tls, listeners) = open_listeners(&config, &clock, runtimes).await?;
     let dir = open_dir(&config).await?;
     let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
     tracing::info!("Sentinel ID is {}", dir.myid());
@@ -124,6 +119,7 @@ async fn serve(
     let membership = members.start(parts);
     let control = proposals(&actors, membership.handle.port(), &view, &raft, &clock);
 
+    let (clients, _) = runtimes;
     let pulse = ClientThread::pulse(clients, actors.pulse());
     let say_ready = watch_over(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);

@@ -199,14 +199,7 @@ impl World {
                     must_hold_keys: false,
                     ..expected.clone()
                 };
-                self.servers.operate(
-                    server,
-                    &Operation::Promote {
-                        expected,
-                        is_rehearsed: false,
-                    },
-                    sending,
-                )
+                self.servers.operate(server, &promotion(expected), sending)
             }
             // What it is told about them is not what they say themselves.
             (
@@ -222,14 +215,7 @@ impl World {
                     is_named: true,
                     ..expected.clone()
                 };
-                self.servers.operate(
-                    server,
-                    &Operation::Promote {
-                        expected,
-                        is_rehearsed: false,
-                    },
-                    sending,
-                )
+                self.servers.operate(server, &promotion(expected), sending)
             }
             _ => self.servers.operate(server, what, sending),
         }
@@ -279,14 +265,7 @@ impl World {
             ..sending
         };
         let expected = Expected::default();
-        self.servers.operate(
-            server,
-            &Operation::Promote {
-                expected,
-                is_rehearsed: false,
-            },
-            unseen,
-        )
+        self.servers.operate(server, &promotion(expected), unseen)
     }
 
     /// What is committed instead.
@@ -326,5 +305,12 @@ impl World {
             ) => OperationResult::Refused(why),
             (.., result) => result,
         }
+    }
+}
+
+fn promotion(expected: Expected) -> Operation {
+    Operation::Promote {
+        expected,
+        is_rehearsed: false,
     }
 }
