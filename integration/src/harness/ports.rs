@@ -2,10 +2,11 @@
 //!
 //! A port is chosen below the range from which the kernel takes ports of outgoing connections, locked by a
 //! file that lives as long as the reservation (so that parallel tests, which are processes of their own,
-//! never collide), and tried with a bind.
+//! never collide), and nobody may listen there.
 
 use std::fs::{File, OpenOptions};
-use std::net::TcpListener;
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
@@ -49,7 +50,10 @@ impl Port {
             if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
                 continue;
             }
-            if TcpListener::bind(("127.0.0.1", number)).is_ok() {
+            // Not tried with a listener: a process that another thread is starting would hold a copy of it for a moment.
+            if TcpStream::connect(("127.0.0.1", number))
+                .is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused)
+            {
                 return Ok(Self { number, _lock: lock });
             }
         }
@@ -63,7 +67,7 @@ impl Port {
     }
 }
 
-/// The first user who comes makes it; others, who may not write there, have one of their own, and only the bind between them.
+/// The first user who comes makes it; others, who may not write there, have one of their own, and only that look between them.
 fn lock_folder() -> Result<PathBuf> {
     let me = geteuid().as_raw();
     let shared = std::env::temp_dir().join("sentinel-test-ports");
