@@ -13,6 +13,7 @@
 //! * until CURRENT is written nothing of the old generation is touched; when that fails nobody knows which one is in force,
 //!   so the node has no engine until it is started again.
 
+use std::io;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
@@ -25,7 +26,7 @@ use crate::error::{ExchangeError, OpenError};
 use crate::generation::Generation;
 use crate::handle::{RaftHandle, Shared, start_lone};
 use crate::identity::{Content, DataDir};
-use crate::lone;
+use crate::layout;
 use crate::machine::apply_membership;
 use crate::status::{Config, RaftStatus};
 use crate::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership};
@@ -217,13 +218,15 @@ impl Shared {
         })
         .await?;
         engine.stop().await;
-        if let Err(refusal) = guard(&held(engine).await) {
+        let held = held(engine).await.map_err(|e| e.to_string());
+        if let Err(refusal) = held.and_then(|held| guard(&held)) {
             return Err(self.resume_group(&mut slot, &member, refusal).await);
         }
         let base = Arc::clone(&self.lone_base);
         let switched = with_dir(&mut slot, move |dir| {
             dir.put_in_force(next)?;
-            lone::settings(&dir.lone_file(), &base, dir.raft_id(), dir.myid())
+            let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.lone_file(), &e))?;
+            dir.lone_settings(&base)
         });
         let settings = match switched.await {
             Ok(settings) => Arc::new(settings),
@@ -252,11 +255,14 @@ impl Shared {
         let left = left(&member.generation, LeftBecause::Refounded, others);
         let next = member.generation.followed(gid, member.generation.rank, left);
         engine.stop().await;
-        let held = held(engine).await;
-        let content = if held.state.membership.dissolved.is_some() {
-            Err("the group was dissolved".to_owned())
-        } else {
-            base(next.raft_id, held).and_then(|state| founding(&next, state).map_err(|e| e.to_string()))
+        let content = match held(engine).await {
+            Err(e) => Err(e.to_string()),
+            Ok(held) if held.state.membership.dissolved.is_some() => {
+                Err("the group was dissolved".to_owned())
+            }
+            Ok(held) => {
+                base(next.raft_id, held).and_then(|state| founding(&next, state).map_err(|e| e.to_string()))
+            }
         };
         let content = match content {
             Ok(content) => content,
@@ -400,14 +406,14 @@ impl Shared {
 }
 
 /// Everything that an engine holds, also a stopped one.
-pub(crate) async fn held(engine: &GroupEngine) -> Held {
+pub(crate) async fn held(engine: &GroupEngine) -> io::Result<Held> {
     let view = engine.view.borrow().clone();
     let mut state = match view.index {
         Some(_) => State::clone(&view.state),
         // What is shown is not the group's.
         None => State::default(),
     };
-    let entries = engine.log.entries_after(view.index).await;
+    let entries = engine.log.entries_after(view.index).await?;
     for entry in &entries {
         let index = entry.log_id.index;
         match &entry.payload {
@@ -417,18 +423,12 @@ pub(crate) async fn held(engine: &GroupEngine) -> Held {
         }
         state.last_applied = index;
     }
-    Held {
+    Ok(Held {
         state,
         applied: view.index.unwrap_or(0),
         unapplied: commands(entries),
         config: engine.observer.status().config,
-    }
-}
-
-/// Commands in the log behind what is applied.
-pub(crate) async fn unapplied(engine: &GroupEngine) -> Vec<(u64, Command)> {
-    let index = engine.view.borrow().index;
-    commands(engine.log.entries_after(index).await)
+    })
 }
 
 fn commands(entries: Vec<Entry>) -> Vec<(u64, Command)> {

@@ -24,6 +24,7 @@ use crate::error::OpenError;
 use crate::exchange::{self, Held};
 use crate::generation::Generation;
 use crate::identity::DataDir;
+use crate::layout;
 use crate::lone::{self, LoneEngine, NOT_IN_A_GROUP};
 use crate::outlet::{Applied, Outlet};
 use crate::propose::Confirm;
@@ -80,8 +81,8 @@ impl fmt::Debug for RaftHandle {
 pub(crate) struct Shared {
     pub(crate) running: ArcSwap<Running>,
     pub(crate) context: Context,
-    /// What the configuration file says: the settings of a lone node that nobody changed.
-    pub(crate) lone_base: Arc<State>,
+    /// What the configuration file says: the settings of a lone node that nobody changed. Encoded, for most nodes never are lone again.
+    pub(crate) lone_base: Arc<[u8]>,
     /// Held while the engine is exchanged; `None` once shut down.
     pub(crate) dir: Mutex<Option<DataDir>>,
     /// Where engines run, whoever asks for them.
@@ -106,8 +107,10 @@ impl RaftHandle {
         applied: mpsc::Sender<Applied>,
         lone_base: State,
     ) -> Result<(Self, Arc<State>), OpenError> {
-        let lone_base = Arc::new(lone_base);
-        let base = Arc::clone(&lone_base);
+        let base = lone_base;
+        let lone_base = layout::encode(&base)
+            .map_err(|e| OpenError::Settings(e.to_string()))?
+            .into();
         let opened = tokio::task::spawn_blocking(move || open_files(&dir, &base).map(|files| (dir, files)));
         let (dir, (lone, stores)) = opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
         let generation = dir.generation().clone();
@@ -136,7 +139,7 @@ impl RaftHandle {
     pub(crate) fn running(
         dir: DataDir,
         context: Context,
-        lone_base: Arc<State>,
+        lone_base: Arc<[u8]>,
         running: Running,
     ) -> (Self, Arc<State>) {
         let state = running.state();
@@ -243,21 +246,16 @@ impl RaftHandle {
         self.shared.running.load().state()
     }
 
-    /// Commands in the log behind what is applied, committed or not, with their indexes.
-    pub async fn unapplied(&self) -> Vec<(u64, Command)> {
-        match &self.shared.running.load_full().engine {
-            Engine::Group(group) => exchange::unapplied(group).await,
-            Engine::Lone(_) | Engine::Stopped(..) => Vec::new(),
-        }
-    }
-
     /// The applied state with everything applied that the log holds behind it, committed or not: what a group that is
     /// made anew begins with.
-    pub async fn held_state(&self) -> Held {
+    ///
+    /// # Errors
+    /// When an entry cannot be decoded.
+    pub async fn held_state(&self) -> std::io::Result<Held> {
         let running = self.shared.running.load_full();
         match &running.engine {
             Engine::Group(group) => exchange::held(group).await,
-            Engine::Lone(_) | Engine::Stopped(..) => Held::without_log(State::clone(&running.state())),
+            Engine::Lone(_) | Engine::Stopped(..) => Ok(Held::without_log(State::clone(&running.state()))),
         }
     }
 

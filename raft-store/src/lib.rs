@@ -35,6 +35,7 @@ mod log;
 mod lone;
 mod machine;
 pub mod members;
+mod mirror;
 mod network;
 mod observe;
 pub mod outlet;

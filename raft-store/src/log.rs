@@ -7,7 +7,6 @@
 //!   A damaged log is an error; the one thing that is cut is what redb itself rolls back, a transaction that
 //!   was never reported durable.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs;
 use std::io;
@@ -26,51 +25,17 @@ use crate::codec::{self, CODEC_VERSION, OLD_VERSION};
 use crate::committed::CommittedFile;
 use crate::error::OpenError;
 use crate::legacy::OldEntry;
+use crate::mirror::{Mirror, Packed};
 use crate::sealed;
 use crate::tail::Tail;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use crate::writer::{LOG, META, OWNER, Op, PURGED, VOTE, Writer};
 
 /// redb's page cache: the log is read from memory, so redb needs little.
-const CACHE_BYTES: usize = 512 * 1024;
+const CACHE_BYTES: usize = 256 * 1024;
 
 /// What the entries of one append take, but for one that takes more by itself: far below what a frame carries, and soon sent.
 const MAX_APPEND_BYTES: usize = 2 * 1024 * 1024;
-
-/// What the log holds.
-#[derive(Debug, Default)]
-struct Mirror {
-    entries: BTreeMap<u64, Entry>,
-    purged: Option<LogId>,
-    vote: Option<Vote>,
-    committed: Option<LogId>,
-}
-
-impl Mirror {
-    fn last(&self) -> Option<LogId> {
-        self.entries
-            .last_key_value()
-            .map(|(_, e)| e.log_id)
-            .or(self.purged)
-    }
-
-    /// The part of the remembered committed id that this log can vouch for.
-    ///
-    /// After a power loss the log may end before it, or hold an entry of another raft_leader there. A log whose
-    /// last entry is of the same raft_leader is a prefix of what was committed; otherwise nothing is known.
-    fn usable_committed(&self) -> Option<LogId> {
-        let committed = self.committed?;
-        let last = self.last()?;
-        if committed.index > last.index {
-            return (last.leader_id == committed.leader_id).then_some(last);
-        }
-        match self.entries.get(&committed.index) {
-            Some(entry) => (entry.log_id == committed).then_some(committed),
-            // Purged: it is in a snapshot.
-            None => (self.purged.is_some_and(|p| committed <= p)).then_some(committed),
-        }
-    }
-}
 
 /// The log of one node. Clones share it.
 #[derive(Debug, Clone)]
@@ -114,7 +79,7 @@ impl LogStore {
         owner: u64,
         db: Database,
     ) -> Result<(Self, Found), OpenError> {
-        let mut mirror = load::<Entry>(path, &db, owner, CODEC_VERSION)?;
+        let (mut mirror, tail) = load::<Entry>(path, &db, owner, CODEC_VERSION)?;
         let (committed_file, committed) = CommittedFile::open(committed_path)?;
         mirror.committed = committed;
         let last = mirror.last();
@@ -128,7 +93,6 @@ impl LogStore {
             has_voted: mirror.vote.is_some(),
         };
         let writer = Writer::start(db).map_err(|e| OpenError::from_io(path, e))?;
-        let tail = Tail::of(mirror.entries.values(), mirror.purged);
         let mirror = Arc::new(RwLock::new(mirror));
         Ok((
             Self {
@@ -147,10 +111,10 @@ impl LogStore {
     }
 
     /// Entries after `index` (`None` = all), also those not known to be committed. Works on a closed log too.
-    pub(crate) async fn entries_after(&self, index: Option<u64>) -> Vec<Entry> {
+    pub(crate) async fn entries_after(&self, index: Option<u64>) -> io::Result<Vec<Entry>> {
         let from = index.map_or(0, |index| index.saturating_add(1));
         let mirror = self.mirror.read().await;
-        mirror.entries.range(from..).map(|(_, e)| e.clone()).collect()
+        mirror.entries.range(from..).map(|(_, e)| e.entry()).collect()
     }
 
     /// The first error of writing; nothing was written after it.
@@ -184,7 +148,7 @@ pub(crate) struct OldLog {
 /// is known about any: then all may be.
 pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result<OldLog, OpenError> {
     // It is kept as it was, unless it was not closed and has to be repaired.
-    let mut mirror = match builder().open_read_only(path) {
+    let (mut mirror, _) = match builder().open_read_only(path) {
         Ok(db) => load::<OldEntry>(path, &db, owner, OLD_VERSION)?,
         Err(DatabaseError::RepairAborted) => {
             let db = builder().open(path).map_err(|e| redb_error(path, e.into()))?;
@@ -196,10 +160,11 @@ pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result
         mirror.committed = CommittedFile::open(committed_path)?.1;
     }
     let upto = mirror.usable_committed().map(|id| id.index);
-    let counts = |entry: &Entry| upto.is_none_or(|upto| entry.log_id.index <= upto);
+    let counted = mirror.entries.range(..=upto.unwrap_or(u64::MAX));
+    let entries: io::Result<_> = counted.map(|(_, packed)| packed.entry()).collect();
     Ok(OldLog {
         purged: mirror.purged,
-        entries: mirror.entries.into_values().filter(counts).collect(),
+        entries: entries.map_err(|e| corrupt(path, &e.to_string()))?,
     })
 }
 
@@ -235,7 +200,7 @@ fn load<E: DeserializeOwned + Into<Entry>>(
     db: &impl ReadableDatabase,
     owner: u64,
     version: u8,
-) -> Result<Mirror, OpenError> {
+) -> Result<(Mirror, Tail), OpenError> {
     let error = |e: redb::Error| redb_error(path, e);
     let transaction = db.begin_read().map_err(|e| error(e.into()))?;
     let meta = transaction.open_table(META).map_err(|e| error(e.into()))?;
@@ -258,6 +223,7 @@ fn load<E: DeserializeOwned + Into<Entry>>(
     if let Some(record) = fact(PURGED)? {
         mirror.purged = Some(open_record(path, PURGED.as_bytes(), record.value(), version)?);
     }
+    let mut tail = Tail::behind(mirror.purged);
     let mut expected = mirror.purged.map(|id| id.index + 1);
     for item in log.iter().map_err(|e| error(e.into()))? {
         let (key, record) = item.map_err(|e| error(e.into()))?;
@@ -271,17 +237,20 @@ fn load<E: DeserializeOwned + Into<Entry>>(
             ));
         }
         expected = Some(index + 1);
-        mirror.entries.insert(index, entry);
+        tail.append(&entry);
+        let packed = Packed::new(&entry).map_err(|e| OpenError::undecodable(path, &e))?;
+        mirror.entries.insert(index, packed);
     }
-    Ok(mirror)
+    Ok((mirror, tail))
+}
+
+fn seal_record<T: Serialize>(key: &[u8], value: &T) -> io::Result<Vec<u8>> {
+    Ok(seal(key, &codec::encode(value).map_err(io::Error::other)?))
 }
 
 /// `crc32 over key and value | value`.
-fn seal_record<T: Serialize>(key: &[u8], value: &T) -> io::Result<Vec<u8>> {
-    let encoded = codec::encode(value).map_err(io::Error::other)?;
-    let mut record = record_crc(key, &encoded).to_le_bytes().to_vec();
-    record.extend_from_slice(&encoded);
-    Ok(record)
+fn seal(key: &[u8], encoded: &[u8]) -> Vec<u8> {
+    [&record_crc(key, encoded).to_le_bytes(), encoded].concat()
 }
 
 fn open_record<T: DeserializeOwned>(
@@ -349,32 +318,22 @@ impl RaftLogReader<TypeConfig> for LogReader {
         if start >= end {
             return Ok(Vec::new());
         }
-        Ok(self
-            .mirror
-            .read()
-            .await
-            .entries
-            .range(start..end)
-            .map(|(_, e)| e.clone())
-            .collect())
+        let mirror = self.mirror.read().await;
+        mirror.entries.range(start..end).map(|(_, e)| e.entry()).collect()
     }
 
     /// As many as fit one append, and at least one: a follower that lags by more gets them in turns.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let entries = self.try_get_log_entries(start..end).await?;
-        if entries.len() < 2 {
-            return Ok(entries);
-        }
+        let mirror = self.mirror.read().await;
         let mut room = MAX_APPEND_BYTES;
-        let mut fitting = Vec::with_capacity(entries.len());
-        for entry in entries {
-            // One that cannot be encoded is refused where it is sent.
-            let bytes = codec::encode(&entry).map_or(MAX_APPEND_BYTES, |bytes| bytes.len());
+        let mut fitting = Vec::new();
+        for (_, packed) in mirror.entries.range(start..end.max(start)) {
+            let bytes = packed.encoded().len();
             if bytes > room && !fitting.is_empty() {
                 break;
             }
             room = room.saturating_sub(bytes);
-            fitting.push(entry);
+            fitting.push(packed.entry()?);
         }
         Ok(fitting)
     }
@@ -425,18 +384,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: Send,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let mut records = Vec::with_capacity(entries.len());
-        for entry in &entries {
-            let index = entry.log_id.index;
-            records.push((index, seal_record(&index.to_le_bytes(), entry)?));
-        }
+        let packed: Result<Vec<Packed>, _> = entries.iter().map(Packed::new).collect();
+        let packed = packed.map_err(io::Error::other)?;
+        let record = |e: &Packed| (e.index(), seal(&e.index().to_le_bytes(), e.encoded()));
+        let records = packed.iter().map(record).collect();
         self.tail
             .send_modify(|tail| entries.iter().for_each(|e| tail.append(e)));
         self.mirror
             .write()
             .await
             .entries
-            .extend(entries.into_iter().map(|e| (e.log_id.index, e)));
+            .extend(packed.into_iter().map(|e| (e.index(), e)));
         self.writer.submit(Op::Append(records, callback)).await
     }
 

@@ -40,14 +40,12 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// The tail of a log that was just opened.
-    pub(crate) fn of<'a>(entries: impl Iterator<Item = &'a Entry>, purged: Option<LogId>) -> Self {
-        let mut tail = Self {
+    /// Of a log without entries after the last one that was purged.
+    pub(crate) fn behind(purged: Option<LogId>) -> Self {
+        Self {
             last: purged,
             notable: BTreeMap::new(),
-        };
-        entries.for_each(|entry| tail.append(entry));
-        tail
+        }
     }
 
     pub(crate) fn append(&mut self, entry: &Entry) {

@@ -279,12 +279,12 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     net.silence(a.id, b.id).await;
     let answer = a.handle.propose(monitor("tail"), SECOND / 2).await;
     assert!(matches!(answer, Proposal::Unknown(_)), "{answer:?}");
-    let unapplied = a.handle.unapplied().await;
+    let unapplied = a.handle.held_state().await.unwrap().unapplied;
     assert!(
         matches!(unapplied.as_slice(), [(_, Command::Monitor { .. })]),
         "{unapplied:?}"
     );
-    let held = a.handle.held_state().await;
+    let held = a.handle.held_state().await.unwrap();
     assert!(held.state.groups.contains_key(&master("tail")) && !a.has("tail"));
     assert!(held.state.last_applied > held.applied);
     let refused = a
