@@ -80,7 +80,7 @@ impl World {
                 hearing_changed: Arc::new(|| {}),
             },
         };
-        let (link, mut probe) = LinkHandle::start(settings, runtime.handle(), ports);
+        let (link, mut probe) = LinkHandle::start(settings.into(), runtime.handle(), ports);
         let (requests, mut asked) = unbounded_channel();
         // As its monitor does.
         runtime.spawn(async move {

@@ -148,25 +148,25 @@ impl Work {
     }
 
     pub(super) fn tenure(&self) -> Option<&Tenure> {
-        self.attempt.as_ref().map(Attempt::tenure)
+        self.attempt.as_deref().map(Attempt::tenure)
     }
 
     pub(super) fn promoting(&self) -> Option<&Promoting> {
-        match self.attempt.as_ref()? {
+        match self.attempt.as_deref()? {
             Attempt::Promoting(promoting) => Some(promoting),
             Attempt::Choosing(..) | Attempt::Reconfiguring(_) => None,
         }
     }
 
     pub(super) fn promoting_mut(&mut self) -> Option<&mut Promoting> {
-        match self.attempt.as_mut()? {
+        match self.attempt.as_deref_mut()? {
             Attempt::Promoting(promoting) => Some(promoting),
             Attempt::Choosing(..) | Attempt::Reconfiguring(_) => None,
         }
     }
 
     pub(super) fn reconfiguring(&self) -> Option<&Reconfiguring> {
-        match self.attempt.as_ref()? {
+        match self.attempt.as_deref()? {
             Attempt::Reconfiguring(reconfiguring) => Some(reconfiguring),
             Attempt::Choosing(..) | Attempt::Promoting(_) => None,
         }

@@ -21,18 +21,18 @@ pub(super) struct Chosen {
 impl GroupSoft {
     /// Remembers how a replica looks that this node wants to be chosen: until the log has it, it may copy another master.
     pub(crate) fn foresee(&mut self, replica: &HostPort, failover_epoch: u64) {
-        self.work.foreseen = Some((failover_epoch, self.looks(replica)));
+        self.work.foreseen = Some((failover_epoch, Box::new(self.looks(replica))));
     }
 
     /// Remembers how the chosen replica looks.
     pub(super) fn note_choice(&mut self, replica: &HostPort, failover_epoch: u64) {
         let is_noted = |chosen: &Chosen| chosen.replica == *replica;
-        if self.work.chosen.as_ref().is_some_and(is_noted) {
+        if self.work.chosen.as_deref().is_some_and(is_noted) {
             return;
         }
         let foreseen = self.work.foreseen.take();
         let foreseen = foreseen.filter(|(of, chosen)| *of == failover_epoch && is_noted(chosen));
-        self.work.chosen = Some(foreseen.map_or_else(|| self.looks(replica), |(_, chosen)| chosen));
+        self.work.chosen = Some(foreseen.map_or_else(|| Box::new(self.looks(replica)), |(_, chosen)| chosen));
     }
 
     fn looks(&self, replica: &HostPort) -> Chosen {

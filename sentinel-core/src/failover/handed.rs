@@ -178,7 +178,7 @@ fn claimed(attempt: &mut Promoting, result: &OperationResult, wall: WallTime) ->
 
 /// Takes the result of a release. An old master that refuses because it still is one is demoted like any other.
 pub(super) fn released(soft: &mut GroupSoft, instance: &HostPort, result: &OperationResult, now: MonoTime) {
-    let releases = match &mut soft.work.attempt {
+    let releases = match soft.work.attempt.as_deref_mut() {
         Some(Attempt::Promoting(promoting)) => &mut promoting.releases,
         Some(Attempt::Reconfiguring(reconfiguring)) => &mut reconfiguring.releases,
         Some(Attempt::Choosing(..)) | None => return,

@@ -76,7 +76,7 @@ impl GroupsCore {
         };
         let known = soft.work.attempt.take().filter(|attempt| attempt.is_for(plan));
         let current = known.is_some();
-        soft.work.attempt = known.map(|attempt| attempt.follow(plan, scene.now));
+        soft.work.attempt = known.map(|attempt| Box::new(attempt.follow(plan, scene.now)));
         if !current {
             // Who proposed it in this process saw it being opened, however late it was committed.
             let is_own = soft.work.plan_proposed == Some(plan.failover_epoch);
@@ -86,7 +86,7 @@ impl GroupsCore {
             };
             let is_live = is_own || plan.age_ms(scene.wall) <= just_ms;
             let opened = soft.work.plan_opened.filter(|_| is_live);
-            soft.work.attempt = Some(Attempt::new(plan, opened.map(|(_, at)| at), scene.now));
+            soft.work.attempt = Some(Box::new(Attempt::new(plan, opened.map(|(_, at)| at), scene.now)));
             soft.work.repairs.clear();
         }
         let crash = match (&plan.phase, current) {

@@ -68,7 +68,7 @@ fn took_writes(soft: &mut GroupSoft, group: &Group, instance: &HostPort, before:
     let is_as_loaded = |mark: &ChangeMark| mark.changes == 0;
     let is_untouched = shown.is_some_and(|s| !s.has_aof && s.change.as_ref().is_some_and(is_as_loaded));
     if is_replaced && before.role == Some(ReportedRole::Master) && !is_untouched {
-        if let Some(Attempt::Reconfiguring(attempt)) = &mut soft.work.attempt {
+        if let Some(Attempt::Reconfiguring(attempt)) = soft.work.attempt.as_deref_mut() {
             attempt.loss_bound_bytes = None;
         }
     }

@@ -18,16 +18,16 @@ use crate::replicated::Group;
 use crate::select::Selection;
 use crate::time::MonoTime;
 
-/// What this node does, or has seen, for one group.
+/// What this node does, or has seen, for one group. What only a failover needs is boxed: nearly all groups have none.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Work {
-    pub(super) attempt: Option<Attempt>,
+    pub(super) attempt: Option<Box<Attempt>>,
     /// Operations on their way.
     pub(super) on_the_way: BTreeMap<HostPort, Order>,
     /// The chosen replica as it looked then, whoever executes the plan.
-    pub(super) chosen: Option<Chosen>,
+    pub(super) chosen: Option<Box<Chosen>>,
     /// The same of the one that this node proposed last, with the failover epoch.
-    pub(super) foreseen: Option<(u64, Chosen)>,
+    pub(super) foreseen: Option<(u64, Box<Chosen>)>,
     /// The last time that the replicas were asked afresh.
     pub(super) inquiry: Option<Inquiry>,
     /// Clients that wait for whether somebody could be promoted.

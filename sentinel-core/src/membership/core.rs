@@ -8,6 +8,7 @@ use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId, PublicKey};
 
 use super::LOOKS_MS;
 use super::hearing::Hearing;
+use super::intake::without_lineages;
 use super::mutants::{Mutant, Mutants};
 use super::reasons::Reason;
 use super::types::{ConfigChange, Effect, FoundedBy, Input, LineIs, Own, RaftFacts, Topic, Word};
@@ -98,9 +99,10 @@ impl MembershipCore {
     /// Starts with what is on disk.
     #[must_use]
     pub fn new(mut own: Own, raft: RaftFacts, address: HostPort, now: MonoTime) -> Self {
-        if raft.gid == 0 {
-            own.settings = Arc::clone(&raft.state);
-        }
+        own.settings = match raft.gid {
+            0 => Arc::clone(&raft.state),
+            _ => without_lineages(&own.settings),
+        };
         let peer_lines = own.peers.iter().cloned().collect();
         Self {
             own,

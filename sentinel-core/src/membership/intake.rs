@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 use super::core::{MembershipCore, Peer};
 use super::types::{Effect, Input, Met, RaftFacts, Topic};
 use super::{HEARD_MS, PATIENCE_MS};
+use crate::lineage::Lineage;
 use crate::replicated::{Group, State};
 use crate::time::MonoTime;
 
@@ -154,6 +155,8 @@ impl MembershipCore {
                 && (!raft.config.learners.is_empty() || raft.dissolve_in_log);
         if raft.gid == 0 {
             self.own.settings = Arc::clone(&raft.state);
+        } else if exchanged {
+            self.own.settings = without_lineages(&self.own.settings);
         }
         self.raft = raft;
         news
@@ -280,4 +283,13 @@ fn differ_but_for_names(one: &Statement, other: &Statement) -> bool {
         (watches_all, expects, lines_applied) == (&other.watches_all, &other.expects, &other.lines_applied);
     let about = names.keys().eq(other.names.keys()) && vouches.keys().eq(other.vouches.keys());
     !(identity && group && file && about)
+}
+
+/// No group is told what a lone node saw of the servers' data, and that is most of its state.
+pub(super) fn without_lineages(settings: &State) -> Arc<State> {
+    let (mut settings, none) = (settings.clone(), Arc::<Lineage>::default());
+    for group in settings.groups.values_mut() {
+        Arc::make_mut(group).lineage = Arc::clone(&none);
+    }
+    Arc::new(settings)
 }

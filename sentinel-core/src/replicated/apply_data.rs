@@ -79,7 +79,8 @@ fn record_lineage(
     lineage.servers.retain(|server, _| known.has_server(server));
     lineage.note_followers();
     if lineage != *known.lineage {
-        group_mut(state, master)?.lineage = Arc::new(lineage);
+        // A copy has no room to spare, and this had room for every server twice.
+        group_mut(state, master)?.lineage = Arc::new(lineage.clone());
     }
     Ok(Vec::new())
 }

@@ -24,7 +24,7 @@ pub struct Assign {
     /// For the core.
     pub assignment: Assignment,
     /// For the links.
-    pub settings: LinkSettings,
+    pub settings: Arc<LinkSettings>,
 }
 
 /// From the quorum actor by way of the supervisor: a reconf flag to show, `None` = none.

@@ -65,7 +65,7 @@ struct Child {
     monitor: Addr<Monitor>,
     link: LinkHandle,
     assignment: Assignment,
-    settings: LinkSettings,
+    settings: Arc<LinkSettings>,
     incarnation: u64,
     /// Where it shows its instance.
     cell: Arc<ArcSwap<InstanceView>>,
@@ -73,7 +73,7 @@ struct Child {
 
 impl Child {
     fn assign(&self) {
-        let (assignment, settings) = (self.assignment.clone(), self.settings.clone());
+        let (assignment, settings) = (self.assignment.clone(), Arc::clone(&self.settings));
         deliver(&self.monitor, Assign { assignment, settings });
     }
 }
@@ -205,8 +205,11 @@ impl Supervisor {
             let settings = self.settings(group, address.clone());
             match self.children.get_mut(&key) {
                 Some(child) if child.incarnation == group.incarnation => {
-                    if child.assignment != assignment || child.settings != settings {
-                        (child.assignment, child.settings) = (assignment, settings);
+                    if child.assignment != assignment || *child.settings != settings {
+                        child.assignment = assignment;
+                        if *child.settings != settings {
+                            child.settings = Arc::new(settings);
+                        }
                         child.assign();
                     }
                 }
@@ -350,7 +353,8 @@ impl Supervisor {
 
         let (clock, ports) = (Arc::clone(&self.parts.clock), Arc::clone(&self.parts.ports));
         let links = self.parts.links.clone();
-        let (initial, target) = (settings.clone(), key.clone());
+        let settings = Arc::new(settings);
+        let (initial, target) = (Arc::clone(&settings), key.clone());
         let hellos = self.hello_port(&key.0);
         let mut started = None;
         let monitor = Monitor::create(|ctx| {

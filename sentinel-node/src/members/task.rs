@@ -142,7 +142,7 @@ struct Task {
 }
 
 impl Task {
-    fn new(parts: MembersParts, inputs: Inputs) -> Self {
+    fn new(mut parts: MembersParts, inputs: Inputs) -> Self {
         let first = parts.bound.first().map(ToString::to_string);
         let address = OwnAddress {
             bound: parts.bound.clone(),
@@ -152,7 +152,10 @@ impl Task {
         // Nothing exchanges generations but this task.
         let raft = raft_facts(&parts.raft).unwrap_or_default();
         let here = HostPort::new(address.fallback_host.clone(), 0);
-        let core = MembershipCore::new(parts.own.clone(), raft, here, parts.clock.mono());
+        let own = parts.own.clone();
+        // The core has them, and lets go of what it does not need.
+        parts.own.settings = Arc::default();
+        let core = MembershipCore::new(own, raft, here, parts.clock.mono());
         Self {
             core,
             inputs,

@@ -57,6 +57,13 @@ pub(super) struct Greeted {
     pub(super) said: watch::Receiver<Option<Arc<Said>>>,
 }
 
+impl Greeted {
+    /// The hello, the gid, and our statements. Theirs is let go: it is as large as there are masters, and soon out of date.
+    pub(super) fn into_lasting(self) -> (PeerHello, u64, watch::Receiver<Option<Arc<Said>>>) {
+        (self.hello, self.statement.gid, self.said)
+    }
+}
+
 /// Goes through all steps.
 pub(super) async fn greet<R, W>(
     shared: &Shared,

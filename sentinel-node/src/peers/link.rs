@@ -346,6 +346,7 @@ impl Core {
         write: W,
         mut inbox: mpsc::Receiver<Command>,
     ) -> String {
+        let (hello, gid, said) = greeted.into_lasting();
         let (fast, fast_rx) = mpsc::channel(FAST_LANE);
         let (bulk, bulk_rx) = mpsc::channel(BULK_LANE);
         let timing = shared.settings.timing;
@@ -353,7 +354,7 @@ impl Core {
             fast: fast_rx,
             bulk: bulk_rx,
             link: Arc::clone(&link),
-            said: greeted.said,
+            said,
             patience: timing.lost_after,
         };
         let mut writer = tokio::spawn(writer.run(write));
@@ -363,8 +364,8 @@ impl Core {
             held_statement: None,
             shared,
             link,
-            gid: greeted.statement.gid,
-            hello: greeted.hello,
+            gid,
+            hello,
             lanes: Lanes { fast, bulk },
             pending: BTreeMap::new(),
             next_id: ONE_WAY,

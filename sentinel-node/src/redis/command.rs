@@ -1,5 +1,5 @@
 //! The command task: operations, one after the other, over a connection made when first needed, or when something is suspected;
-//! and PUBLISH on masters without replicas, when nothing else is to be done. After a while without either it is closed: of most
+//! and PUBLISH on masters without replicas, when nothing else is to be done. After a while without either it ends: of most
 //! servers nothing is ever asked but what the probe connection carries.
 //!
 //! Nothing waits for a PUBLISH: one begins only while no request waits, and who comes while it is unanswered gets a new
@@ -21,7 +21,7 @@ use tokio::time::Sleep;
 
 use super::connect::{Connection, connect};
 use super::hello::PublishResult;
-use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit};
+use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Retirement};
 use super::look::{AT_ONCE, look, look_ahead};
 use super::operate;
 
@@ -52,8 +52,6 @@ pub(super) struct Commands {
     file_due: Option<Pin<Box<Sleep>>>,
     /// The connection is not only for hellos.
     was_asked: bool,
-    /// A connection that was not used for so long is closed.
-    pub(super) idle: Duration,
 }
 
 impl Commands {
@@ -65,20 +63,21 @@ impl Commands {
             publishing: None,
             file_due: None,
             was_asked: false,
-            idle: IDLE,
         }
     }
 
-    /// Runs until the handle is dropped.
+    /// Runs until the handle is dropped, or nothing was done for a while.
     pub(super) async fn run(
         mut self,
         mut requests: mpsc::Receiver<Box<CommandRequest>>,
         mut texts: watch::Receiver<Option<Arc<str>>>,
+        retirement: Retirement,
     ) {
+        let mut retirement = Some(retirement);
         loop {
             let is_publishing = self.publishing.is_some();
             let longest = if self.was_asked { IDLE } else { IDLE_AFTER_HELLO };
-            let idle = (self.link.is_some() && !is_publishing).then_some(self.idle.min(longest));
+            let idle = (!is_publishing && self.file_due.is_none()).then_some(longest);
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
@@ -99,7 +98,7 @@ impl Commands {
                         (Ok(()), None) => {}
                     }
                 }
-                () = rested(idle) => (self.link, self.was_asked) = (None, false),
+                () = rested(idle) => retirement.take().map_or((), Retirement::take),
             }
         }
     }

@@ -67,27 +67,20 @@ pub(super) struct Dialogue {
 }
 
 /// Bytes that arrived, and where in them a value begins.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inbox {
     bytes: BytesMut,
-    decoder: FrameDecoder,
-    /// A value was begun and is not complete.
-    inside: bool,
+    /// What there is of a value that was begun and is not complete.
+    begun: Option<Box<FrameDecoder>>,
     /// Bytes to be dropped.
     skip: usize,
 }
 
 impl Dialogue {
     pub(super) fn new(stream: Stream) -> Self {
-        let incoming = Inbox {
-            bytes: BytesMut::new(),
-            decoder: FrameDecoder::new(LIMITS),
-            inside: false,
-            skip: 0,
-        };
         Self {
             stream,
-            incoming,
+            incoming: Inbox::default(),
             output: BytesMut::new(),
             unflushed: false,
         }
@@ -182,7 +175,7 @@ impl Dialogue {
 
 impl Inbox {
     fn is_between_values(&self) -> bool {
-        self.bytes.is_empty() && !self.inside && self.skip == 0
+        self.bytes.is_empty() && self.begun.is_none() && self.skip == 0
     }
 
     fn take(&mut self) -> Result<Option<Incoming>, ProtocolError> {
@@ -193,7 +186,7 @@ impl Inbox {
             if self.bytes.is_empty() {
                 return Ok(None);
             }
-            let begun = if self.inside {
+            let begun = if self.begun.is_some() {
                 Begun::Other
             } else {
                 Begun::of(&self.bytes)
@@ -217,8 +210,10 @@ impl Inbox {
                     }
                 }
                 Begun::Other => {
-                    let frame = self.decoder.decode(&mut self.bytes)?;
-                    self.inside = frame.is_none();
+                    let begun = self.begun.take();
+                    let mut decoder = begun.map_or_else(|| FrameDecoder::new(LIMITS), |begun| *begun);
+                    let frame = decoder.decode(&mut self.bytes)?;
+                    self.begun = frame.is_none().then(|| Box::new(decoder));
                     return Ok(frame.map(|frame| match frame {
                         Frame::Push(_) => payload(&frame).map_or(Incoming::Push(frame), Incoming::Hello),
                         reply => Incoming::Reply(reply),

@@ -11,18 +11,9 @@ async fn pair() -> (Dialogue, TcpStream) {
     (Dialogue::new(stream.into()), listener.accept().await.unwrap().0)
 }
 
-fn inbox() -> Inbox {
-    Inbox {
-        bytes: BytesMut::new(),
-        decoder: FrameDecoder::new(LIMITS),
-        inside: false,
-        skip: 0,
-    }
-}
-
 /// What comes out when `text` arrives in pieces of `size` bytes.
 fn in_pieces(text: &[u8], size: usize) -> Result<Vec<Incoming>, ProtocolError> {
-    let (mut inbox, mut all) = (inbox(), Vec::new());
+    let (mut inbox, mut all) = (Inbox::default(), Vec::new());
     for piece in text.chunks(size) {
         inbox.bytes.extend_from_slice(piece);
         while let Some(incoming) = inbox.take()? {
@@ -76,7 +67,7 @@ fn messages_are_told_from_replies_however_they_are_cut() {
 
 #[test]
 fn a_message_of_any_length_is_dropped_without_being_kept() {
-    let mut inbox = inbox();
+    let mut inbox = Inbox::default();
     let header = pushed("").replace("$0\r\n\r\n", "$100000000\r\n");
     inbox.bytes.extend_from_slice(header.as_bytes());
     assert_eq!(inbox.take(), Ok(None));

@@ -1,9 +1,9 @@
 //! The handle of an instance's links, and what travels over it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Weak};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use futures::future::BoxFuture;
 use sentinel_core::failover::{Operation, OperationResult};
 use sentinel_core::monitor::MonitorInput;
@@ -103,14 +103,27 @@ struct Links {
     hearing: SharedHearing,
     runtime: Handle,
     ports: LinkPorts,
-    /// Made for the first command: to most servers nothing is ever done, and there may be thousands.
-    commands: OnceLock<Queues>,
+    /// Made for a command, and dropped after a while without any: to most servers nothing is done for months, and there may be thousands.
+    commands: ArcSwapOption<Queues>,
 }
 
 /// Where the task of the commands is asked. It ends with them.
 struct Queues {
     requests: mpsc::Sender<Box<CommandRequest>>,
     hello: watch::Sender<Option<Arc<str>>>,
+}
+
+/// Lets the task of the commands end while its handle lives.
+#[derive(Default)]
+pub(super) struct Retirement(Weak<Links>);
+
+impl Retirement {
+    /// The next command gets a new task; this one still does what it has been asked for.
+    pub(super) fn take(self) {
+        if let Some(links) = self.0.upgrade() {
+            links.commands.store(None);
+        }
+    }
 }
 
 impl std::fmt::Debug for LinkHandle {
@@ -122,29 +135,37 @@ impl std::fmt::Debug for LinkHandle {
 impl LinkHandle {
     /// Without any connection. Commands have a task on `runtime`; the probe is to be polled by whoever asks it.
     #[must_use]
-    pub fn start(settings: LinkSettings, runtime: &Handle, ports: LinkPorts) -> (Self, Probe) {
+    pub fn start(settings: Arc<LinkSettings>, runtime: &Handle, ports: LinkPorts) -> (Self, Probe) {
         let hearing = SharedHearing::default();
-        let settings = Arc::new(ArcSwap::from_pointee(settings));
+        let settings = Arc::new(ArcSwap::new(settings));
         let probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), hearing.clone());
         let links = Links {
             settings,
             hearing,
             runtime: runtime.clone(),
             ports,
-            commands: OnceLock::new(),
+            commands: ArcSwapOption::empty(),
         };
         (Self(Arc::new(links)), probe)
     }
 
-    fn commands(&self) -> &Queues {
+    fn commands(&self) -> Arc<Queues> {
         let links = &self.0;
-        links.commands.get_or_init(|| {
-            let (requests, asked) = mpsc::channel(QUEUE);
-            let (hello, texts) = watch::channel(None);
-            let task = Commands::new(Arc::clone(&links.settings), links.ports.clone());
-            links.runtime.spawn(task.run(asked, texts));
-            Queues { requests, hello }
-        })
+        if let Some(queues) = links.commands.load_full() {
+            return queues;
+        }
+        let (requests, asked) = mpsc::channel(QUEUE);
+        let (hello, texts) = watch::channel(None);
+        let queues = Arc::new(Queues { requests, hello });
+        let none = &None::<Arc<Queues>>;
+        if let Some(theirs) = &*links.commands.compare_and_swap(none, Some(Arc::clone(&queues))) {
+            return Arc::clone(theirs);
+        }
+        let task = Commands::new(Arc::clone(&links.settings), links.ports.clone());
+        links
+            .runtime
+            .spawn(task.run(asked, texts, Retirement(Arc::downgrade(links))));
+        queues
     }
 
     /// Where it leads.
@@ -155,10 +176,10 @@ impl LinkHandle {
 
     /// Uses other settings from the next connection on. Returns whether they differ (then reconnect).
     #[must_use]
-    pub fn change_settings(&self, settings: LinkSettings) -> bool {
-        let differ = **self.0.settings.load() != settings;
+    pub fn change_settings(&self, settings: Arc<LinkSettings>) -> bool {
+        let differ = *self.0.settings.load() != settings;
         if differ {
-            self.0.settings.store(Arc::new(settings));
+            self.0.settings.store(settings);
         }
         differ
     }

@@ -15,7 +15,7 @@ fn granted() -> Permit {
 async fn world() -> (Fake, LinkHandle, Reports) {
     let fake = Fake::start().await;
     let (ports, reports) = Reports::new();
-    let (link, _) = LinkHandle::start(fake.settings(), &Handle::current(), ports);
+    let (link, _) = LinkHandle::start(fake.settings().into(), &Handle::current(), ports);
     (fake, link, reports)
 }
 
@@ -172,7 +172,7 @@ async fn a_hello_is_published_over_the_command_connection_and_its_result_told() 
     let (ports, mut reports) = Reports::new();
     let mut settings = fake.settings();
     settings.renamed.insert("PUBLISH".to_owned(), "tell".to_owned());
-    let (link, _) = LinkHandle::start(settings, &Handle::current(), ports);
+    let (link, _) = LinkHandle::start(settings.into(), &Handle::current(), ports);
     link.publish(text("2,a"));
     let mut peer = fake.accept_named("cmd").await;
     peer.expect(&["tell", "__sentinel__:hello", "2,a"]).await;
@@ -263,22 +263,31 @@ async fn a_hello_that_just_went_out_costs_the_next_request_no_connection() {
 
 /// Whoever suspects something will not want to wait for it. Of a server that is well nothing is asked over a second one.
 #[tokio::test]
-async fn the_connection_for_operations_is_made_when_it_is_asked_for_and_closed_when_nothing_is_done() {
+async fn the_connection_for_operations_is_made_when_it_is_asked_for() {
     let (fake, link, _reports) = world().await;
     link.prepare();
     let mut peer = fake.accept_named("cmd").await;
     let operation = tokio::spawn(async move { link.operate(Operation::ResumeWrites, granted()).await });
     peer.expect(&["CLIENT", "UNPAUSE"]).await;
     operation.abort();
+}
 
-    let (ports, _reports) = Reports::new();
-    let mut commands = Commands::new(Arc::new(ArcSwap::from_pointee(fake.settings())), ports);
-    commands.idle = Duration::from_millis(50);
-    let ((request, requests), (_text, texts)) = (mpsc::channel(1), watch::channel(None));
-    tokio::spawn(commands.run(requests, texts));
-    request.send(Box::new(CommandRequest::Connect)).await.unwrap();
+#[tokio::test]
+async fn a_link_that_rests_has_no_connection_and_no_task_and_gets_both_again() {
+    let (fake, link, _reports) = world().await;
+    link.publish(text("hello"));
     let mut peer = fake.accept_named("cmd").await;
+    peer.expect(&["PUBLISH", "__sentinel__:hello", "hello"]).await;
+    peer.say(":1\r\n").await;
     assert_eq!(peer.next().await, None);
+    assert!(link.0.commands.load().is_none());
+
+    let operation = tokio::spawn(async move { link.operate(Operation::ResumeWrites, granted()).await });
+    fake.accept_named("cmd")
+        .await
+        .expect(&["CLIENT", "UNPAUSE"])
+        .await;
+    operation.abort();
 }
 
 /// The receipt shows the server as it was before the order. A user who may not see that gives the order without it.
