@@ -72,7 +72,9 @@ impl Attempt {
         let Some(replica) = plan.phase.replica() else {
             return Self::Choosing(tenure, pause);
         };
-        let found = Promoting::new(tenure, pause, plan, replica, now).inherited();
+        let mut found = Promoting::new(tenure, pause, plan, replica, now).inherited();
+        // A replica that an operator named is in the plan from its beginning: who sees that just now has sent nothing to it.
+        found.target.is_unresolved = !(plan.cause.revokes() && pause == Unknown::No && opened == Some(now));
         Self::Promoting(Box::new(found)).follow(plan, now)
     }
 

@@ -9,7 +9,7 @@ use crate::watching::successor;
 const EXECUTOR_GRACE_MS: u64 = 100;
 /// An executor that makes no progress before the switch for this long is replaced.
 const PROGRESS_PATIENCE_MS: u64 = 3_000;
-/// ... and for a forced plan, which may wait for offsets to become equal.
+/// ... and for one that revokes the master, which may wait for offsets to become equal.
 const FORCED_PATIENCE_MS: u64 = 12_000;
 /// A step that may take all of failover-timeout gets this much longer.
 const TIMEOUT_GRACE_MS: u64 = 5_000;
@@ -46,7 +46,7 @@ impl GroupsCore {
             .saturating_add(TIMEOUT_GRACE_MS);
         let patience = match (&plan.phase, &plan.cause) {
             (Phase::Switched { .. }, _) | (_, PlanCause::Coordinated) => whole_timeout,
-            (_, PlanCause::Forced) => FORCED_PATIENCE_MS,
+            (_, PlanCause::Forced | PlanCause::Named { .. }) => FORCED_PATIENCE_MS,
             _ => PROGRESS_PATIENCE_MS,
         };
         let due = match missing_since {
