@@ -7,7 +7,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::attach::{AttachRow, Attachment};
 use super::line::Position;
 use super::room::Room;
-use crate::replicated::{Phase, Plan};
+use crate::replicated::{Phase, Plan, Step};
 use crate::time::MonoTime;
 
 impl<'a> Room<'a> {
@@ -39,6 +39,23 @@ impl<'a> Room<'a> {
         *y != self.group.address
             && !self.was_ordered(y)
             && self.deposed_at(y).is_none_or(|at| at.0 < followed_at)
+    }
+
+    /// Whether the master of a planned failover was made one again after it had stepped down, before the switch was committed: its
+    /// successor has all of the id that it wrote until then, and it writes another. No plan counted that.
+    pub(crate) fn has_stepped_up(&self, y: &HostPort) -> bool {
+        let was_revoked = |plan: &&Plan| plan.timeline.iter().any(|(step, _)| *step == Step::Revoked);
+        let plan = self.last_switch().filter(was_revoked);
+        let shown = self.shown(y).filter(|s| s.role == ReportedRole::Master);
+        let recorded = self.record(&self.group.address).and_then(|r| r.position.as_ref());
+        let (Some(shown), Some(successor)) = (shown, recorded) else {
+            return false;
+        };
+        let reaches = |id: &str| self.line.reach(successor, id).is_some();
+        plan.is_some_and(|plan| plan.old_address == *y)
+            && self.is_recorded_process(y)
+            && shown.former.as_ref().is_some_and(|former| reaches(&former.id))
+            && !reaches(&shown.id)
     }
 
     /// Whether a master that a failover replaced has something that its successors wrote: it followed them since, also if nobody who

@@ -425,6 +425,7 @@ impl<'a> Room<'a> {
             && !self.was_by_hand(y)
             && !self.was_turned(y)
             && !self.has_followed_since(y)
+            && !self.has_stepped_up(y)
     }
 
     /// Whether it answers as the process that the log remembers, or the log remembers none.

@@ -178,11 +178,11 @@ fn is_waking(replica: &InstanceFacts, master: &HostPort, silent: Option<MonoTime
     replica.connected && is_linked && is_back && Some(replica.class_since) >= silent
 }
 
-/// Whether a replica was made one a moment ago, by a master that some sentinel hears: it has not had the time to receive anything.
-fn is_attaching(replica: &InstanceFacts, master: &HostPort, now: MonoTime) -> bool {
+/// Whether a replica was made one a moment ago, and `after` that time: it has not had the time to receive anything.
+fn is_attaching(replica: &InstanceFacts, master: &HostPort, after: Option<MonoTime>, now: MonoTime) -> bool {
     let report = replica.report.as_ref().filter(|_| replica.connected);
     report.is_some_and(|r| {
-        let is_new = now.ms_since(r.role_since) < RETURN_NOTICED_MS;
+        let is_new = now.ms_since(r.role_since) < RETURN_NOTICED_MS && Some(r.role_since) > after;
         r.role == ReportedRole::Replica && r.follows.as_ref() == Some(master) && is_new
     })
 }
@@ -364,10 +364,15 @@ fn heed_witnesses(
         return Err(Hold::Witness(witness.clone()));
     }
     let is_asked = heard == Heard::Asked && now.ms_since(odown_since) < WORD_PATIENCE_MS;
-    let silent = soft.instances.get(&group.address).and_then(|m| m.silent_since);
+    let master = soft.instances.get(&group.address);
+    let silent = master.and_then(|m| m.silent_since);
+    // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.
+    let doubted = silent.filter(|_| master.is_some_and(|m| m.class != EvidenceClass::Refused));
+    let doubted = doubted.map(|since| since.plus(RETURN_NOTICED_MS));
     let is_early = |r: &&InstanceFacts| {
         is_waking(r, &group.address, silent, now)
-            || heard == Heard::Yes && is_attaching(r, &group.address, now)
+            || heard == Heard::Yes && is_attaching(r, &group.address, None, now)
+            || doubted.is_some() && is_attaching(r, &group.address, doubted, now)
     };
     match is_asked || replicas.iter().any(is_early) {
         true => Err(Hold::Reports),
