@@ -204,18 +204,12 @@ impl Fleet {
         self.relink(followed.unwrap_or(server), now_ms);
     }
 
-    /// The servers that are masters now and live, one for each group at most.
+    /// The servers that are masters now and live.
     #[must_use]
     pub(super) fn masters(&self) -> Vec<usize> {
-        let group = |first: usize| {
-            let masters = Self::group_of(first).filter(|server| {
-                self.servers
-                    .get(*server)
-                    .is_some_and(|s| s.alive && s.follows.is_none())
-            });
-            masters.max_by_key(|server| self.replicas(*server).count())
-        };
-        (0..self.count()).step_by(SERVERS).filter_map(group).collect()
+        let servers = self.servers.iter().enumerate();
+        let masters = servers.filter(|(_, s)| s.alive && s.follows.is_none());
+        masters.map(|(server, _)| server).collect()
     }
 
     /// The elements of ROLE's answer: what is a number there is one here.
@@ -364,7 +358,7 @@ mod tests {
         assert_eq!(fleet.role(1, 3_000), Role::Master(102_000, vec![at(2)]));
         assert_eq!(fleet.role(2, 3_000), Role::Replica(at(1), true, 102_000));
         fleet.revive(0, 3_000);
-        assert_eq!(fleet.masters(), [1, 3], "nobody follows the old one");
+        assert_eq!(fleet.masters(), [0, 1, 3]);
         fleet.follow(0, Some(at(1)), 3_000);
         assert_eq!(fleet.role(0, 3_000), Role::Replica(at(1), true, 102_000));
         let info = sentinel_proto::info::InstanceReport::parse(fleet.info(1, true, 3_000));

@@ -93,6 +93,12 @@ impl Models {
         Ok(())
     }
 
+    /// How many live servers are masters.
+    pub(super) fn count_masters(&mut self) -> Result<usize> {
+        let count = |shard: &mut Shard| Ok(shard.ask("masters")?.split_whitespace().count());
+        self.shards.iter_mut().map(count).sum()
+    }
+
     /// Starts all dead servers again.
     pub(super) fn revive(&mut self) -> Result<()> {
         self.shards

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
 use super::asker::Asker;
@@ -13,6 +13,7 @@ use crate::bench::stats::percentile;
 use crate::harness::events::Events;
 use crate::harness::sentinel::{Program, Sentinel};
 use crate::harness::time::{ms_between, ms_since, now, pause, pause_ms};
+use crate::harness::wait::wait_for;
 
 /// What is measured.
 #[derive(Debug, Clone)]
@@ -129,6 +130,12 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
         if plan.deaths.contains(who) {
             if !deaths.is_empty() {
                 models.revive()?;
+                // Until then a group has two masters, and its next failover is another matter.
+                wait_for("the old masters follow", plan.patience, || {
+                    let masters = models.count_masters()?;
+                    ensure!(masters == plan.masters, "{masters} masters");
+                    Ok(())
+                })?;
                 house.wait_ready(plan.patience).context("after a failover")?;
             }
             let figures = strike(house, models, &doomed, plan)?;
