@@ -318,7 +318,7 @@ mod tests {
             let clock: SharedClock = Arc::new(Start);
             let (timer, now) = (Timer::new(&clock), MonoTime(0));
             let busy = Busy { timer, now, told }.start();
-            (0..5).for_each(|_| busy.do_send(Work));
+            (0..5).for_each(|_| busy.try_send(Work).unwrap());
             assert_eq!(heard.recv().await, Some(Some(MonoTime(0))));
         });
     }

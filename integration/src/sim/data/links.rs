@@ -439,7 +439,7 @@ impl World {
             Request::Info { full } => Body::Info { full: *full },
             Request::Operate { what, guard, .. } => Body::Operate {
                 what: what.clone(),
-                guard: guard.clone(),
+                guard: Guard::clone(guard),
             },
         };
         if there {
@@ -629,7 +629,7 @@ impl World {
                     what,
                 },
             ) => {
-                self.operated(node, server, (operation, guard, &what), result);
+                self.operated(node, server, (operation, *guard, &what), result);
             }
             (Answer::Operated(_), Request::Info { .. }) => {}
         }
@@ -689,7 +689,7 @@ impl World {
                 operation,
                 guard,
                 what,
-            } => self.operated(node, server, (operation, guard, &what), unanswered(current.sent)),
+            } => self.operated(node, server, (operation, *guard, &what), unanswered(current.sent)),
         }
         self.next_command(node, server);
     }

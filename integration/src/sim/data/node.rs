@@ -32,7 +32,7 @@ pub(crate) enum Request {
     Operate {
         operation: u64,
         what: Operation,
-        guard: Guard,
+        guard: Box<Guard>,
     },
 }
 

@@ -548,7 +548,7 @@ impl World {
                 let request = Request::Operate {
                     operation,
                     what,
-                    guard,
+                    guard: Box::new(guard),
                 };
                 self.command(node, server, request);
             }
