@@ -266,7 +266,7 @@ impl<'a> Room<'a> {
             .shown
             .as_ref()
             .filter(|_| facts.class == EvidenceClass::Refused)?;
-        let mut last = shown.position(&self.line)?;
+        let mut last = shown.position(&self.line).filter(|_| !shown.is_frozen())?;
         let probed = facts.report.as_ref().filter(|r| r.offset_at >= shown.at);
         last.offset = last.offset.max(probed.map_or(0, |r| r.offset));
         let own = self.instances.get(new)?.shown.as_ref()?.position(&self.line)?;

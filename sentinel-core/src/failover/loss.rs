@@ -76,7 +76,8 @@ fn took_writes(soft: &mut GroupSoft, group: &Group, instance: &HostPort, before:
 
 /// Bytes that the old master had and the new one has not; `None` = nobody can say.
 fn beyond(room: &Room<'_>, group: &Group, before: &InstanceReport) -> Option<u64> {
-    if before.role != Some(ReportedRole::Master) {
+    // Without a backlog the offset stands still, whatever is written.
+    if before.role != Some(ReportedRole::Master) || before.repl_backlog_active == Some(false) {
         return None;
     }
     let place = Position {
