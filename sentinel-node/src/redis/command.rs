@@ -71,9 +71,8 @@ impl Commands {
         mut self,
         mut requests: mpsc::Receiver<Box<CommandRequest>>,
         mut texts: watch::Receiver<Option<Arc<str>>>,
-        retirement: Retirement,
+        mut retirement: Retirement,
     ) {
-        let mut retirement = Some(retirement);
         loop {
             let is_publishing = self.publishing.is_some();
             let longest = if self.was_asked { IDLE } else { IDLE_AFTER_HELLO };
@@ -81,7 +80,7 @@ impl Commands {
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
-                    None => return,
+                    None => break,
                     Some(request) => {
                         self.end_publishing().await;
                         // Boxed: the task of each instance would have the room for it.
@@ -93,13 +92,17 @@ impl Commands {
                 changed = texts.changed(), if !is_publishing => {
                     let text = texts.borrow_and_update().clone();
                     match (changed, text) {
-                        (Err(_), _) => return,
+                        (Err(_), _) => break,
                         (Ok(()), Some(text)) => self.publish(text),
                         (Ok(()), None) => {}
                     }
                 }
-                () = rested(idle) => retirement.take().map_or((), Retirement::take),
+                () = rested(idle) => retirement.begin(),
             }
+        }
+        // Who is not watched any more has its new role all the same.
+        if self.file_due.is_some() {
+            Box::pin(self.rewrite_file()).await;
         }
     }
 

@@ -114,13 +114,12 @@ struct Queues {
 }
 
 /// Lets the task of the commands end while its handle lives.
-#[derive(Default)]
 pub(super) struct Retirement(Weak<Links>);
 
 impl Retirement {
-    /// The next command gets a new task; this one still does what it has been asked for.
-    pub(super) fn take(self) {
-        if let Some(links) = self.0.upgrade() {
+    /// The next command gets a new task; this one still does what it has been asked for. Only once: the next queues are not its own.
+    pub(super) fn begin(&mut self) {
+        if let Some(links) = std::mem::take(&mut self.0).upgrade() {
             links.commands.store(None);
         }
     }

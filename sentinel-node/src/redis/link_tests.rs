@@ -154,6 +154,30 @@ async fn a_look_that_was_taken_ahead_is_repeated_when_the_promotion_comes_late()
     assert!(matches!(result, OperationResult::Unfit(_)), "{result:?}");
 }
 
+/// The order may have been done although its answer is lost, and the server may be forgotten a moment later (`SENTINEL REMOVE`).
+#[tokio::test]
+async fn a_file_that_was_put_off_is_rewritten_though_the_link_ends() {
+    let (fake, link, _reports) = world().await;
+    let order = Operation::Promote {
+        is_rehearsed: true,
+        expected: Expected::default(),
+    };
+    let server = async {
+        let mut peer = fake.accept_named("cmd").await;
+        peer.expect(&["INFO"]).await;
+        peer.say("$9\r\nrun_id:a\n\r\n").await;
+        // A look that was slow is taken once more.
+        while peer.next().await.is_some_and(|words| words == ["INFO"]) {
+            peer.say("$9\r\nrun_id:a\n\r\n").await;
+        }
+    };
+    let (result, ()) = tokio::join!(link.operate(order, granted()), server);
+    assert!(matches!(result, OperationResult::Unanswered(_)), "{result:?}");
+    drop(link);
+    let mut peer = fake.accept_named("cmd").await;
+    peer.expect(&["CONFIG", "REWRITE"]).await;
+}
+
 fn promotion() -> Operation {
     Operation::Promote {
         is_rehearsed: false,
