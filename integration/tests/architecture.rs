@@ -11,10 +11,9 @@ use serde_json::Value;
 
 /// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
 /// what those are built from does not.
-const PURE_MAY_USE: [&str; 14] = [
+const PURE_MAY_USE: [&str; 13] = [
     "arrayvec",
     "bytes",
-    "immutable-chunkmap",
     "itoa",
     "litemap",
     "memchr",

@@ -70,19 +70,17 @@ impl Directory {
         let membership = Arc::make_mut(&mut state.membership);
         for n in watched {
             let peers = file.peers.iter().filter(|place| **place != own_place);
-            membership.expected.extend(peers.map(|place| Expected {
+            Arc::make_mut(&mut membership.expected).extend(peers.map(|place| Expected {
                 master: self.names[n].clone(),
                 myid: None,
                 address: self.places[*place].clone(),
             }));
         }
-        membership
-            .expected
-            .extend(file.known.iter().map(|(n, id, place)| Expected {
-                master: self.names[*n].clone(),
-                myid: Some(myid(*id)),
-                address: self.places[*place].clone(),
-            }));
+        Arc::make_mut(&mut membership.expected).extend(file.known.iter().map(|(n, id, place)| Expected {
+            master: self.names[*n].clone(),
+            myid: Some(myid(*id)),
+            address: self.places[*place].clone(),
+        }));
         state
     }
 }

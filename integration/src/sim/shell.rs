@@ -479,7 +479,7 @@ impl Node {
             }
         } else if memory.exchange.is_none() {
             let mut settings = State::clone(&self.storage.disk.settings);
-            Arc::make_mut(&mut settings.membership).expected.clear();
+            Arc::make_mut(&mut settings.membership).expected = Arc::default();
             self.storage.disk.settings = Arc::new(settings);
             self.storage.wrote(Write::Settings);
             memory.raft.dirty = true;

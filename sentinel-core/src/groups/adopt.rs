@@ -67,12 +67,7 @@ impl GroupsCore {
             self.groups.retain(|name, _| state.groups.contains_key(name));
             self.attended.keep(|name| state.groups.contains_key(name));
         }
-        for (name, soft) in &mut self.groups {
-            let recorded = soft.proposing.see(state.last_applied);
-            if soft.work.proposing.see(state.last_applied) || recorded {
-                touched.insert(name.clone());
-            }
-        }
+        touched.extend(self.see_applied(state.last_applied));
         self.proposed_epoch = match other_gid {
             true => state.current_epoch,
             false => self.proposed_epoch.max(state.current_epoch),
@@ -83,6 +78,19 @@ impl GroupsCore {
         self.state = state;
         self.presence.update(self.me, &self.state, &self.connected, now);
         touched
+    }
+
+    /// The groups whose proposals waited for a state of this index.
+    fn see_applied(&mut self, index: u64) -> Vec<MasterName> {
+        let later = self.awaited.split_off(&index.saturating_add(1));
+        let names = std::mem::replace(&mut self.awaited, later).into_values();
+        let waited = |name: &MasterName| {
+            self.groups.get_mut(name).is_some_and(|soft| {
+                let recorded = soft.proposing.see(index);
+                soft.work.proposing.see(index) || recorded
+            })
+        };
+        names.flatten().filter(waited).collect()
     }
 }
 

@@ -20,6 +20,9 @@ use crate::replicated::State;
 use crate::settle::Presence;
 use crate::time::MonoTime;
 
+/// With fewer a start takes a few seconds anyway.
+const MANY_UNSETTLED: usize = 400;
+
 /// See the module's description.
 #[derive(Debug)]
 pub struct GroupsCore {
@@ -37,6 +40,8 @@ pub struct GroupsCore {
     pub(crate) times: Times,
     pub(crate) armed: BTreeSet<Crash>,
     pub(crate) next_operation: u64,
+    /// Groups whose proposals were applied at an index that this core has not seen yet.
+    pub(super) awaited: BTreeMap<u64, Vec<MasterName>>,
     pub(super) refresh: Refresh,
     agenda: Agenda,
     away: Away,
@@ -60,6 +65,7 @@ impl GroupsCore {
             times: Times::default(),
             armed: BTreeSet::new(),
             next_operation: 1,
+            awaited: BTreeMap::new(),
             refresh: Refresh::default(),
             agenda: Agenda::default(),
             away: Away::default(),
@@ -80,6 +86,14 @@ impl GroupsCore {
     #[must_use]
     pub fn many_are_away(&self) -> bool {
         self.away.are_many()
+    }
+
+    /// Hundreds of masters wait to be settled. Nothing may be done about them yet, and the group needs the CPU to get there: so they are
+    /// watched as by a node that is overloaded.
+    #[must_use]
+    pub fn is_starting_many(&self) -> bool {
+        let (all, settled) = (self.state.groups.len(), self.state.membership.settled.len());
+        all.saturating_sub(settled) > MANY_UNSETTLED && settled <= all / 2
     }
 
     /// Takes one input at `now`; `wall` goes into proposals.
@@ -270,6 +284,9 @@ impl GroupsCore {
                 Proposer::Executor => &mut soft.work.proposing,
             };
             *slot = Proposing::answered(answer, self.state.last_applied, now);
+        }
+        if let Some(index) = answer.filter(|index| *index > self.state.last_applied) {
+            self.awaited.entry(index).or_default().push(name.clone());
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Reports {
     pub(super) met: BTreeSet<MetGroup>,
     /// Connected members whose file is not in the log yet.
     pub(super) unread: BTreeSet<NodeId>,
-    /// For each name.
+    /// For each name that is not settled.
     pub(super) names: BTreeMap<MasterName, NameReport>,
     /// R13: everybody expected is there, and expects the same.
     pub(super) is_complete: bool,
@@ -109,7 +109,8 @@ impl MembershipCore {
         if let Some(group) = said.group.as_ref().filter(|_| used) {
             reports.met.extend(group.met.iter().cloned());
         }
-        for (name, about) in &said.names {
+        let settled = &self.raft.state.membership.settled;
+        for (name, about) in said.names.iter().filter(|(name, _)| !settled.contains(name)) {
             let report = reports.names.entry(name.clone()).or_default();
             if used {
                 report.lone |= about.meets_lone;
@@ -159,6 +160,9 @@ impl MembershipCore {
 
     /// R8: both act on a name, and the other group goes first.
     pub(super) fn suspend(&mut self, reports: &Reports, now: MonoTime, effects: &mut Vec<Effect>) {
+        if reports.met.is_empty() {
+            return;
+        }
         let membership = &self.raft.state.membership;
         let acting = membership
             .settled

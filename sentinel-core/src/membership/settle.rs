@@ -166,13 +166,7 @@ impl MembershipCore {
     /// Where the sentinels expected for a name are said to be, without aliases of those that came, and without classic ones
     /// that are heard: each of those is one sentinel, not two.
     fn expected_for(&self, name: &MasterName, about: &NameReport) -> Vec<HostPort> {
-        let expected = self
-            .raft
-            .state
-            .membership
-            .expected
-            .iter()
-            .filter(|e| e.master == *name);
+        let expected = self.raft.state.membership.expected_for(name);
         let classic = |e: &Expected| about.classic.iter().any(|(id, at)| e.is_met_by(id, at));
         let missing = expected.filter(|e| !self.has_come(e) && !classic(e));
         missing.map(|e| e.address.clone()).collect()

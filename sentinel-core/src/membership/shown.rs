@@ -232,7 +232,7 @@ impl MembershipCore {
 
     fn shown_expected(&self) -> Vec<MemberShown> {
         let mut shown: Vec<MemberShown> = Vec::new();
-        for expected in &self.raft.state.membership.expected {
+        for expected in self.raft.state.membership.expected.iter() {
             if self.has_come(expected) {
                 continue;
             }

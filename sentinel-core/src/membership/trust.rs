@@ -28,7 +28,7 @@ impl MembershipCore {
     fn is_known(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
         let hash = key.fingerprint();
         let member = self.raft.state.members.values().any(|m| m.key == key);
-        let heard = |name: &MasterName| self.watches(name) && self.hearing.has_heard(hash, name, now);
+        let heard = |name: &MasterName| self.hearing.has_heard(hash, name, now) && self.watches(name);
         let watched = peer.statement.names.iter().filter(|(_, n)| n.watched);
         member
             || watched.map(|(name, _)| name).any(heard)

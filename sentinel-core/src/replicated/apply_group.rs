@@ -227,9 +227,7 @@ fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
             continue;
         };
         group.replicas.clear();
-        Arc::make_mut(&mut state.membership)
-            .expected
-            .retain(|e| e.master != *master);
+        super::apply_members::stop_expecting(state, |e| e.master == *master);
         changes.push(Change::Reset(master.clone()));
     }
     changes

@@ -19,7 +19,8 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
         Command::Admit { node, member } => Ok(admit(state, *node, member)),
         Command::Expect { sentinels } => Ok(expect(state, sentinels)),
         Command::Met { sentinels } => {
-            of(state).expected.retain(|e| !sentinels.contains(e));
+            let met: BTreeSet<&Expected> = sentinels.iter().collect();
+            stop_expecting(state, |e| met.contains(e));
             Ok(Vec::new())
         }
         Command::Settle { master } => settle(state, master),
@@ -41,18 +42,16 @@ fn of(state: &mut State) -> &mut Membership {
     Arc::make_mut(&mut state.membership)
 }
 
+/// Copies nothing where nobody is meant.
+pub(super) fn stop_expecting(state: &mut State, is_meant: impl Fn(&Expected) -> bool) {
+    if state.membership.expected.iter().any(&is_meant) {
+        Arc::make_mut(&mut of(state).expected).retain(|e| !is_meant(e));
+    }
+}
+
 /// Records a member; whoever was expected under its id or address has come.
 pub(super) fn admit(state: &mut State, node: NodeId, member: &Member) -> Vec<Change> {
-    if state
-        .membership
-        .expected
-        .iter()
-        .any(|e| e.is_met_by(&member.myid, &member.address))
-    {
-        of(state)
-            .expected
-            .retain(|e| !e.is_met_by(&member.myid, &member.address));
-    }
+    stop_expecting(state, |e| e.is_met_by(&member.myid, &member.address));
     match state.members.insert(node, member.clone()) {
         None => vec![Change::MemberAdded(node, member.clone())],
         Some(before) if before.address != member.address => {
@@ -65,19 +64,15 @@ pub(super) fn admit(state: &mut State, node: NodeId, member: &Member) -> Vec<Cha
 fn expect(state: &mut State, sentinels: &[Expected]) -> Vec<Change> {
     let is_member = |e: &&Expected| state.members.values().any(|m| e.is_met_by(&m.myid, &m.address));
     let known = |e: &&Expected| {
-        let mut expected = state.membership.expected.iter();
-        expected.any(|k| {
-            k.master == e.master && (k.address == e.address || (k.myid.is_some() && k.myid == e.myid))
-        })
+        let mut expected = state.membership.expected_for(&e.master);
+        expected.any(|k| k.address == e.address || (k.myid.is_some() && k.myid == e.myid))
     };
-    let mut new: Vec<Expected> = Vec::new();
-    for e in sentinels.iter().filter(|e| !is_member(e) && !known(e)) {
-        if !new.iter().any(|n| n.master == e.master && n.address == e.address) {
-            new.push(e.clone());
-        }
-    }
+    let mut places = BTreeSet::new();
+    let new = sentinels.iter().filter(|e| !is_member(e) && !known(e));
+    let new = new.filter(|e| places.insert((&e.master, &e.address)));
+    let new: Vec<Expected> = new.cloned().collect();
     if !new.is_empty() {
-        of(state).expected.extend(new);
+        Arc::make_mut(&mut of(state).expected).extend(new);
     }
     Vec::new()
 }
@@ -140,7 +135,7 @@ fn bar(state: &mut State, key: PublicKey) -> Vec<Change> {
 
 fn unexpect(state: &mut State, myid: Option<&SentinelId>, address: &HostPort) -> Vec<Change> {
     let meant = |e: &Expected| (myid.is_some() && e.myid.as_ref() == myid) || e.address == *address;
-    of(state).expected.retain(|e| !meant(e));
+    stop_expecting(state, meant);
     Vec::new()
 }
 

@@ -1,68 +1,131 @@
 //! What the state has for each master, shared with the states before it.
 //!
 //! Each entry of the log makes a new state, and at a start a thousand of them wait for the actors. With plain maps each had a copy of
-//! all names, which was half of a sentinel's memory at its peak. Here a change copies one chunk, and the way to it.
+//! all names, which was half of a sentinel's memory at its peak. Here a change copies one chunk, and the list of the chunks.
+//!
+//! No library's map, because each entry also asks what it changed: [`ByName::unshared`] passes over the chunks that two versions share.
+//! With a walk over all names, a start with 2000 masters never came to an end.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::ops::Index;
+use std::sync::Arc;
 
-use immutable_chunkmap::map::Map;
 use sentinel_proto::types::MasterName;
 use serde::{Deserialize, Serialize};
 
-/// Names in a chunk.
-const CHUNK: usize = 32;
+/// Names in a chunk at most.
+const CHUNK: usize = 64;
+
+/// In the order of the names; never empty.
+type Chunk<V> = Arc<Vec<(MasterName, V)>>;
 
 /// A map in the order of the names, with the methods of the standard one. A clone costs nothing.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ByName<V: Clone>(Map<MasterName, V, CHUNK>);
+#[derive(Debug, Clone)]
+pub struct ByName<V> {
+    /// Each with its first name.
+    chunks: Arc<Vec<(MasterName, Chunk<V>)>>,
+    len: usize,
+}
 
 impl<V: Clone> ByName<V> {
+    /// The chunk that a name belongs into.
+    fn chunk_of<Q: Ord + ?Sized>(&self, name: &Q) -> usize
+    where
+        MasterName: Borrow<Q>,
+    {
+        let later = self.chunks.get(1..).unwrap_or_default();
+        later.partition_point(|(first, _)| first.borrow() <= name)
+    }
+
+    /// Its chunk, and its place in that.
+    fn find<Q: Ord + ?Sized>(&self, name: &Q) -> Option<(usize, usize)>
+    where
+        MasterName: Borrow<Q>,
+    {
+        let number = self.chunk_of(name);
+        let (_, chunk) = self.chunks.get(number)?;
+        let place = chunk.binary_search_by(|(other, _)| other.borrow().cmp(name));
+        Some((number, place.ok()?))
+    }
+
+    fn take_chunk(&mut self, number: usize) -> Vec<(MasterName, V)> {
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let taken = (number < chunks.len()).then(|| chunks.remove(number));
+        taken.map_or_else(Vec::new, |(_, chunk)| Arc::unwrap_or_clone(chunk))
+    }
+
+    /// Unless it is empty.
+    fn put_chunk(&mut self, number: usize, mut entries: Vec<(MasterName, V)>) {
+        if let Some(first) = entries.first().map(|(name, _)| name.clone()) {
+            entries.shrink_to_fit();
+            Arc::make_mut(&mut self.chunks).insert(number, (first, Arc::new(entries)));
+        }
+    }
+
     /// `None` = no such name.
     pub fn get<Q: Ord + ?Sized>(&self, name: &Q) -> Option<&V>
     where
         MasterName: Borrow<Q>,
     {
-        self.0.get(name)
+        let (number, place) = self.find(name)?;
+        Some(&self.chunks.get(number)?.1.get(place)?.1)
     }
 
     /// No clone sees what is changed through it.
     pub fn get_mut(&mut self, name: &MasterName) -> Option<&mut V> {
-        self.0.get_mut_cow(name)
+        let (number, place) = self.find(name)?;
+        let (_, chunk) = Arc::make_mut(&mut self.chunks).get_mut(number)?;
+        Some(&mut Arc::make_mut(chunk).get_mut(place)?.1)
     }
 
     /// Whether the name is known.
     #[must_use]
     pub fn contains_key(&self, name: &MasterName) -> bool {
-        self.get(name).is_some()
+        self.find(name).is_some()
     }
 
     /// Returns what it replaces.
     pub fn insert(&mut self, name: MasterName, value: V) -> Option<V> {
-        self.0.insert_cow(name, value)
+        if let Some(known) = self.get_mut(&name) {
+            return Some(std::mem::replace(known, value));
+        }
+        self.len = self.len.saturating_add(1);
+        let number = self.chunk_of(&name);
+        let mut entries = self.take_chunk(number);
+        entries.insert(entries.partition_point(|(other, _)| *other < name), (name, value));
+        if entries.len() > CHUNK {
+            self.put_chunk(number, entries.split_off(CHUNK / 2));
+        }
+        self.put_chunk(number, entries);
+        None
     }
 
     /// Returns what was there.
     pub fn remove(&mut self, name: &MasterName) -> Option<V> {
-        self.0.remove_cow(name)
+        let (number, place) = self.find(name)?;
+        self.len = self.len.saturating_sub(1);
+        let mut entries = self.take_chunk(number);
+        let (_, value) = entries.remove(place);
+        self.put_chunk(number, entries);
+        Some(value)
     }
 
     /// How many names.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.len
     }
 
     /// No name.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.len == 0
     }
 
     /// Names and values.
     pub fn iter(&self) -> impl Iterator<Item = (&MasterName, &V)> {
-        self.0.into_iter()
+        entries(self.chunks.iter().map(|(_, chunk)| chunk))
     }
 
     /// The names.
@@ -77,15 +140,60 @@ impl<V: Clone> ByName<V> {
 
     /// The values, of which nothing is shared afterwards.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
-        self.0.iter_mut_cow().map(|(_, value)| value)
+        let chunks = Arc::make_mut(&mut self.chunks).iter_mut();
+        let entries = chunks.flat_map(|(_, chunk)| Arc::make_mut(chunk).iter_mut());
+        entries.map(|(_, value)| value)
+    }
+
+    /// Names and values that may differ in `other`, each with what that has for the name. Of versions that are a few changes apart
+    /// these are a few chunks.
+    pub fn unshared<'a, 'o>(
+        &'a self,
+        other: &'o Self,
+    ) -> impl Iterator<Item = (&'a MasterName, &'a V, Option<&'o V>)> {
+        let mut theirs = other.unshared_entries(self).peekable();
+        self.unshared_entries(other).map(move |(name, value)| {
+            while theirs.next_if(|(other, _)| *other < name).is_some() {}
+            let same = theirs.next_if(|(other, _)| *other == name);
+            (name, value, same.map(|(_, value)| value))
+        })
+    }
+
+    fn unshared_entries<'a>(&'a self, other: &Self) -> impl Iterator<Item = (&'a MasterName, &'a V)> {
+        let mut theirs = other.chunks.iter().peekable();
+        entries(self.chunks.iter().filter_map(move |(first, chunk)| {
+            let is_same = |(_, other): &&(MasterName, Chunk<V>)| Arc::ptr_eq(other, chunk);
+            while theirs
+                .next_if(|other| !is_same(other) && other.0 < *first)
+                .is_some()
+            {}
+            theirs.next_if(is_same).is_none().then_some(chunk)
+        }))
     }
 }
 
-impl<V: Clone> Default for ByName<V> {
+fn entries<'a, V: 'a>(
+    chunks: impl Iterator<Item = &'a Chunk<V>>,
+) -> impl Iterator<Item = (&'a MasterName, &'a V)> {
+    chunks.flat_map(|chunk| chunk.iter().map(|(name, value)| (name, value)))
+}
+
+impl<V> Default for ByName<V> {
     fn default() -> Self {
-        Self(Map::new())
+        Self {
+            chunks: Arc::default(),
+            len: 0,
+        }
     }
 }
+
+impl<V: Clone + PartialEq> PartialEq for ByName<V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.len == other.len && self.unshared(other).all(|(_, ours, theirs)| Some(ours) == theirs)
+    }
+}
+
+impl<V: Clone + Eq> Eq for ByName<V> {}
 
 impl<V: Clone> FromIterator<(MasterName, V)> for ByName<V> {
     fn from_iter<I: IntoIterator<Item = (MasterName, V)>>(all: I) -> Self {
@@ -101,7 +209,7 @@ impl<V: Clone> Index<&MasterName> for ByName<V> {
     type Output = V;
 
     fn index(&self, name: &MasterName) -> &V {
-        self.0.index(name)
+        &self.chunks[self.chunk_of(name)].1[self.find(name).map_or(usize::MAX, |(_, place)| place)].1
     }
 }
 
@@ -141,11 +249,8 @@ impl NameSet {
 
     /// Those that `other` lacks.
     pub fn difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a MasterName> {
-        let mut others = other.iter().peekable();
-        self.iter().filter(move |name| {
-            while others.next_if(|other| other < name).is_some() {}
-            others.next_if_eq(name).is_none()
-        })
+        let unshared = self.0.unshared(&other.0);
+        unshared.filter_map(|(name, (), theirs)| theirs.is_none().then_some(name))
     }
 }
 
@@ -175,6 +280,22 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn what_one_change_did_is_found_without_a_look_at_all_names() {
+        let name = |number: usize| MasterName::new(number.to_string()).unwrap();
+        let before: ByName<usize> = (1..5_000).map(|number| (name(number), number)).collect();
+        for number in [0, 1, 77, 999, 5_000] {
+            let (mut more, mut fewer) = (before.clone(), before.clone());
+            more.insert(name(number), 0);
+            fewer.remove(&name(number));
+            assert!(more.unshared(&before).any(|(_, value, _)| *value == 0));
+            for after in [more, fewer] {
+                assert!(after.unshared(&before).count() <= CHUNK + 1, "{number}");
+                assert!(before.unshared(&after).count() <= CHUNK, "{number}");
+            }
+        }
+    }
+
     proptest! {
         #[test]
         fn every_version_stays_what_a_plain_map_was(steps in prop::collection::vec((0..4u8, 0..300u16), 0..900)) {
@@ -189,6 +310,11 @@ mod tests {
                     _ => prop_assert_eq!(shared.insert(name.clone(), at), plain.insert(name, at)),
                 }
                 versions.extend((at % 17 == 0).then(|| (shared.clone(), plain.clone())));
+            }
+            for ((earlier, plain_earlier), (later, plain_later)) in versions.iter().zip(versions.iter().skip(1)) {
+                let changed = later.unshared(earlier).filter(|(_, now, before)| Some(*now) != *before);
+                let all = plain_later.iter().map(|(name, now)| (name, now, plain_earlier.get(name)));
+                prop_assert!(changed.eq(all.filter(|(_, now, before)| Some(*now) != *before)));
             }
             for (shared, plain) in versions {
                 prop_assert!(shared.iter().eq(&plain) && shared.len() == plain.len());

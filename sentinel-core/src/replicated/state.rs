@@ -46,8 +46,8 @@ pub struct State {
 pub struct Membership {
     /// Identity of the group; 0 = none: the settings of a lone node.
     pub gid: u64,
-    /// Sentinels that a member's file names and that did not come yet.
-    pub expected: BTreeSet<Expected>,
+    /// Sentinels that a member's file names and that did not come yet. Shared: each Settle copies the rest.
+    pub expected: Arc<BTreeSet<Expected>>,
     /// Names that this group may act on. Never taken back.
     pub settled: NameSet,
     /// Names on which another settled group acts, with its gid.
@@ -57,12 +57,25 @@ pub struct Membership {
     /// Groups that this one was made anew from, oldest first.
     pub predecessors: Vec<u64>,
     /// Names added by `SENTINEL MONITOR`: every member watches them.
-    pub watched_by_all: BTreeSet<MasterName>,
+    pub watched_by_all: NameSet,
     /// Keys of members that an operator removed, oldest first, at most [`REMOVED_KEPT`].
     pub removed: VecDeque<PublicKey>,
     /// Every set of voters that ever was in force, each once, in order of appearance; in a joint configuration both sets
     /// together. Asked for by the rules for groups of at most two, so more than [`HISTORY_OF_VOTERS`] are not kept.
     pub voters: Vec<BTreeSet<NodeId>>,
+}
+
+impl Membership {
+    /// Who is expected for one name.
+    pub fn expected_for<'a>(&'a self, master: &'a MasterName) -> impl Iterator<Item = &'a Expected> {
+        let least = Expected {
+            master: master.clone(),
+            myid: None,
+            address: HostPort::new("", 0),
+        };
+        let from_there = self.expected.range(least..);
+        from_there.take_while(move |e| e.master == *master)
+    }
 }
 
 /// Removed keys that are remembered.
@@ -94,16 +107,8 @@ impl State {
     /// The groups that differ from those of an earlier state. Groups are shared until changed, so this compares pointers:
     /// an equal one that was rebuilt (a snapshot) counts as changed.
     pub fn groups_changed_since(&self, before: &Self) -> impl Iterator<Item = &Arc<Group>> {
-        // Both are in the order of their names: one walk, where a search for each would cost more than all that follows.
-        let mut old = before.groups.values().peekable();
-        self.groups.values().filter(move |group| {
-            if old.next_if(|old| Arc::ptr_eq(old, group)).is_some() {
-                return false;
-            }
-            while old.next_if(|old| old.name < group.name).is_some() {}
-            !old.next_if(|old| old.name == group.name)
-                .is_some_and(|old| Arc::ptr_eq(old, group))
-        })
+        let unshared = self.groups.unshared(&before.groups);
+        unshared.filter_map(|(_, group, old)| old.is_none_or(|old| !Arc::ptr_eq(old, group)).then_some(group))
     }
 
     /// Whether this is the state of a lone node: settings, not decisions.

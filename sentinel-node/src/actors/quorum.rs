@@ -126,6 +126,7 @@ impl Quorum {
     /// After a full mailbox again with the next input: the core says each change once.
     fn tell_monitors(&mut self) {
         self.conditions.is_crowded = self.core.groups().len() > CROWD;
+        self.conditions.is_overloaded = self.load.is_over() || self.core.is_starting_many();
         self.conditions.many_are_away = self.core.many_are_away();
         if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
             self.told = self.conditions;
@@ -151,7 +152,6 @@ impl Quorum {
         self.view.lag_ms.store(self.load.lag_ms(), Ordering::Relaxed);
         if changed {
             let is_over = self.load.is_over();
-            self.conditions.is_overloaded = is_over;
             self.view.is_overloaded.store(is_over, Ordering::Relaxed);
             (self.ports.events)(match is_over {
                 true => Event::overloaded(self.load.lag_ms()),

@@ -32,11 +32,7 @@ impl Reader<'_> {
         let name = &group.name;
         let members = state.members.iter().filter(move |(node, _)| **node != me);
         let members = members.filter(move |(node, _)| state.watches(**node, name));
-        let expected = state
-            .membership
-            .expected
-            .iter()
-            .filter(move |e| e.master == *name);
+        let expected = state.membership.expected_for(name);
         let met: &[_] = self.lone_met.get(name).map_or(&[], Vec::as_slice);
         let is_met = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
         let expected = expected.filter_map(move |e| {

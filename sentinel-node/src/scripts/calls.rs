@@ -71,11 +71,11 @@ pub fn client_reconfigs(
 }
 
 fn jumped(before: &State, after: &State) -> Vec<ClientReconfig> {
-    let calls = after.groups.iter().filter_map(|(name, group)| {
-        let known = before.groups.get(name)?;
+    let calls = after.groups_changed_since(before).filter_map(|group| {
+        let known = before.groups.get(&group.name)?;
         let moved = group.config_epoch > known.config_epoch && group.address != known.address;
         (moved && by_failover(group)).then(|| ClientReconfig {
-            master: name.clone(),
+            master: group.name.clone(),
             as_executor: false,
             from: known.address.clone(),
             to: group.address.clone(),
