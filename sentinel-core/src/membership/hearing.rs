@@ -1,6 +1,6 @@
 //! Hellos: what was heard on the servers, and when to say one. The rules for the effect of a hello are in [`super`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 use sentinel_proto::hello::{GroupHello, Hello};
@@ -8,7 +8,7 @@ use sentinel_proto::types::{HostPort, KeyHash, MasterName, SentinelId};
 
 use super::core::MembershipCore;
 use super::types::{Effect, Published};
-use super::{HEARD_MS, HELLO_MS, HELLO_SETTLED_MS, NO_LEADER_MS, NOW_MS, OWN_GAP_MS, OWN_MS};
+use super::{HEARD_MS, HELLO_MS, HELLO_SETTLED_MS, NO_LEADER_MS, NOW_MS, OWN_GAP_MS, OWN_MS, TICK_MS};
 use crate::time::MonoTime;
 
 /// Speakers about one name that are remembered; of more, the latest.
@@ -21,6 +21,10 @@ const FIRST_MS_A_NAME: u64 = 2;
 const FIRST_MS: u64 = 3_000;
 /// A refused PUBLISH is believed for so long; it is tried again each second.
 const REFUSED_MS: u64 = 5_000;
+
+/// A round of hellos about all names takes so long for each: one that is heard costs as much as a probe, and at a start each is heard six
+/// times. With as many names as there may be, that is still less than [`REFUSED_MS`].
+const ROUND_MS_A_NAME: u64 = 2;
 
 /// One speaker about one name.
 #[derive(Debug, Clone)]
@@ -45,6 +49,8 @@ pub(super) struct Hearing {
     refused: BTreeMap<MasterName, (MonoTime, String)>,
     said: BTreeMap<MasterName, MonoTime>,
     answered: BTreeMap<MasterName, MonoTime>,
+    /// Where a round takes longer than a second: the last name whose turn it was, and when.
+    turn: Option<(MasterName, MonoTime)>,
 }
 
 impl Hearing {
@@ -191,7 +197,26 @@ impl MembershipCore {
         if stranger && self.watches(name) {
             // About this name alone: with many names there are as many hellos.
             self.say_hello(name, true, now, effects);
+        } else if hello.gid != 0 && !hello.settled {
+            self.join_in(name, now, effects);
         }
+    }
+
+    /// Settle needs several members that hear themselves at the same time. Where each name has its turn, that is the same for all.
+    fn join_in(&mut self, name: &MasterName, now: MonoTime, effects: &mut Vec<Effect>) {
+        let round_ms = self.round_ms();
+        let is_old = |at: &MonoTime| now.ms_since(*at) >= round_ms / 2;
+        if round_ms > HELLO_MS && self.hearing.said.get(name).is_none_or(is_old) && self.watches(name) {
+            self.hearing.said.remove(name);
+            self.say_hello(name, false, now, effects);
+        }
+    }
+
+    /// Between two hellos about a name that is restless.
+    pub(super) fn round_ms(&self) -> u64 {
+        let names = self.raft.state.groups.len().max(self.own.watches.len());
+        let names = u64::try_from(names).unwrap_or(u64::MAX);
+        names.saturating_mul(ROUND_MS_A_NAME).max(HELLO_MS)
     }
 
     /// This node's hellos on a name come back, or complete peer lines stand for that where the servers refuse them.
@@ -203,11 +228,35 @@ impl MembershipCore {
     /// The hellos that are due.
     pub(super) fn say_hellos(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
         let watched = self.watched();
-        for name in &watched {
-            self.say_hello(name, false, now, effects);
+        match self.round_ms() > HELLO_MS {
+            true => self.say_in_turn(&watched, now, effects),
+            false => watched
+                .iter()
+                .for_each(|name| self.say_hello(name, false, now, effects)),
         }
         self.hearing.said.retain(|name, _| watched.contains(name));
         self.hearing.answered.retain(|name, _| watched.contains(name));
+    }
+
+    /// No more of them than the time since the last ones is of a round.
+    fn say_in_turn(&mut self, watched: &BTreeSet<MasterName>, now: MonoTime, effects: &mut Vec<Effect>) {
+        let turn = self.hearing.turn.clone();
+        let passed_ms = turn.as_ref().map_or(TICK_MS, |(_, at)| now.ms_since(*at));
+        let names = u64::try_from(watched.len()).unwrap_or(u64::MAX);
+        let share = names
+            .saturating_mul(passed_ms.min(HELLO_MS))
+            .checked_div(self.round_ms());
+        let limit =
+            usize::try_from(share.unwrap_or(0)).map_or(usize::MAX, |n| n.saturating_add(effects.len()));
+        let had_turn = |name: &&MasterName| turn.as_ref().is_some_and(|(last, _)| *name <= last);
+        let next = watched.iter().skip_while(had_turn);
+        for name in next.chain(watched.iter().take_while(had_turn)) {
+            if effects.len() >= limit {
+                break;
+            }
+            self.say_hello(name, false, now, effects);
+            self.hearing.turn = Some((name.clone(), now));
+        }
     }
 
     /// The hello about one name, if it is due or somebody is to be answered.
@@ -251,7 +300,11 @@ impl MembershipCore {
             // With hundreds of names that would be all that a starting node does.
             let names = u64::try_from(self.raft.state.groups.len()).unwrap_or(u64::MAX);
             let first = HELLO_FIRST_MS.max(names.saturating_mul(FIRST_MS_A_NAME));
-            Some(if began { HELLO_MS } else { first.min(HELLO_MS) })
+            Some(if began {
+                self.round_ms()
+            } else {
+                first.min(HELLO_MS)
+            })
         } else {
             self.raft.leads.then_some(HELLO_SETTLED_MS)
         }

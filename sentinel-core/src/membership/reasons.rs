@@ -11,8 +11,8 @@ use super::{GONE_MS, NO_LEADER_MS};
 use crate::standstill::BY_OPERATOR;
 use crate::time::MonoTime;
 
-/// Hellos that do not come back for so long meet no server.
-const NO_SERVER_MS: u64 = 3_000;
+/// Hellos that do not come back for so many rounds meet no server.
+const NO_SERVER_ROUNDS: u64 = 3;
 
 /// Why a name, or the whole group, is not acted on now; the text names the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -266,12 +266,13 @@ impl MembershipCore {
         if let Some(reason) = self.why_lone(now) {
             self.general(reason);
         }
+        let patience_ms = self.round_ms().saturating_mul(NO_SERVER_ROUNDS);
         for name in self.watched() {
             if let Some(why) = self.hearing.refusal(&name) {
                 let why = why.to_owned();
                 self.reasons.insert(Some(name), Reason::HelloRefused(why));
-            } else if !self.hearing.came_back(&name, NO_SERVER_MS, now)
-                && now.ms_since(self.started) >= NO_SERVER_MS
+            } else if !self.hearing.came_back(&name, patience_ms, now)
+                && now.ms_since(self.started) >= patience_ms
             {
                 self.reasons.insert(Some(name), Reason::NoServer);
             }

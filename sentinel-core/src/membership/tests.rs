@@ -17,6 +17,7 @@ fn key(n: u8) -> PublicKey {
     PublicKey([n; 32])
 }
 
+mod crowd;
 mod lines;
 mod orphan;
 mod refound;

@@ -250,6 +250,8 @@ impl Supervisor {
     }
 
     fn publish(&mut self, group: &Group, payload: &Arc<str>, allow_master: bool, everywhere: bool) {
+        // At a start with thousands of names hellos cost more than probes, and whoever listens does so on all servers.
+        let everywhere = everywhere && !self.conditions.is_overloaded;
         let places = self.places(group);
         let all: Vec<&Place> = publishes_on(&places, allow_master).collect();
         let turn = self.turns.entry(group.name.clone()).or_default();

@@ -14,10 +14,11 @@ use crate::peers::{self, PeerPorts};
 use crate::read::counted::Mailbox;
 use crate::redis::hello::{HelloNews, PublishResult};
 
-/// Inputs waiting; a group has a few dozen members that say little.
-const QUEUE: usize = 4096;
+/// Inputs waiting. Members say little; but at a start the hellos about all names come at once, eight for each. With less room those
+/// of the same names would be lost each time, and these never be settled.
+const QUEUE: usize = 32 * 1024;
 /// Places that hellos leave free: those of hundreds of masters come all the time, and what connections say is told only once.
-const NOT_FOR_HELLOS: usize = QUEUE / 2;
+const NOT_FOR_HELLOS: usize = 2048;
 
 /// What the task is told.
 #[derive(Debug)]
@@ -197,8 +198,8 @@ mod tests {
         for _ in 0..2 * QUEUE {
             inputs.hello(&HelloNews::Local([127, 0, 0, 1].into()));
         }
-        (0..QUEUE / 4).for_each(|_| inputs.input(Input::Tick));
+        (0..NOT_FOR_HELLOS).for_each(|_| inputs.input(Input::Tick));
         assert!(!received.overflowed.load(Ordering::Acquire));
-        assert_eq!(received.queue.len(), QUEUE / 2 + QUEUE / 4);
+        assert_eq!(received.queue.len(), QUEUE);
     }
 }
