@@ -215,7 +215,7 @@ impl GroupEngine {
             return Err(e);
         }
         let observer = self.observer.clone();
-        let observing = observer.run(status, Arc::clone(&context.status));
+        let observing = observer.run(self.raft.clone(), status, Arc::clone(&context.status));
         *self.observing.lock().await = Some(tokio::spawn(observing));
         if let Some(until) = self.no_votes_until {
             let patience_ms = context.settings.election_timeout_ms.0;

@@ -30,7 +30,7 @@ use crate::network::Peers;
 use crate::settings::RaftSettings;
 use crate::status::{Config, RaftRole, RaftStatus};
 use crate::tail::{Notable, Tail};
-use crate::types::{LogId, TypeConfig, index_of, nodes};
+use crate::types::{LogId, Raft, TypeConfig, index_of, nodes};
 
 /// How often a status is computed in any case: silence is a change too, and progress of the log is told of no more often.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -283,7 +283,12 @@ impl Observer {
     }
 
     /// Publishes the status until the engine ends: on `own`, which ends with it, and to the node.
-    pub(crate) async fn run(mut self, own: watch::Sender<RaftStatus>, node: Arc<watch::Sender<RaftStatus>>) {
+    pub(crate) async fn run(
+        mut self,
+        raft: Raft,
+        own: watch::Sender<RaftStatus>,
+        node: Arc<watch::Sender<RaftStatus>>,
+    ) {
         let mut leading_since = None;
         own.send_replace(self.status());
         node.send_replace(self.status());
@@ -291,7 +296,7 @@ impl Observer {
         let mut look_at = now() + LOOK_EVERY;
         loop {
             let woken = tokio::time::timeout_at(look_at, self.metrics.changed()).await;
-            let ended = matches!(woken, Ok(Err(_)));
+            let ended = matches!(woken, Ok(Err(_))) || own.is_closed();
             let pulse = self.pulse();
             if matches!(woken, Ok(Ok(()))) && pulse == told && now() < look_at {
                 continue;
@@ -299,6 +304,7 @@ impl Observer {
             told = pulse;
             look_at = now() + LOOK_EVERY;
             let next = self.status();
+            raft.runtime_config().tick(!self.is_led(&next));
             // An engine that was told to stop has nothing to say to the node; one that failed has.
             if (ended || self.is_stopped()) && next.failed.is_none() {
                 own.send_replace(next);
@@ -324,6 +330,15 @@ impl Observer {
                 return;
             }
         }
+    }
+
+    /// Whether no election can be due before the next look. openraft's clock ticks a hundred times a second to find that out, which was half of
+    /// what a follower costs; so it stands still meanwhile.
+    fn is_led(&self, status: &RaftStatus) -> bool {
+        let follows = matches!(status.role, RaftRole::Follower | RaftRole::Learner) && status.has_majority;
+        let soonest_ms = self.settings.election_timeout_ms.0;
+        let is_far = |heard_ms: u64| heard_ms.saturating_add(2 * millis(LOOK_EVERY)) < soonest_ms;
+        follows && status.leader_heard_ms.is_some_and(is_far)
     }
 
     fn is_stopped(&self) -> bool {

@@ -55,8 +55,8 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
     let mut settings = Settings::from_config(&config);
     let read = settings.acl.read_file(&config);
     read.map_err(|reason| anyhow!(reason))?;
-    // One worker: a heartbeat passes half a dozen tasks, and two workers spent more on waking each other than on those.
-    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    // One thread: a heartbeat passes half a dozen tasks, and two workers spent more on waking each other than on those.
+    let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let clients = ClientThread::start("clients").context("cannot start the thread of the clients")?;
     let admin = ClientThread::start("admin").context("cannot start the thread of the admin port")?;
