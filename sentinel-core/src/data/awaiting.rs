@@ -142,7 +142,7 @@ impl<'a> Room<'a> {
         let until = end.map_or(self.now, |(at, down_ms)| {
             MonoTime(at.0.saturating_sub(down_ms).saturating_add(LINK_DOWN_ERROR_MS))
         });
-        if last_sign.is_some_and(|last| until >= last) {
+        if last_sign.is_some_and(|last| until >= last) && !self.missed_a_restart(server) {
             return true;
         }
         let lost = |end: (MonoTime, u64)| end.0.0.saturating_sub(end.1);
@@ -154,6 +154,14 @@ impl<'a> Room<'a> {
             theirs.is_some_and(|theirs| theirs.abs_diff(mine) <= SAME_END_MS)
         };
         self.others(x).any(|other| other != master && together(other))
+    }
+
+    /// Whether the judged master writes an id that a server has nothing of. One that hung notices the end of its link when it wakes, which may
+    /// be in the last second of a later process.
+    fn missed_a_restart(&self, server: &Server<'_>) -> bool {
+        let judged = self.record(&self.group.address).and_then(|r| r.position.as_ref());
+        let places = server.position().zip(judged);
+        places.is_some_and(|(own, judged)| self.line.reach(own, &judged.id).is_none())
     }
 
     /// Whether a server shows an id that is not recorded yet, of the recorded process of the master: Redis gives that another one with
