@@ -8,7 +8,7 @@ use crate::fixture::{at, lineage, name, options, three_nodes};
 
 fn position(offset: u64) -> Option<Position> {
     Some(Position {
-        id: "aaaa".to_owned(),
+        id: "aaaa".into(),
         offset,
     })
 }
@@ -16,14 +16,14 @@ fn position(offset: u64) -> Option<Position> {
 fn record(keys: u64, persists: bool) -> Record {
     Record {
         in_sync: true,
-        run_id: "run".to_owned(),
+        run_id: "run".into(),
         position: position(500),
         keys,
         persists,
         has_aof: false,
         was_master: false,
-        config_file: String::new(),
-        executable: String::new(),
+        config_file: Default::default(),
+        executable: Default::default(),
         seen: WallTime(1),
     }
 }
@@ -160,7 +160,7 @@ fn a_replica_copies_only_who_has_what_it_held() {
     );
     let foreign = LiveMaster {
         position: Some(Position {
-            id: "bbbb".to_owned(),
+            id: "bbbb".into(),
             offset: 9,
         }),
         ..live(0)

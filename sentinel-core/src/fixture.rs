@@ -103,7 +103,7 @@ pub(crate) fn lineage(ids: &[&str]) -> Arc<Lineage> {
     let mut lineage = Lineage::default();
     for id in ids {
         lineage.line.enter(Branch {
-            id: (*id).to_owned(),
+            id: (*id).into(),
             fork: None,
         });
     }

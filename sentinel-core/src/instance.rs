@@ -7,6 +7,7 @@ use sentinel_proto::EvidenceClass;
 pub use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use crate::data::Shown;
 use crate::lineage::{Kinship, Origin};
@@ -77,7 +78,7 @@ pub struct InstanceFacts {
     /// `slave_priority` (default 100).
     pub priority: u32,
     /// `run_id`; empty until known.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// Replica: has not been in sync with a master since it started, and held no key at the last full INFO: there is
     /// nothing in it that could be saved by promoting it.
     pub is_blank: bool,
@@ -116,7 +117,7 @@ impl InstanceFacts {
             refused_count: 0,
             report: None,
             priority: 100,
-            run_id: String::new(),
+            run_id: SmolStr::default(),
             is_blank: false,
             keys: None,
             emptied_since: None,
@@ -284,7 +285,7 @@ mod tests {
         let lines = "run_id:a\nrole:slave\nmaster_replid:aaaa\nslave_repl_offset:5\nkeys:5";
         InstanceFacts {
             connected: true,
-            run_id: "a".to_owned(),
+            run_id: "a".into(),
             keys: Some(5),
             shown: Some(Arc::new(shown(lines, Some(at(6379))))),
             is_shown: true,
@@ -299,7 +300,7 @@ mod tests {
     }
 
     fn restarted(f: &mut InstanceFacts) {
-        Arc::make_mut(f.shown.as_mut().unwrap()).run_id = "b".to_owned();
+        Arc::make_mut(f.shown.as_mut().unwrap()).run_id = "b".into();
     }
 
     #[test]
@@ -308,7 +309,7 @@ mod tests {
         let news: [fn(&mut InstanceFacts); 8] = [
             |f| f.connected = false,
             |f| f.class = EvidenceClass::Refused,
-            |f| f.run_id = "b".to_owned(),
+            |f| f.run_id = "b".into(),
             |f| f.priority = 0,
             |f| f.keys = Some(0),
             |f| f.is_shown = false,

@@ -22,6 +22,7 @@ use litemap::LiteMap;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use crate::data::{GivenUp, Line, Record, Shown, Standing, Surroundings, standing};
 use crate::instance::{ReplicationLink, Report};
@@ -44,7 +45,7 @@ pub struct Lineage {
     /// milliseconds.
     pub held_ms: u64,
     /// `run_id` of the master's process that is to be read-only, see [`crate::data::Return::Park`].
-    pub parked: Option<String>,
+    pub parked: Option<SmolStr>,
 }
 
 impl Lineage {
@@ -82,13 +83,13 @@ impl Lineage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// `run_id` of the process.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// `master_replid`; empty = not said.
-    pub id: String,
+    pub id: SmolStr,
     /// `master_replid2`; `None` = no other id before.
-    pub former_id: Option<String>,
+    pub former_id: Option<SmolStr>,
     /// `config_file`; empty when it was started without one.
-    pub file: String,
+    pub file: SmolStr,
     /// Replicas that are attached to it, if it is a master that should not be one.
     pub attached: Vec<HostPort>,
     /// Keys in all databases.
@@ -123,7 +124,7 @@ impl Origin {
     }
 }
 
-fn former(info: &InstanceReport) -> Option<String> {
+fn former(info: &InstanceReport) -> Option<SmolStr> {
     let id = info.replid2.clone()?;
     id.chars().any(|c| c != NO_ID).then_some(id)
 }
@@ -265,10 +266,10 @@ mod tests {
 
     fn origin() -> Origin {
         Origin {
-            run_id: "r".to_owned(),
-            id: "ffff".to_owned(),
+            run_id: "r".into(),
+            id: "ffff".into(),
             former_id: None,
-            file: "/etc/other.conf".to_owned(),
+            file: "/etc/other.conf".into(),
             attached: Vec::new(),
             keys: 7,
         }
@@ -303,14 +304,14 @@ mod tests {
     fn record(keys: u64) -> Record {
         Record {
             in_sync: true,
-            run_id: "before".to_owned(),
+            run_id: "before".into(),
             position: None,
             keys,
             persists: true,
             has_aof: true,
             was_master: false,
-            config_file: "/etc/redis.conf".to_owned(),
-            executable: "/bin/redis".to_owned(),
+            config_file: "/etc/redis.conf".into(),
+            executable: "/bin/redis".into(),
             seen: sentinel_proto::types::WallTime(1),
         }
     }
@@ -329,7 +330,7 @@ mod tests {
         let mut lineage = Lineage::default();
         for id in ids {
             lineage.line.enter(crate::data::Branch {
-                id: (*id).to_owned(),
+                id: (*id).into(),
                 fork: None,
             });
         }
@@ -357,10 +358,10 @@ mod tests {
         let cases = [
             (origin(), None, Foreign(Sign::NoHistory)),
             (edit(|o| o.keys = 0), None, Ours),
-            (edit(|o| o.id = GROUP.to_owned()), None, Ours),
-            (edit(|o| o.former_id = Some(GROUP.to_owned())), None, Ours),
+            (edit(|o| o.id = GROUP.into()), None, Ours),
+            (edit(|o| o.former_id = Some(GROUP.into())), None, Ours),
             (
-                edit(|o| o.former_id = Some("bbbb".to_owned())),
+                edit(|o| o.former_id = Some("bbbb".into())),
                 None,
                 Foreign(Sign::OtherHistory),
             ),
@@ -372,7 +373,7 @@ mod tests {
             (origin(), Some(at(1)), Foreign(Sign::OtherMaster)),
             // Every host's configuration file has the same path.
             (
-                edit(|o| o.file = "/etc/redis.conf".to_owned()),
+                edit(|o| o.file = "/etc/redis.conf".into()),
                 None,
                 Foreign(Sign::NoHistory),
             ),
@@ -398,7 +399,7 @@ mod tests {
     fn a_successor_of_the_process_that_the_log_remembers_is_of_the_group() {
         let judged = |keys, former: Option<&str>| {
             let mut origin = origin();
-            origin.former_id = former.map(str::to_owned);
+            origin.former_id = former.map(Into::into);
             judged_as(&origin, None, false, &[GROUP], Some(&record(keys)))
         };
         assert_eq!(judged(5, None), Kinship::Ours);

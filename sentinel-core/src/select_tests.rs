@@ -11,7 +11,7 @@ const NOW: MonoTime = MonoTime(1_000_000);
 fn replica(port: u16) -> InstanceFacts {
     let mut facts = InstanceFacts::new(at(port), NOW);
     facts.connected = true;
-    facts.run_id = format!("{port}");
+    facts.run_id = format!("{port}").into();
     facts.report = Some(Report {
         role: ReportedRole::Replica,
         role_since: MonoTime(0),
@@ -176,7 +176,7 @@ fn priority_beats_offset_beats_run_id() {
     });
     let unknown = edit(6383, |f| {
         report(f).offset = 900;
-        f.run_id = String::new();
+        f.run_id = Default::default();
     });
     assert_eq!(pick(&[b.clone(), a, c.clone()]).chosen, Some(at(6380)));
     assert_eq!(pick(&[b.clone(), c]).chosen, Some(at(6382)));

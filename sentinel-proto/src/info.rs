@@ -4,6 +4,7 @@
 //! one counts). A field that does not parse is as good as missing; nothing here fails.
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use crate::types::HostPort;
 
@@ -44,11 +45,11 @@ pub struct AttachedReplica {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct InstanceReport {
     /// `run_id`: changes at each start of the process.
-    pub run_id: Option<String>,
+    pub run_id: Option<SmolStr>,
     /// `config_file`; empty when the server runs without one.
-    pub config_file: Option<String>,
+    pub config_file: Option<SmolStr>,
     /// `executable`: path of the server's program.
-    pub executable: Option<String>,
+    pub executable: Option<SmolStr>,
     /// `redis_version` (a Valkey server gives its Redis compatibility version here).
     pub version: Option<String>,
     /// `valkey_version`.
@@ -88,9 +89,9 @@ pub struct InstanceReport {
     /// `master_repl_offset`: end of this node's own replication stream.
     pub master_repl_offset: Option<i64>,
     /// `master_replid`: the lineage of its data.
-    pub replid: Option<String>,
+    pub replid: Option<SmolStr>,
     /// `master_replid2`: the lineage before its last promotion.
-    pub replid2: Option<String>,
+    pub replid2: Option<SmolStr>,
     /// `second_repl_offset`: up to where `replid2` is valid; -1 = not.
     pub second_repl_offset: Option<i64>,
     /// `master_failover_state` (`no-failover`, `waiting-for-sync`, ...).
@@ -179,7 +180,7 @@ impl InstanceReport {
     fn take(&mut self, key: &str, value: &str) {
         match key {
             "run_id" => self.run_id = text(value),
-            "config_file" => self.config_file = Some(value.to_owned()),
+            "config_file" => self.config_file = Some(value.into()),
             "executable" => self.executable = text(value),
             "redis_version" => self.version = text(value),
             "valkey_version" => self.valkey_version = text(value),
@@ -252,8 +253,8 @@ impl InstanceReport {
     }
 }
 
-fn text(value: &str) -> Option<String> {
-    (!value.is_empty()).then(|| value.to_owned())
+fn text<'a, T: From<&'a str>>(value: &'a str) -> Option<T> {
+    (!value.is_empty()).then(|| value.into())
 }
 
 fn flag(value: &str) -> Option<bool> {

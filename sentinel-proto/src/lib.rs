@@ -31,4 +31,6 @@ pub mod types;
 
 pub use event::{Event, EventName, InstanceRef, Level};
 pub use evidence::EvidenceClass;
+/// Of ids and paths that servers tell: a clone shares the text.
+pub use smol_str::SmolStr;
 pub use types::{HostPort, KeyHash, MasterName, NodeId, PublicKey, SentinelId, WallTime};

@@ -242,7 +242,12 @@ impl From<OldGroup> for Group {
 
 /// Where they forked off was not recorded.
 fn branches(ids: Vec<String>) -> Vec<Branch> {
-    ids.into_iter().map(|id| Branch { id, fork: None }).collect()
+    ids.into_iter()
+        .map(|id| Branch {
+            id: id.into(),
+            fork: None,
+        })
+        .collect()
 }
 
 impl From<OldOptions> for GroupOptions {

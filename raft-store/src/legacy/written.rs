@@ -55,7 +55,7 @@ impl From<&State> for OldState {
 
 fn lineage(now: &Lineage) -> OldLineage {
     OldLineage {
-        ids: now.line.ids().cloned().collect(),
+        ids: now.line.ids().map(ToString::to_string).collect(),
         files: vec!["/etc/redis.conf".to_owned()],
     }
 }

@@ -67,7 +67,7 @@ fn a_replica_that_restarted_and_was_made_a_master_by_hand_keeps_what_it_was_give
 fn the_last_copy_of_what_a_group_had_is_no_replica_to_be_overwritten() {
     let mut scene = scene();
     let began_anew = Branch {
-        id: "eeee".to_owned(),
+        id: "eeee".into(),
         fork: None,
     };
     std::sync::Arc::make_mut(&mut scene.group.lineage)
@@ -108,7 +108,7 @@ fn went_back() -> Scene {
     let mut scene = scene();
     let lineage = std::sync::Arc::make_mut(&mut scene.group.lineage);
     let parent = Position {
-        id: "aaaa".to_owned(),
+        id: "aaaa".into(),
         offset: 200,
     };
     let fork = crate::data::Fork {
@@ -117,9 +117,12 @@ fn went_back() -> Scene {
         is_fuzzy: false,
     };
     let id = "oooo".to_owned();
-    lineage.line.enter(Branch { id, fork: Some(fork) });
+    lineage.line.enter(Branch {
+        id: id.into(),
+        fork: Some(fork),
+    });
     lineage.line.enter(Branch::end_of("aaaa"));
-    lineage.servers.get_mut(&at(6379)).unwrap().run_id = "new6379".to_owned();
+    lineage.servers.get_mut(&at(6379)).unwrap().run_id = "new6379".into();
     let shows =
         "master_replid:oooo\nmaster_replid2:aaaa\nsecond_repl_offset:201\nmaster_repl_offset:900\nkeys:90";
     scene.restarted(6379, None, shows);
@@ -170,20 +173,17 @@ fn the_group_that_went_on_is_not_the_one_that_began_anew() {
     for (id, other) in [("nnnn", None), ("bbbb", Some("aaaa"))] {
         let fork = other.map(|id: &str| crate::data::Fork {
             parent: Position {
-                id: id.to_owned(),
+                id: id.into(),
                 offset: 1_000,
             },
             start: 1_000,
             is_fuzzy: false,
         });
-        lineage.line.enter(Branch {
-            id: id.to_owned(),
-            fork,
-        });
+        lineage.line.enter(Branch { id: id.into(), fork });
     }
     let room = scene.room(0);
     let place = |id: &str| Position {
-        id: id.to_owned(),
+        id: id.into(),
         offset: 1_100,
     };
     assert!(room.line().began_before(&place("bbbb"), &place("nnnn")));
@@ -234,7 +234,7 @@ fn who_was_left_behind_has_not_more_for_having_the_keys_that_were_emptied() {
         shown.change = shown
             .change
             .map(|mark| crate::data::ChangeMark { changes, ..mark });
-        shown.memory.forked = Some(("ffff".to_owned(), shown.change.filter(|_| changes == 0)));
+        shown.memory.forked = Some(("ffff".into(), shown.change.filter(|_| changes == 0)));
         scene.put(facts(
             6381,
             Some(6379),

@@ -7,7 +7,7 @@ fn a_master_by_hand_with_writes_of_its_own_is_no_replica_but_a_candidate() {
     let mut scene = scene();
     let made = facts(6380, None, &by_hand(5_000, 9));
     let mut seen = (**made.shown.as_ref().unwrap()).clone();
-    seen.memory.forked = Some(("nnnn".to_owned(), None));
+    seen.memory.forked = Some(("nnnn".into(), None));
     scene.put(InstanceFacts {
         shown: Some(std::sync::Arc::new(seen)),
         ..made
@@ -36,12 +36,12 @@ fn a_master_by_hand_that_stands_still_has_no_more_than_who_went_on() {
                 rdb_changes_since_last_save:9\nrdb_last_save_time:7\nkeys:100";
     let made = facts(6380, None, text);
     let mut seen = (**made.shown.as_ref().unwrap()).clone();
-    seen.memory.forked = Some(("nnnn".to_owned(), seen.change));
+    seen.memory.forked = Some(("nnnn".into(), seen.change));
     (seen.memory.is_written, seen.memory.sound_at) = (false, seen.change);
-    seen.memory.former = Some(Position {
-        id: "aaaa".to_owned(),
+    seen.memory.former = Some(Box::new(Position {
+        id: "aaaa".into(),
         offset: 1_000,
-    });
+    }));
     scene.put(InstanceFacts {
         shown: Some(std::sync::Arc::new(seen)),
         ..made
@@ -72,7 +72,7 @@ fn by_hand_recorded(scene: &mut Scene) {
     let record = lineage.servers.get_mut(&at(6381)).unwrap();
     (record.in_sync, record.was_master) = (false, true);
     record.position = Some(Position {
-        id: "hhhh".to_owned(),
+        id: "hhhh".into(),
         offset: 1_200,
     });
 }

@@ -25,9 +25,10 @@ impl Memory {
 
     /// Remembers where the id of a master forked off, which goes on without it.
     fn keep_id_of(&mut self, before: &Shown) {
-        let parent = before.former.as_ref().or(before.memory.former.as_ref());
+        let parent = before.former.as_ref().or(before.memory.former.as_deref());
         let parent = parent.filter(|_| before.role == ReportedRole::Master);
-        self.earlier.extend(parent.map(|parent| Branch {
+        let mut earlier = self.earlier.to_vec();
+        earlier.extend(parent.map(|parent| Branch {
             id: before.id.clone(),
             fork: Some(Fork {
                 parent: parent.clone(),
@@ -35,8 +36,8 @@ impl Memory {
                 is_fuzzy: false,
             }),
         }));
-        let surplus = self.earlier.len().saturating_sub(MAX_EARLIER);
-        self.earlier.drain(..surplus);
+        let surplus = earlier.len().saturating_sub(MAX_EARLIER);
+        self.earlier = earlier.into_iter().skip(surplus).collect();
     }
 }
 
@@ -56,7 +57,7 @@ impl Shown {
         if let Some(earlier) = earlier {
             self.memory.keep_id_of(earlier);
         }
-        self.memory.former = former;
+        self.memory.former = former.map(Box::new);
     }
 
     /// Whether a replica was in sync between two looks: only a whole copy moves it on, and leaves no former id.

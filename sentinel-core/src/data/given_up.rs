@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::room::Room;
 use crate::lineage::Lineage;
@@ -18,11 +19,11 @@ use crate::replicated::{Plan, RefusalReason};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenUp {
     /// `run_id` of the server that holds the truth; empty = not known.
-    pub by: String,
+    pub by: SmolStr,
     /// Replication ids that count as contained in whatever does not show one of them.
-    pub ids: BTreeSet<String>,
+    pub ids: BTreeSet<SmolStr>,
     /// Processes that do so whatever they show, until they follow the master.
-    pub processes: BTreeMap<HostPort, String>,
+    pub processes: BTreeMap<HostPort, SmolStr>,
     /// `current_epoch` when it was said: failovers up to this one left nothing to wait for.
     pub current_epoch: u64,
 }
@@ -31,13 +32,13 @@ pub struct GivenUp {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Truth {
     /// `run_id` of the master.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// Its replication id; empty = it shows none.
-    pub id: String,
+    pub id: SmolStr,
     /// Replication ids of the others.
-    pub ids: BTreeSet<String>,
+    pub ids: BTreeSet<SmolStr>,
     /// The processes of the others that could be seen.
-    pub processes: BTreeMap<HostPort, String>,
+    pub processes: BTreeMap<HostPort, SmolStr>,
 }
 
 impl Truth {
@@ -172,21 +173,21 @@ mod tests {
         let mut lineage = Lineage::default();
         for id in ["aaaa", "bbbb"] {
             lineage.line.enter(Branch {
-                id: id.to_owned(),
+                id: id.into(),
                 fork: None,
             });
         }
         for port in [6379, 6380, 6381] {
             let record = Record {
                 in_sync: true,
-                run_id: format!("run-{port}"),
+                run_id: format!("run-{port}").into(),
                 position: None,
                 keys: 5,
                 persists: true,
                 has_aof: false,
                 was_master: port == 6379,
-                config_file: String::new(),
-                executable: String::new(),
+                config_file: SmolStr::default(),
+                executable: SmolStr::default(),
                 seen: WallTime(1),
             };
             lineage.servers.insert(at(port), record);
@@ -202,8 +203,8 @@ mod tests {
         lineage.accept_loss(&at(6379), &truth, 7);
         let given_up = lineage.given_up.as_ref().unwrap();
         assert_eq!(given_up.by, "master");
-        assert_eq!(given_up.ids, ["aaaa", "cccc"].map(str::to_owned).into());
-        let processes = [(at(6380), "other"), (at(6381), "run-6381")].map(|(a, run)| (a, run.to_owned()));
+        assert_eq!(given_up.ids, ["aaaa", "cccc"].map(SmolStr::from).into());
+        let processes = [(at(6380), "other"), (at(6381), "run-6381")].map(|(a, run)| (a, run.into()));
         assert_eq!(given_up.processes, processes.into());
         assert!(
             lineage.servers.values().all(|r| !r.in_sync),

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use sentinel_proto::info::InstanceReport;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 /// Before an id, in the place of one: nobody writes it any more, and who did has lost the end of it.
 const END_OF: &str = "end-of-";
@@ -21,7 +22,7 @@ const MAX_IDS: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// Replication id.
-    pub id: String,
+    pub id: SmolStr,
     /// Bytes of its stream.
     pub offset: u64,
 }
@@ -53,7 +54,7 @@ pub struct Fork {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
     /// Replication id.
-    pub id: String,
+    pub id: SmolStr,
     /// `None` = where the line begins, as far as it is remembered.
     pub fork: Option<Fork>,
 }
@@ -62,11 +63,11 @@ impl Branch {
     /// The master that wrote this id was started again from an older state: whatever anybody has of it was the group's, up to its end.
     pub(crate) fn end_of(id: &str) -> Self {
         let parent = Position {
-            id: id.to_owned(),
+            id: id.into(),
             offset: u64::MAX,
         };
         Self {
-            id: format!("{END_OF}{id}"),
+            id: format!("{END_OF}{id}").into(),
             fork: Some(Fork {
                 parent,
                 start: u64::MAX,
@@ -112,7 +113,7 @@ impl Line {
     }
 
     /// All ids, the newest last.
-    pub fn ids(&self) -> impl DoubleEndedIterator<Item = &String> {
+    pub fn ids(&self) -> impl DoubleEndedIterator<Item = &SmolStr> {
         let ids = self.branches.iter().map(|branch| &branch.id);
         ids.filter(|id| !id.starts_with(END_OF))
     }
@@ -252,7 +253,7 @@ mod tests {
 
     fn at(id: &str, offset: u64) -> Position {
         Position {
-            id: id.to_owned(),
+            id: id.into(),
             offset,
         }
     }
@@ -264,7 +265,7 @@ mod tests {
             is_fuzzy,
         };
         Branch {
-            id: id.to_owned(),
+            id: id.into(),
             fork: Some(fork),
         }
     }
@@ -273,7 +274,7 @@ mod tests {
     fn line() -> Line {
         let mut line = Line::default();
         assert!(line.enter(Branch {
-            id: "a".to_owned(),
+            id: "a".into(),
             fork: None
         }));
         assert!(line.enter(fork("b", at("a", 700), 700, false)));
@@ -358,7 +359,7 @@ mod tests {
         let mut line = Line::default();
         for number in 0..1_000u32 {
             line.enter(Branch {
-                id: number.to_string(),
+                id: number.to_string().into(),
                 fork: None,
             });
         }

@@ -2,6 +2,7 @@
 
 use sentinel_proto::types::WallTime;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::line::Position;
 
@@ -11,7 +12,7 @@ pub struct Record {
     /// It was in sync with the master, or the master, when last seen: one of those that a failover waits for.
     pub in_sync: bool,
     /// The process that was.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// How far it was.
     pub position: Option<Position>,
     /// Its keys.
@@ -24,9 +25,9 @@ pub struct Record {
     /// (`by_hand.rs` tells them apart).
     pub was_master: bool,
     /// `config_file`.
-    pub config_file: String,
+    pub config_file: SmolStr,
     /// `executable`.
-    pub executable: String,
+    pub executable: SmolStr,
     /// When it was last seen so, by the proposer's clock.
     pub seen: WallTime,
 }

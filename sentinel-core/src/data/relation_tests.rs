@@ -144,7 +144,7 @@ fn who_shows_no_position_is_what_it_stands_for() {
     let replica = Server {
         shown: Some(&shown),
         standing: Standing::Sound(Position {
-            id: "aaaa".to_owned(),
+            id: "aaaa".into(),
             offset: 5,
         }),
     };

@@ -73,23 +73,23 @@ fn scene() -> Scene {
     let mut group = Group::clone(&state.groups[&name()]);
     let mut lineage = crate::lineage::Lineage::default();
     lineage.line.enter(Branch {
-        id: "aaaa".to_owned(),
+        id: "aaaa".into(),
         fork: None,
     });
     for port in [6379, 6380, 6381] {
         let record = Record {
             in_sync: true,
-            run_id: port.to_string(),
+            run_id: port.to_string().into(),
             position: Some(Position {
-                id: "aaaa".to_owned(),
+                id: "aaaa".into(),
                 offset: 1_000,
             }),
             keys: 100,
             persists: true,
             has_aof: false,
             was_master: port == 6379,
-            config_file: "/c".to_owned(),
-            executable: String::new(),
+            config_file: "/c".into(),
+            executable: Default::default(),
             seen: WallTime(WALL.0 - 20_000),
         };
         lineage.servers.insert(at(port), record);
@@ -238,11 +238,11 @@ fn a_master_that_began_anew_has_lost_what_an_excluded_server_still_holds() {
     scene.restarted(6379, None, anew);
     let lineage = std::sync::Arc::make_mut(&mut scene.group.lineage);
     lineage.line.enter(Branch {
-        id: "ffff".to_owned(),
+        id: "ffff".into(),
         fork: None,
     });
     let master = lineage.servers.get_mut(&at(6379)).unwrap();
-    (master.run_id, master.position) = ("new6379".to_owned(), None);
+    (master.run_id, master.position) = ("new6379".into(), None);
     scene.restarted(6380, None, &place(900, 90));
     scene.instances.get_mut(&at(6380)).unwrap().priority = 0;
     assert_eq!(scene.attach(6380), (Attachment::Ask, AttachRow::DataOfItsOwn));
@@ -491,7 +491,7 @@ fn who_is_no_server_of_the_group_any_more_is_not_waited_for() {
     scene.restarted(6380, Some(6379), &down(1_000, -1));
     scene.lose(6381, 60_000);
     let ahead = Position {
-        id: "aaaa".to_owned(),
+        id: "aaaa".into(),
         offset: 9_000,
     };
     let mut lineage = crate::lineage::Lineage::clone(&scene.group.lineage);
@@ -539,7 +539,7 @@ fn what_an_operator_gave_up_is_contained_until_it_is_written_to_under_a_new_id()
     let written = |port: u16, id: &str| {
         let mut made = facts(port, None, &by_hand(5_000, 9).replace("nnnn", id));
         let mut seen = (**made.shown.as_ref().unwrap()).clone();
-        seen.memory.forked = Some((id.to_owned(), None));
+        seen.memory.forked = Some((id.into(), None));
         made.shown = Some(std::sync::Arc::new(seen));
         made
     };
@@ -552,7 +552,7 @@ fn what_an_operator_gave_up_is_contained_until_it_is_written_to_under_a_new_id()
     assert_ne!(scene.attach(6380).0, Attachment::Ask);
     let mut later = written(6380, "oooo");
     let mut seen = (**later.shown.as_ref().unwrap()).clone();
-    seen.run_id = "later".to_owned();
+    seen.run_id = "later".into();
     later.shown = Some(std::sync::Arc::new(seen));
     scene.put(later);
     assert_ne!(scene.attach(6380).0, Attachment::Do, "written to afterwards");
@@ -609,10 +609,10 @@ fn lost_by_its_successor() -> Scene {
         steps: vec![],
         process: Box::new(promoted.record(&scene.group.lineage.line, true, WALL)),
         branches: vec![Branch {
-            id: "nnnn".to_owned(),
+            id: "nnnn".into(),
             fork: Some(crate::data::Fork {
                 parent: Position {
-                    id: "aaaa".to_owned(),
+                    id: "aaaa".into(),
                     offset: 1_000,
                 },
                 start: 1_000,
@@ -641,7 +641,7 @@ fn what_the_new_master_lost_by_itself_is_no_loss_of_the_failover() {
     );
     // It was away at that time, and the new master goes on as it is.
     let mut lineage = crate::lineage::Lineage::clone(&scene.group.lineage);
-    lineage.servers.get_mut(&at(6380)).unwrap().run_id = "new6380".to_owned();
+    lineage.servers.get_mut(&at(6380)).unwrap().run_id = "new6380".into();
     scene.group.lineage = std::sync::Arc::new(lineage);
     assert_eq!(scene.attach(6379), (Attachment::Ask, AttachRow::DataOfItsOwn));
     // A master that kept what it had got.
@@ -709,7 +709,7 @@ fn a_second_of_writes_is_what_clients_write_in_one() {
 /// An id that forked off at 1000 of `aaaa`.
 fn forked(id: &str) -> Branch {
     let parent = Position {
-        id: "aaaa".to_owned(),
+        id: "aaaa".into(),
         offset: 1_000,
     };
     let fork = crate::data::Fork {
@@ -718,7 +718,7 @@ fn forked(id: &str) -> Branch {
         is_fuzzy: false,
     };
     Branch {
-        id: id.to_owned(),
+        id: id.into(),
         fork: Some(fork),
     }
 }

@@ -16,6 +16,7 @@
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
+use smol_str::SmolStr;
 
 use super::line::{Branch, Fork, Line, Position};
 use super::record::Record;
@@ -45,7 +46,7 @@ pub struct ChangeMark {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
     /// `run_id`.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// `role`.
     pub role: ReportedRole,
     /// Whom it follows, as the log spells it.
@@ -53,7 +54,7 @@ pub struct Shown {
     /// `master_link_status:up`, and no synchronisation under way.
     pub is_linked: bool,
     /// `master_replid`; empty = not said.
-    pub id: String,
+    pub id: SmolStr,
     /// `master_repl_offset`.
     pub offset: Option<u64>,
     /// `master_replid2` up to `second_repl_offset`.
@@ -75,9 +76,9 @@ pub struct Shown {
     /// `aof_enabled`.
     pub has_aof: bool,
     /// `config_file`.
-    pub config_file: String,
+    pub config_file: SmolStr,
     /// `executable`.
-    pub executable: String,
+    pub executable: SmolStr,
     /// `uptime_in_seconds`.
     pub uptime_s: Option<u64>,
     /// `loading`.
@@ -102,15 +103,15 @@ pub struct Memory {
     /// The mark when its position was last sound.
     pub sound_at: Option<ChangeMark>,
     /// The mark when it was first seen with its present id, and with which.
-    pub forked: Option<(String, Option<ChangeMark>)>,
+    pub forked: Option<(SmolStr, Option<ChangeMark>)>,
     /// It had been written to with its present id before the first look at it.
     pub is_written: bool,
     /// The id that it showed before the present one in the same process, where INFO does not say so.
-    pub former: Option<Position>,
+    pub former: Option<Box<Position>>,
     /// Whom it was last seen in sync with, and when.
     pub(super) in_sync: Option<(HostPort, MonoTime)>,
     /// Ids of earlier processes at this address, and where they forked off: the log may not know them yet.
-    pub(super) earlier: Vec<Branch>,
+    pub(super) earlier: Box<[Branch]>,
     /// Whom it was last seen to follow, in sync or not.
     pub(super) followed: Option<HostPort>,
     /// The keys were counted with another id: it may have copied somebody since.
@@ -142,7 +143,7 @@ impl Shown {
             role: info.role?,
             follows: None,
             is_linked: false,
-            id: String::new(),
+            id: SmolStr::default(),
             offset: None,
             former: None,
             replica_offset: None,
@@ -306,7 +307,7 @@ impl Shown {
             return None;
         }
         let seen = self.former.as_ref().map(|former| (former, former.offset, false));
-        let concluded = self.memory.former.as_ref().zip(self.offset);
+        let concluded = self.memory.former.as_deref().zip(self.offset);
         let concluded = concluded.map(|(former, offset)| (former, offset, true));
         let (parent, start, is_fuzzy) = seen.or(concluded).filter(|(former, ..)| line.knows(&former.id))?;
         Some(Branch {

@@ -4,17 +4,17 @@ use crate::fixture::{at, lineage, shown};
 fn record() -> Record {
     Record {
         in_sync: true,
-        run_id: "before".to_owned(),
+        run_id: "before".into(),
         position: Some(Position {
-            id: "aaaa".to_owned(),
+            id: "aaaa".into(),
             offset: 500,
         }),
         keys: 100,
         persists: true,
         has_aof: true,
         was_master: false,
-        config_file: "/etc/redis.conf".to_owned(),
-        executable: "/usr/bin/redis-server".to_owned(),
+        config_file: "/etc/redis.conf".into(),
+        executable: "/usr/bin/redis-server".into(),
         seen: WallTime(1_000_000),
     }
 }
@@ -38,7 +38,7 @@ fn judged(lines: &str, follows: Option<u16>, edit: impl FnOnce(&mut Surroundings
 
 fn place(offset: u64) -> Position {
     Position {
-        id: "aaaa".to_owned(),
+        id: "aaaa".into(),
         offset,
     }
 }

@@ -1,6 +1,7 @@
 //! The chosen replica as it looked when it was chosen, or, by another node, when that was applied here: only that server is promoted.
 
 use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
 
 use super::fitness::Expected;
 use super::work::Work;
@@ -13,8 +14,8 @@ use crate::time::MonoTime;
 #[derive(Debug, Clone)]
 pub(super) struct Chosen {
     replica: HostPort,
-    run_id: Option<String>,
-    id: Option<String>,
+    run_id: Option<SmolStr>,
+    id: Option<SmolStr>,
     held_keys: bool,
 }
 

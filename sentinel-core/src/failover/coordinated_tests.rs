@@ -77,11 +77,11 @@ impl Server {
                 None => "no-failover".to_owned(),
                 Some(_) => "waiting-for-sync".to_owned(),
             }),
-            run_id: Some(self.run_id.clone()),
+            run_id: Some(self.run_id.clone().into()),
             slave_priority: Some(i64::from(self.unseen_priority.unwrap_or(self.priority))),
             keys: Some(self.keys),
-            replid: self.replid.map(str::to_owned),
-            replid2: self.former.map(|(id, _)| id.to_owned()),
+            replid: self.replid.map(Into::into),
+            replid2: self.former.map(|(id, _)| id.into()),
             second_repl_offset: self.former.map(|(_, offset)| offset),
             ..InstanceReport::default()
         }

@@ -13,14 +13,15 @@
 //! ```
 
 use sentinel_proto::info::InstanceReport;
+use smol_str::SmolStr;
 
 /// What was chosen, as far as known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Expected {
     /// `run_id` of the process; `None` = was not known.
-    pub run_id: Option<String>,
+    pub run_id: Option<SmolStr>,
     /// Its replication id; `None` = was not known, or does not matter.
-    pub id: Option<String>,
+    pub id: Option<SmolStr>,
     /// It, or another server of the group, holds keys: it must have some.
     pub must_hold_keys: bool,
     /// An operator named it: its priority does not matter.
@@ -97,18 +98,18 @@ mod tests {
         for bits in 0..2048u32 {
             let bit = |n: u32| bits & (1 << n) != 0;
             let expected = Expected {
-                run_id: bit(0).then(|| "a".to_owned()),
-                id: bit(8).then(|| "i".to_owned()),
+                run_id: bit(0).then(|| "a".into()),
+                id: bit(8).then(|| "i".into()),
                 must_hold_keys: bit(1),
                 is_named: bit(2),
             };
             let now = InstanceReport {
-                run_id: bit(3).then(|| if bit(4) { "a" } else { "b" }.to_owned()),
+                run_id: bit(3).then(|| if bit(4) { "a" } else { "b" }.into()),
                 keys: Some(u64::from(bit(5))),
                 loading: Some(bit(6)),
                 slave_priority: Some(i64::from(bit(7))),
-                replid: Some(if bit(9) { "i" } else { "j" }.to_owned()),
-                replid2: Some(if bit(10) { "i" } else { "k" }.to_owned()),
+                replid: Some(if bit(9) { "i" } else { "j" }.into()),
+                replid2: Some(if bit(10) { "i" } else { "k" }.into()),
                 ..InstanceReport::default()
             };
             let verdict = expected.judge(&now);

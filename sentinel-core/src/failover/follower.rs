@@ -5,6 +5,7 @@
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
 
 use super::fitness::Unfit;
 use super::work::Scene;
@@ -18,7 +19,7 @@ const LOOKED_AT_S: u64 = 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judged {
     /// `run_id` of the process: another one in its place may be somebody else's.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// How far it was; `None` = whatever it is given until the order comes is the loss of a failover, or was given up.
     pub until: Option<Until>,
 }
@@ -100,7 +101,7 @@ mod tests {
     fn who_was_made_a_master_or_written_to_since_is_looked_at_again() {
         let until = Until {
             place: Position {
-                id: "aaaa".to_owned(),
+                id: "aaaa".into(),
                 offset: 100,
             },
             change: Some(ChangeMark {
@@ -119,7 +120,7 @@ mod tests {
         ];
         for (number, (now, expected)) in cases.into_iter().enumerate() {
             let judged = |until| Judged {
-                run_id: "r".to_owned(),
+                run_id: "r".into(),
                 until,
             };
             let is_other = expected == Err(Unfit::OtherProcess);

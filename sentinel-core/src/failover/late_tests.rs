@@ -54,8 +54,8 @@ impl Data {
             }),
             master_repl_offset: Some(self.offset()),
             slave_repl_offset: (!is_master).then(|| self.offset()),
-            replid: Some(self.replid.to_string()),
-            replid2: self.former.map(|(id, _)| id.to_string()),
+            replid: Some(self.replid.to_string().into()),
+            replid2: self.former.map(|(id, _)| id.to_string().into()),
             second_repl_offset: self.former.map(|(_, first)| first as i64),
             keys: Some(1),
             ..InstanceReport::default()
@@ -441,7 +441,7 @@ impl Late {
             let mut facts = InstanceFacts::new(address.clone(), now);
             facts.class_since = MonoTime::default();
             (facts.connected, facts.kinship) = (true, Kinship::Ours);
-            facts.run_id = format!("process-{}", address.port);
+            facts.run_id = format!("process-{}", address.port).into();
             facts.keys = Some(1);
             facts.silent_since = stopped.then(|| MonoTime(self.now.saturating_sub(1_500)));
             facts.sdown_since = stopped.then_some(now);

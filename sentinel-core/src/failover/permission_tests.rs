@@ -160,17 +160,17 @@ fn an_order_to_follow_is_not_sent_when_the_log_remembers_the_server_otherwise() 
     let mut state = three_nodes(options());
     let record = |in_sync: bool, offset: u64| Record {
         in_sync,
-        run_id: "a".to_owned(),
+        run_id: "a".into(),
         position: Some(Position {
-            id: "i".to_owned(),
+            id: "i".into(),
             offset,
         }),
         keys: 1,
         persists: true,
         has_aof: false,
         was_master: !in_sync,
-        config_file: String::new(),
-        executable: String::new(),
+        config_file: Default::default(),
+        executable: Default::default(),
         seen: WallTime(1),
     };
     let remember = |state: &mut State, record: Record| {

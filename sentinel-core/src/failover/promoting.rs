@@ -2,6 +2,7 @@
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::{HostPort, WallTime};
+use smol_str::SmolStr;
 
 use super::attempt::{Releases, Tenure};
 use super::coordinated::Handover;
@@ -76,7 +77,7 @@ pub(super) struct OldMaster {
     /// What it took after it had been compared, in bytes; `None` = not known.
     pub(super) written_late: Option<u64>,
     /// The id of the stream that it hands over.
-    pub(super) handed_id: Option<String>,
+    pub(super) handed_id: Option<SmolStr>,
 }
 
 /// When the next order may be given.

@@ -24,6 +24,7 @@
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
 
 use super::drive::{OFFSET_POLL_MS, close};
 use super::pausing::{Pausing, Unknown, pausing};
@@ -80,7 +81,7 @@ pub(super) struct Pause {
     /// Where the master's stream ends.
     pub(super) offset: u64,
     /// Id of that stream; `None` = not said.
-    pub(super) replid: Option<String>,
+    pub(super) replid: Option<SmolStr>,
     /// The replica that was seen to have all of it.
     pub(super) equal: Option<HostPort>,
 }

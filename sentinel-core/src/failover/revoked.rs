@@ -186,7 +186,7 @@ mod tests {
             answered: MonoTime(2),
             ms: 1_000,
             offset: 500,
-            replid: Some("new".to_owned()),
+            replid: Some("new".into()),
             equal: None,
         };
         let role = |link, offset| RoleReport::Replica {
@@ -195,7 +195,7 @@ mod tests {
             offset,
         };
         let info = |id: &str, offset| InstanceReport {
-            replid: Some(id.to_owned()),
+            replid: Some(id.into()),
             slave_repl_offset: Some(offset),
             ..InstanceReport::default()
         };

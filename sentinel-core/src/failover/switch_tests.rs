@@ -23,7 +23,7 @@ fn the_switch_names_the_id_that_the_promotion_made() {
     let replica = "run_id:process-6381 role:slave master_replid:aa master_repl_offset:100 keys:10";
     let mut facts = InstanceFacts::new(at(6381), world.now);
     (facts.connected, facts.is_shown) = (true, true);
-    facts.run_id = "process-6381".to_owned();
+    facts.run_id = "process-6381".into();
     facts.shown = Some(Arc::new(shown(&replica.replace(' ', "\n"), Some(at(6379)))));
     world.input(GroupsInput::Instance(name(), Arc::new(facts)));
 
@@ -37,7 +37,7 @@ fn the_switch_names_the_id_that_the_promotion_made() {
     assert_eq!(
         place,
         Some(Position {
-            id: "bb".to_owned(),
+            id: "bb".into(),
             offset: 100
         })
     );
@@ -55,7 +55,7 @@ fn the_switch_names_the_id_that_the_old_master_had_for_a_moment() {
     for (port, words, follows) in [(6379, master, None), (6381, replica, Some(at(6379)))] {
         let mut facts = InstanceFacts::new(at(port), world.now);
         (facts.connected, facts.is_shown) = (true, true);
-        facts.run_id = format!("process-{port}");
+        facts.run_id = format!("process-{port}").into();
         let text = format!("run_id:process-{port} {words}").replace(' ', "\n");
         facts.shown = Some(Arc::new(shown(&text, follows)));
         world.input(GroupsInput::Instance(name(), Arc::new(facts)));
@@ -67,7 +67,7 @@ fn the_switch_names_the_id_that_the_old_master_had_for_a_moment() {
 
     let line = &world.group().lineage.line;
     let place = |id: &str, offset| Position {
-        id: id.to_owned(),
+        id: id.into(),
         offset,
     };
     let excess = line.excess(&place("aa", 100), &place("bb", 95), false);
@@ -159,7 +159,7 @@ fn the_switch_names_no_other_process_than_the_chosen_one() {
     let seen = |world: &mut World, run_id: &str, words: &str, follows| {
         let mut facts = InstanceFacts::new(at(6381), world.now);
         (facts.connected, facts.is_shown) = (true, true);
-        facts.run_id = run_id.to_owned();
+        facts.run_id = run_id.into();
         let text = format!("run_id:{run_id} {words}").replace(' ', "\n");
         facts.shown = Some(Arc::new(shown(&text, follows)));
         world.input(GroupsInput::Instance(name(), Arc::new(facts)));

@@ -244,7 +244,7 @@ impl World {
                 facts.class_since = MonoTime::default();
             }
             facts.kinship = server.kinship;
-            facts.run_id.clone_from(&server.run_id);
+            facts.run_id = server.run_id.as_str().into();
             (facts.keys, facts.priority) = (Some(server.keys), server.priority);
             facts.sdown_since = (!server.up).then_some(self.now);
             facts.report = Some(Report {
@@ -735,7 +735,7 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
     assert_eq!(world.group().address, at(6380));
     let alias = |run_id: &str, kinship| {
         let mut facts = InstanceFacts::new(at(6379), MonoTime::default());
-        (facts.connected, facts.kinship, facts.run_id) = (true, kinship, run_id.to_owned());
+        (facts.connected, facts.kinship, facts.run_id) = (true, kinship, run_id.into());
         facts
     };
     let mut soft = GroupSoft::default();

@@ -3,6 +3,7 @@
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, MasterName, SentinelId};
+use smol_str::SmolStr;
 
 use super::fitness::{Expected, Unfit};
 use super::follower::Judged;
@@ -168,7 +169,7 @@ pub struct Guard {
     /// The open plan; `None` = no plan may be open.
     pub plan: Option<PlanMark>,
     /// The process of the master that is to be read-only.
-    pub parked: Option<String>,
+    pub parked: Option<SmolStr>,
     /// Not sent later than this: what it rests on does not last longer.
     pub not_after: Option<MonoTime>,
     /// What an order to follow rests on: a raft_leader that has just been started may give it before it has applied all that is committed.
@@ -180,7 +181,7 @@ pub struct Guard {
 pub struct Remembered {
     server: HostPort,
     /// Its process, whether that was in sync, and whether it was a master.
-    record: Option<(String, bool, bool)>,
+    record: Option<(SmolStr, bool, bool)>,
 }
 
 impl Remembered {

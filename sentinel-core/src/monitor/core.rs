@@ -7,6 +7,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
 
 use super::judge::judge;
 use super::links;
@@ -71,11 +72,11 @@ pub struct MonitorCore {
     pub(super) info_at: Option<MonoTime>,
     pub(super) announced: bool,
     /// `run_id` of the last process that was seen in its place in the group.
-    pub(super) member_run: Option<String>,
+    pub(super) member_run: Option<SmolStr>,
     /// Since when the process is judged foreign.
     pub(super) foreign_since: Option<MonoTime>,
     /// `run_id` of the last foreign process that was warned of.
-    pub(super) warned_run: Option<String>,
+    pub(super) warned_run: Option<SmolStr>,
     /// All of INFO is wanted once: the link is new, and who answers may be another process than before, or something is
     /// wrong with the master, and what this server holds decides what is done.
     pub(super) wants_all: bool,
@@ -157,12 +158,14 @@ impl MonitorCore {
             } if generation == self.generation => {
                 self.probed(&ping, role, now, effects);
             }
-            MonitorInput::Info(report) => {
+            MonitorInput::Info(mut report) => {
+                self.share_texts(&mut report);
                 self.note_origin(&report, false);
                 self.informed(&report, now, effects);
                 self.note_shown(&report, false, now);
             }
-            MonitorInput::FullInfo(report) => {
+            MonitorInput::FullInfo(mut report) => {
+                self.share_texts(&mut report);
                 self.info_at = Some(now);
                 self.wants_all = false;
                 self.announced = report.replica_announced.unwrap_or(true);

@@ -24,6 +24,21 @@ impl MonitorCore {
         self.facts.kinship = Kinship::Unknown;
     }
 
+    /// What INFO says again is the text that is there: a dozen places keep each id, and compare it without reading it.
+    pub(super) fn share_texts(&self, info: &mut InstanceReport) {
+        let Some(shown) = &self.facts.shown else { return };
+        for (said, known) in [
+            (&mut info.run_id, &shown.run_id),
+            (&mut info.replid, &shown.id),
+            (&mut info.config_file, &shown.config_file),
+            (&mut info.executable, &shown.executable),
+        ] {
+            if let Some(said) = said.as_mut().filter(|said| *said == known) {
+                said.clone_from(known);
+            }
+        }
+    }
+
     /// INFO; `full` = with all sections.
     pub(super) fn note_origin(&mut self, info: &InstanceReport, full: bool) {
         if full {

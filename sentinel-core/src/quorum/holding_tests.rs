@@ -8,17 +8,17 @@ fn stale_one_is_back() -> World {
     let mut world = World::new();
     let record = |was_master: bool, offset: u64| Record {
         in_sync: true,
-        run_id: format!("old {offset}"),
+        run_id: format!("old {offset}").into(),
         position: Some(crate::data::Position {
-            id: "aaaa".to_owned(),
+            id: "aaaa".into(),
             offset,
         }),
         keys: 9,
         persists: true,
         has_aof: false,
         was_master,
-        config_file: "/m".to_owned(),
-        executable: "/redis".to_owned(),
+        config_file: "/m".into(),
+        executable: "/redis".into(),
         seen: WallTime(world.now.0),
     };
     let records = [(6379, true), (6380, false), (6381, false)];
@@ -26,7 +26,7 @@ fn stale_one_is_back() -> World {
         master: name(),
         address: at(6379),
         branches: vec![crate::data::Branch {
-            id: "aaaa".to_owned(),
+            id: "aaaa".into(),
             fork: None,
         }],
         servers: records
@@ -52,7 +52,7 @@ impl World {
         self.see(6381, |facts| {
             let mut seen = crate::fixture::shown(text, Some(at(6379)));
             (seen.at, seen.all_at) = (now, now);
-            facts.run_id = "new".to_owned();
+            facts.run_id = "new".into();
             facts.kinship = Kinship::Ours;
             facts.keys = seen.keys;
             facts.shown = Some(Arc::new(seen));

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
+use smol_str::SmolStr;
 
 use crate::data::{Branch, Fork, Line, Position, Record, Return, ReturnRow, Shown, Standing, are_pings};
 use crate::groups::GroupsCore;
@@ -349,7 +350,7 @@ pub(super) fn branches(
     if line.knows(&master.id) {
         return past(master, line, recorded, has_stranger).into_iter().collect();
     }
-    let root = |id: &String| Branch {
+    let root = |id: &SmolStr| Branch {
         id: id.clone(),
         fork: None,
     };

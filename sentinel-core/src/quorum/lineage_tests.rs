@@ -18,7 +18,7 @@ fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&m
         let text = format!("run_id:{run}\nrole:{role}\nconfig_file:/m\nexecutable:/redis\n{lines}");
         let mut seen = shown(&text, follows.map(at));
         (seen.at, seen.all_at) = (facts.last_ok, facts.last_ok);
-        facts.run_id = run.to_owned();
+        facts.run_id = run.into();
         facts.kinship = Kinship::Ours;
         facts.keys = seen.keys;
         facts.shown = Some(Arc::new(seen));
@@ -49,10 +49,10 @@ fn pass(world: &mut World, ms: u64) {
 
 fn branch(id: &str, fork: Option<(&str, u64)>) -> Branch {
     Branch {
-        id: id.to_owned(),
+        id: id.into(),
         fork: fork.map(|(id, offset)| Fork {
             parent: Position {
-                id: id.to_owned(),
+                id: id.into(),
                 offset,
             },
             start: offset,

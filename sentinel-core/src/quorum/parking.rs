@@ -2,6 +2,7 @@
 //! again. Both are in the log: each raft_leader releases what it cannot justify.
 
 use sentinel_proto::types::{MasterName, WallTime};
+use smol_str::SmolStr;
 
 use super::lineage::{branches, has_stranger};
 use crate::data::{Branch, Return, ReturnRow, Shown};
@@ -40,7 +41,7 @@ pub(super) fn decide(
     soft.propose(name, command, now, effects);
 }
 
-type Wanted = (Option<String>, Vec<Branch>);
+type Wanted = (Option<SmolStr>, Vec<Branch>);
 
 /// Which process is to be parked, and what the line lacks of it; `None` = nobody can say now.
 fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Wanted> {

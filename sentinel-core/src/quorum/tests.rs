@@ -540,7 +540,7 @@ fn a_second_name_of_a_server_is_proposed_to_be_forgotten_once() {
 /// A server with two IPs, and the master's own one beside a virtual one: only the process tells.
 #[test]
 fn a_second_address_of_a_process_is_proposed_to_be_forgotten() {
-    let process = |id: &'static str| move |facts: &mut InstanceFacts| facts.run_id = id.to_owned();
+    let process = |id: &'static str| move |facts: &mut InstanceFacts| facts.run_id = id.into();
     for (listed, ids, forgotten) in [
         (vec![at(6381)], ["m", "r", "r"], Some(at(6380))),
         (vec![at(6380)], ["m", "r", "r"], Some(at(6381))),
@@ -566,7 +566,7 @@ fn a_second_address_of_a_process_is_proposed_to_be_forgotten() {
     let mut world = World::new();
     world.see(6379, process("m"));
     world.see(6380, |facts| {
-        facts.run_id = "m".to_owned();
+        facts.run_id = "m".into();
         facts.connected = false;
     });
     assert!(world.proposals().is_empty(), "it may be another process by now");
@@ -719,14 +719,14 @@ fn a_master_that_is_just_back_is_not_replaced_while_others_have_not_heard_of_it(
     let mut world = World::new();
     let record = crate::data::Record {
         in_sync: true,
-        run_id: "before".to_owned(),
+        run_id: "before".into(),
         position: None,
         keys: 5,
         persists: true,
         has_aof: false,
         was_master: true,
-        config_file: String::new(),
-        executable: String::new(),
+        config_file: Default::default(),
+        executable: Default::default(),
         seen: WallTime(1),
     };
     let mut lineage = crate::lineage::Lineage::default();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sentinel_proto::types::{HostPort, MasterName};
+use smol_str::SmolStr;
 
 use super::apply::group_mut;
 use super::change::Change;
@@ -137,7 +138,7 @@ fn park(
     state: &mut State,
     master: &MasterName,
     address: &HostPort,
-    run_id: Option<&String>,
+    run_id: Option<&SmolStr>,
     branches: &[Branch],
 ) -> Result<Vec<Change>, Rejection> {
     master_is(state, master, address)?;

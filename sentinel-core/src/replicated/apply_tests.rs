@@ -105,14 +105,14 @@ fn a_second_plan_is_refused_while_one_is_open_and_epochs_are_not_reused() {
 fn remember(state: &mut State, port: u16) {
     let record = crate::data::Record {
         in_sync: true,
-        run_id: port.to_string(),
+        run_id: port.to_string().into(),
         position: None,
         keys: 1,
         persists: true,
         has_aof: false,
         was_master: false,
-        config_file: String::new(),
-        executable: String::new(),
+        config_file: Default::default(),
+        executable: Default::default(),
         seen: WallTime(1),
     };
     let command = Command::RecordLineage {
@@ -411,7 +411,7 @@ fn the_lineage_grows_with_the_master_and_starts_anew_with_an_operators_address()
         master: name(),
         address: at(from),
         branches: vec![Branch {
-            id: id.to_owned(),
+            id: id.into(),
             fork: None,
         }],
         servers: vec![],
@@ -454,7 +454,7 @@ fn a_parked_master_is_not_removed_and_a_switch_ends_it() {
     let park = |run_id: Option<&str>| Command::Park {
         master: name(),
         address: at(6379),
-        run_id: run_id.map(str::to_owned),
+        run_id: run_id.map(Into::into),
         branches: Vec::new(),
     };
     let (_, changes) = apply(&mut state, 50, &park(Some("r")));

@@ -2,6 +2,7 @@
 
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::audit::Signature;
 use super::downtime::Downtime;
@@ -293,7 +294,7 @@ pub enum Command {
         /// The master; stale when it is not the committed one.
         address: HostPort,
         /// The process; `None` = it may serve.
-        run_id: Option<String>,
+        run_id: Option<SmolStr>,
         /// Its replication id, where the line does not have it: it gets another one when it may serve again.
         branches: Vec<Branch>,
     },

@@ -185,11 +185,11 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
         instances: instances(reader, group),
         opinions: opinions(reader, group),
         lineage: model::Lineage {
-            replication_ids: group.lineage.line.ids().cloned().collect(),
+            replication_ids: group.lineage.line.ids().map(ToString::to_string).collect(),
             config_files: config_files(group),
             servers: recorded_servers(group),
             held_ms: group.lineage.held_ms,
-            parked: group.lineage.parked.clone(),
+            parked: group.lineage.parked.as_deref().map(str::to_owned),
         },
         plan: group
             .plan
@@ -209,8 +209,8 @@ fn recorded_servers(group: &Group) -> Vec<model::RecordedServer> {
     let shown = servers.map(|(address, record)| model::RecordedServer {
         address: address.to_string(),
         in_sync: record.in_sync,
-        run_id: record.run_id.clone(),
-        position: record.position.as_ref().map(|p| (p.id.clone(), p.offset)),
+        run_id: record.run_id.to_string(),
+        position: record.position.as_ref().map(|p| (p.id.to_string(), p.offset)),
         keys: record.keys,
         persists: record.persists,
         seen_ms: record.seen.0,
@@ -224,7 +224,7 @@ fn config_files(group: &Group) -> Vec<String> {
         .servers
         .values()
         .map(|record| record.config_file.clone());
-    let files: std::collections::BTreeSet<String> = files.collect();
+    let files: std::collections::BTreeSet<String> = files.map(String::from).collect();
     files.into_iter().collect()
 }
 
@@ -279,7 +279,7 @@ fn instance(
         s_down_ms: view.and_then(|view| view.sdown_since).map(age),
         role_reported: reported.unwrap_or(role).to_owned(),
         info_ms: view.and_then(|view| view.info_at).map(age),
-        run_id: view.map_or_else(String::new, |view| view.run_id.clone()),
+        run_id: view.map_or_else(String::new, |view| view.run_id.to_string()),
         offset: view.map_or(0, |view| view.offset()),
         lag_bytes: None,
         link_up: None,

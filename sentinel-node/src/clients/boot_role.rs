@@ -90,7 +90,7 @@ fn live(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
     let id = info.and_then(|text| text.report().replid);
     let offset = view.offset();
     Some(LiveMaster {
-        run_id: view.run_id.clone(),
+        run_id: view.run_id.to_string(),
         position: id.map(|id| Position { id, offset }),
     })
 }

@@ -155,7 +155,9 @@ impl<'a> Reader<'a> {
         InstanceSummary {
             name,
             address: self.shown(address),
-            run_id: view.as_ref().map_or_else(String::new, |view| view.run_id.clone()),
+            run_id: view
+                .as_ref()
+                .map_or_else(String::new, |view| view.run_id.to_string()),
             flags,
             link_pending_commands: unanswered.map_or(0, |(_, count)| u64::from(count)),
             link_refcount: 1,

@@ -25,7 +25,7 @@ use sentinel_core::odown::Opinions;
 use sentinel_core::replicated::State;
 use sentinel_core::scripts::ScriptJob;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId};
+use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId, SmolStr};
 use tokio::sync::watch;
 
 use crate::file::ScriptPaths;
@@ -221,7 +221,7 @@ pub struct InstanceView {
     /// Raw text of that INFO.
     pub info_text: Option<InfoText>,
     /// `run_id`; empty until known.
-    pub run_id: String,
+    pub run_id: SmolStr,
     /// Replica: link to its master is up.
     pub master_link_up: bool,
     /// Replica: how long that link has been down, in milliseconds, as last reported.

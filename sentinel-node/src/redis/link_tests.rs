@@ -182,7 +182,7 @@ fn promotion() -> Operation {
     Operation::Promote {
         is_rehearsed: false,
         expected: Expected {
-            run_id: Some("a".to_owned()),
+            run_id: Some("a".into()),
             id: None,
             must_hold_keys: false,
             is_named: false,

@@ -137,7 +137,7 @@ pub fn healthy(port: u16, role: ReportedRole, now: MonoTime) -> InstanceView {
         role_since: now,
         info_at: Some(now),
         info_text: Some(InfoText::new(b"role:master\r\n")),
-        run_id: "r".repeat(40),
+        run_id: "r".repeat(40).into(),
         master_link_up: role == ReportedRole::Replica,
         master_link_down_ms: 0,
         follows: (role == ReportedRole::Replica).then(|| at(6379)),

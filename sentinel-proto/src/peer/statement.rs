@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
@@ -57,6 +57,7 @@ pub struct Statement {
     /// The speaker's file has `sentinel peer` lines: it watches all names of its group.
     pub watches_all: bool,
     /// Names in the speaker's file, and, when it is in a group, those of the group.
+    #[serde(deserialize_with = "packed")]
     pub names: BTreeMap<MasterName, NameStatement>,
     /// About its group; `None` = it is lone, or has not got the group's log yet.
     pub group: Option<GroupStatement>,
@@ -68,6 +69,12 @@ pub struct Statement {
     /// Keys that it heard on servers it watches, or knows as members', and for which names (empty = all): who trusts the
     /// speaker may trust them.
     pub vouches: BTreeMap<KeyHash, BTreeSet<MasterName>>,
+}
+
+/// A map that is filled in order, one by one, has half of its room empty; and each statement of thousands of names is kept. On the wire a
+/// map is a list of pairs.
+fn packed<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<MasterName, NameStatement>, D::Error> {
+    Vec::<(MasterName, NameStatement)>::deserialize(from).map(BTreeMap::from_iter)
 }
 
 /// What a sentinel says about one name.
