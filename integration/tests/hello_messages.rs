@@ -70,7 +70,7 @@ impl World {
         };
         let ports = LinkPorts {
             deliver: Arc::new(|_| Box::pin(std::future::ready(()))),
-            hellos: HelloPort {
+            hellos: Arc::new(HelloPort {
                 master: MasterName::new("m")?,
                 // Each connection begins with its own address.
                 sink: Arc::new(move |news| match news {
@@ -78,7 +78,7 @@ impl World {
                     news => drop(one.send(news)),
                 }),
                 hearing_changed: Arc::new(|| {}),
-            },
+            }),
         };
         let (link, mut probe) = LinkHandle::start(settings.into(), runtime.handle(), ports);
         let (requests, mut asked) = unbounded_channel();

@@ -33,7 +33,7 @@ impl Default for RaftSettings {
         Self {
             election_timeout_ms: (200, 400),
             heartbeat_ms: 50,
-            snapshot_every: 4096,
+            snapshot_every: 1024,
             keep_entries: 512,
         }
     }

@@ -152,7 +152,7 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
     match change {
         Change::PlanOpened(master) => about_watched(seen, master, |group| plan_opened(group, after, me)),
         Change::ReplicaChosen(master, replica) => about_watched(seen, master, |group| {
-            if group.plan.as_ref().is_none_or(|plan| plan.executor != me) {
+            if group.plan.as_deref().is_none_or(|plan| plan.executor != me) {
                 return Vec::new();
             }
             let replica = replica_of(group, replica);

@@ -232,7 +232,7 @@ impl From<OldGroup> for Group {
             address: old.address,
             config_epoch: old.config_epoch,
             replicas: old.replicas.into_iter().collect(),
-            plan: old.plan,
+            plan: old.plan.map(Box::new),
             history: old.history,
             lineage: Arc::new(lineage),
             downtimes: BTreeMap::new(),

@@ -36,7 +36,7 @@ impl From<&State> for OldState {
             address: group.address.clone(),
             config_epoch: group.config_epoch,
             replicas: group.replicas.clone().into_iter().collect(),
-            plan: group.plan.clone(),
+            plan: group.plan.as_deref().cloned(),
             history: group.history.clone(),
             lineage: lineage(&group.lineage),
         };

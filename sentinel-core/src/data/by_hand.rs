@@ -14,7 +14,7 @@ impl<'a> Room<'a> {
     /// Failovers that replaced a server as the master.
     pub(super) fn depositions(&self, y: &HostPort) -> impl Iterator<Item = &'a Plan> {
         let switched = |plan: &&'a Plan| matches!(plan.phase, Phase::Switched { .. });
-        let open = self.group.plan.iter().filter(switched);
+        let open = self.group.plan.as_deref().into_iter().filter(switched);
         let history = self.group.history.iter();
         let closed = history.filter(|c| c.outcome.switched()).map(|c| &c.plan);
         open.chain(closed).filter(move |plan| plan.old_address == *y)

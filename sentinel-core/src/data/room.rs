@@ -409,7 +409,7 @@ impl<'a> Room<'a> {
     /// The last failover that switched: the open one, or the newest closed one.
     pub(crate) fn last_switch(&self) -> Option<&'a Plan> {
         let switched = |plan: &&Plan| matches!(plan.phase, Phase::Switched { .. });
-        let open = self.group.plan.as_ref().filter(switched);
+        let open = self.group.plan.as_deref().filter(switched);
         open.or_else(|| {
             let closed = self.group.history.iter().rev().find(|c| c.outcome.switched());
             closed.map(|c| &c.plan)
@@ -440,7 +440,7 @@ impl<'a> Room<'a> {
     /// done so late.
     pub(super) fn was_ordered(&self, y: &HostPort) -> bool {
         let closed = self.group.history.iter().map(|closed| &closed.plan);
-        let mut plans = self.group.plan.iter().chain(closed);
+        let mut plans = self.group.plan.as_deref().into_iter().chain(closed);
         let was_given_up = plans.any(|plan| plan.failed.contains(y));
         was_given_up && self.record(y).is_none_or(|r| r.was_master)
     }

@@ -353,7 +353,7 @@ fn who_became_a_master_by_a_late_order_follows_until_it_is_made_one_by_hand() {
     let late = place(1_100, 100).replace("aaaa", "llll") + "\nmaster_replid2:aaaa\nsecond_repl_offset:1001";
     scene.put(facts(6381, None, &late));
     assert_eq!(scene.attach(6381), (Attachment::Ask, AttachRow::DataOfItsOwn));
-    scene.group.plan.as_mut().unwrap().failed.push(at(6381));
+    scene.group.plan.as_deref_mut().unwrap().failed.push(at(6381));
     std::sync::Arc::make_mut(&mut scene.group.lineage).may_be_master(&at(6381));
     assert_eq!(scene.attach(6381), (Attachment::DoWithLoss, AttachRow::Deposed));
     assert_eq!(scene.room(0).master_by_hand_since(&at(6381)), None);

@@ -142,7 +142,7 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let plan = scene.group.plan.as_ref();
+        let plan = scene.group.plan.as_deref();
         let shown = plan
             .zip(soft.work.attempt.as_ref())
             .map(|(plan, attempt)| Executing {

@@ -59,7 +59,7 @@ pub(super) fn followed(
 fn took_writes(soft: &mut GroupSoft, group: &Group, instance: &HostPort, before: &InstanceReport) {
     let is_replaced = group
         .plan
-        .as_ref()
+        .as_deref()
         .is_some_and(|plan| plan.old_address == *instance);
     let shown = soft
         .instances

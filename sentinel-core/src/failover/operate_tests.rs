@@ -47,7 +47,7 @@ impl World {
                     return Err(OperationResult::Unfit(unfit));
                 }
                 // Only the replica of an applied choice, and only by its executor.
-                let plan = self.state.groups[&name()].plan.as_ref().expect("an open plan");
+                let plan = self.state.groups[&name()].plan.as_deref().expect("an open plan");
                 assert_eq!(plan.executor, ME);
                 assert_eq!(
                     plan.phase,

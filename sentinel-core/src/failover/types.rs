@@ -204,7 +204,7 @@ impl Guard {
             master: group.name.clone(),
             incarnation: group.incarnation,
             config_epoch: group.config_epoch,
-            plan: group.plan.as_ref().map(PlanMark::of),
+            plan: group.plan.as_deref().map(PlanMark::of),
             parked: group.lineage.parked.clone(),
             not_after: None,
             remembered: None,

@@ -123,18 +123,18 @@ pub enum Reconf {
 impl GroupSoft {
     /// What changed of the plan of a known group.
     pub(crate) fn follow_plan(&mut self, group: &Group, now: MonoTime) {
-        let failover_epoch = group.plan.as_ref().map(|plan| plan.failover_epoch);
+        let failover_epoch = group.plan.as_deref().map(|plan| plan.failover_epoch);
         let seen = self
             .work
             .plan_opened
             .filter(|(seen, _)| Some(*seen) == failover_epoch);
         self.work.plan_opened = seen.or_else(|| failover_epoch.map(|failover_epoch| (failover_epoch, now)));
-        let plan = group.plan.as_ref();
+        let plan = group.plan.as_deref();
         match plan.and_then(|plan| Some((plan.phase.replica()?, plan.failover_epoch))) {
             Some((replica, failover_epoch)) => self.note_choice(replica, failover_epoch),
             None => self.work.chosen = None,
         }
-        let mark = group.plan.as_ref().map(PlanMark::of);
+        let mark = group.plan.as_deref().map(PlanMark::of);
         if mark.as_ref() != self.work.plan_seen.as_ref().map(|(mark, _)| mark) {
             self.work.plan_seen = mark.map(|mark| (mark, now));
             self.work.proposing = Proposing::default();

@@ -186,7 +186,7 @@ pub(crate) fn attend(
 }
 
 fn is_switched(group: &Group) -> bool {
-    let plan = group.plan.as_ref();
+    let plan = group.plan.as_deref();
     plan.is_some_and(|plan| matches!(plan.phase, Phase::Switched { .. }))
 }
 

@@ -55,7 +55,7 @@ impl Chronicle {
             let first_miss = silent.map(|since| WallTime(wall.0.saturating_sub(now.ms_since(since))));
             self.follow_open(plan, first_miss, now);
         }
-        let open = group.plan.as_ref().map(|plan| plan.failover_epoch);
+        let open = group.plan.as_deref().map(|plan| plan.failover_epoch);
         self.0.retain_mut(|seen| {
             let mut history = group.history.iter();
             let closed = history.find(|closed| closed.plan.failover_epoch == seen.failover_epoch);

@@ -20,8 +20,8 @@ use crate::replicated::State;
 use crate::settle::Presence;
 use crate::time::MonoTime;
 
-/// With fewer a start takes a few seconds anyway.
-const MANY_UNSETTLED: usize = 400;
+/// With fewer masters a start takes a few seconds anyway.
+const MANY: usize = 400;
 
 /// See the module's description.
 #[derive(Debug)]
@@ -88,12 +88,12 @@ impl GroupsCore {
         self.away.are_many()
     }
 
-    /// Hundreds of masters wait to be settled. Nothing may be done about them yet, and the group needs the CPU to get there: so they are
+    /// Of hundreds of masters more than a tenth wait to be settled. The group needs the CPU to get there: so they are
     /// watched as by a node that is overloaded.
     #[must_use]
     pub fn is_starting_many(&self) -> bool {
         let (all, settled) = (self.state.groups.len(), self.state.membership.settled.len());
-        all.saturating_sub(settled) > MANY_UNSETTLED && settled <= all / 2
+        all > MANY && all.saturating_sub(settled) > all / 10
     }
 
     /// Takes one input at `now`; `wall` goes into proposals.

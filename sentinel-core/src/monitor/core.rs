@@ -59,7 +59,7 @@ pub struct MonitorCore {
     /// Failures since a probe was last answered.
     pub(super) failures: u32,
     pub(super) schedule: Schedule,
-    pub(super) listed: Listing,
+    pub(super) listed: Option<Box<Listing>>,
     pub(super) names: Arc<Names>,
     /// The replicas that the instance lists, and the master that it follows, as it spells them.
     pub(super) listed_raw: Vec<HostPort>,
@@ -113,7 +113,7 @@ impl MonitorCore {
                 next_probe: now,
                 next_info: now,
             },
-            listed: Listing::default(),
+            listed: None,
             names: Arc::default(),
             listed_raw: Vec::new(),
             followed_raw: None,
@@ -284,7 +284,7 @@ impl MonitorCore {
             self.unanswered.begin_again(now);
             self.last_reply = now;
             self.answered_probe = None;
-            self.listed = Listing::default();
+            self.listed = None;
             if let Some(report) = &mut self.facts.report {
                 report.role_since = now;
             }

@@ -66,7 +66,7 @@ impl MonitorCore {
         }
         replicas.iter().for_each(|replica| self.report_host(replica));
         // What it is compared with is as before, too: who changes that has them listed anew.
-        if replicas == self.listed_raw && self.listed != Listing::default() {
+        if replicas == self.listed_raw && self.listed.is_some() {
             return;
         }
         let mut listed: Vec<HostPort> = Vec::with_capacity(replicas.len());
@@ -91,8 +91,9 @@ impl MonitorCore {
             aliases,
         };
         // That the last one is gone is news, too.
-        if listing != self.listed {
-            self.listed.clone_from(&listing);
+        let some = Some(&listing).filter(|listing| **listing != Listing::default());
+        if some != self.listed.as_deref() {
+            self.listed = some.cloned().map(Box::new);
             effects.push(MonitorEffect::ReplicasListed(listing));
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn record(
         return;
     };
     let switched = |plan: &Plan| matches!(plan.phase, Phase::Switched { .. });
-    let is_switched = group.plan.as_ref().is_some_and(switched);
+    let is_switched = group.plan.as_deref().is_some_and(switched);
     // A master that came back empty is watched closely for a while; if it stays, the log has to know it before it fails again.
     let is_heard = |f: &InstanceFacts| f.silent_since.is_none() && f.sdown_since.is_none();
     let serves = soft.instances.get(&group.address).is_some_and(is_heard);
@@ -246,7 +246,11 @@ fn records(
         servers.extend(record.map(|record| (address.clone(), record)));
     }
     // By whichever clock: it came after all failovers, and each may have had another executor.
-    let plans = group.history.iter().map(|closed| &closed.plan).chain(&group.plan);
+    let plans = group
+        .history
+        .iter()
+        .map(|closed| &closed.plan)
+        .chain(group.plan.as_deref());
     let last = plans
         .flat_map(|plan| &plan.timeline)
         .map(|(_, at)| at.0)

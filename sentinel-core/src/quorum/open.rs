@@ -477,7 +477,7 @@ fn evidence(
 pub(super) fn committed_agreement(group: &Group) -> Option<u32> {
     let plan = group
         .plan
-        .as_ref()
+        .as_deref()
         .filter(|plan| !matches!(plan.phase, Phase::Switched { .. }))?;
     match plan.cause {
         PlanCause::ObjectivelyDown { agreeing, .. } => Some(agreeing),

@@ -74,7 +74,7 @@ pub(super) fn own_opinion(
 
 /// In a planned failover the monitors keep still ([`crate::monitor::hush_ms`]): that the new master is a replica is no news for anybody.
 fn is_of_before_the_switch(group: &Group, soft: &GroupSoft, master: &InstanceFacts) -> bool {
-    let is_planned = group.plan.as_ref().is_some_and(|plan| plan.cause.revokes());
+    let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.revokes());
     let is_old = |report: &Report| report.role == ReportedRole::Replica && report.at < soft.config_since;
     is_planned && master.is_well() && master.report.as_ref().is_some_and(is_old)
 }

@@ -339,7 +339,7 @@ fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> F
         phase: Phase::Chosen { replica },
         refused,
         ..
-    }) = &group.plan
+    }) = group.plan.as_deref()
     {
         (selection.chosen, selection.refused) = (Some(replica.clone()), refused.clone());
     }

@@ -109,7 +109,7 @@ pub(super) fn group_mut<'a>(state: &'a mut State, master: &MasterName) -> Result
 fn open_plan(group: &mut Group, failover_epoch: u64) -> Result<&mut Plan, Rejection> {
     group
         .plan
-        .as_mut()
+        .as_deref_mut()
         .filter(|p| p.failover_epoch == failover_epoch)
         .ok_or(Rejection::StalePlan)
 }
@@ -175,7 +175,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
         phase = Phase::Chosen { replica };
         refused.clone_from(others);
     }
-    group.plan = Some(Plan {
+    group.plan = Some(Box::new(Plan {
         failover_epoch: *failover_epoch,
         cause: cause.clone(),
         executor: *executor,
@@ -187,7 +187,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
         refused,
         failed: Vec::new(),
         timeline,
-    });
+    }));
     Ok(changes)
 }
 
@@ -252,7 +252,7 @@ fn conclude(state: &mut State, command: &Command) -> Applied {
     let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
     let plan = group
         .plan
-        .as_ref()
+        .as_deref()
         .filter(|p| p.failover_epoch == *failover_epoch);
     if plan.is_none_or(|plan| plan.executor_generation != *executor_generation) {
         return Err(Rejection::StalePlan);
@@ -380,7 +380,7 @@ fn close(
         replica: plan.phase.replica().cloned(),
     };
     group.history.push_back(ClosedPlan {
-        plan,
+        plan: *plan,
         outcome: outcome.clone(),
         loss_bound_bytes,
     });

@@ -361,10 +361,10 @@ proptest! {
             prop_assert!(!is.replicas.contains_key(&is.address));
             if changes.contains(&Change::PlanOpened(name())) {
                 prop_assert!(was.plan.is_none());
-                prop_assert!(opened.insert(is.plan.as_ref().unwrap().failover_epoch));
+                prop_assert!(opened.insert(is.plan.as_deref().unwrap().failover_epoch));
             }
             if let Some(Change::Switched { to, .. }) = changes.iter().find(|c| matches!(c, Change::Switched { .. })) {
-                let plan = was.plan.as_ref().unwrap();
+                let plan = was.plan.as_deref().unwrap();
                 prop_assert_eq!(plan.phase.replica(), Some(to));
             }
         }

@@ -196,8 +196,8 @@ pub struct Group {
     /// Known replicas by address; never contains `address`.
     #[serde(with = "crate::few")]
     pub replicas: LiteMap<HostPort, KnownReplica>,
-    /// The open failover, if any.
-    pub plan: Option<Plan>,
+    /// The open failover, if any. Boxed: it is half of a group, and most have none.
+    pub plan: Option<Box<Plan>>,
     /// Finished failovers, oldest first, at most [`HISTORY_LENGTH`].
     pub history: VecDeque<ClosedPlan>,
     /// How servers of this group are told from foreign ones.

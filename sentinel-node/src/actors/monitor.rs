@@ -46,7 +46,7 @@ pub struct MonitorPorts {
 /// `false` = it was not sent.
 pub type KillScriptPort = Arc<dyn Fn(MasterName, LinkHandle) -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// The actor.
+/// The actor. What it seldom has is boxed: there are thousands, and they take more memory than anything else.
 pub struct Monitor {
     core: MonitorCore,
     clock: SharedClock,
@@ -56,7 +56,7 @@ pub struct Monitor {
     cell: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
     flag: Option<Reconf>,
-    listed: Option<Listing>,
+    listed: Option<Box<Listing>>,
     unsent: bool,
     emptied: bool,
     /// The snapshot does not show what the core knows.
@@ -182,7 +182,7 @@ impl Monitor {
                 self.unshown |= !self.core.repeats_itself();
             }
             MonitorEffect::ReplicasListed(replicas) => {
-                self.listed = Some(replicas);
+                self.listed = Some(Box::new(replicas));
                 self.unsent = true;
             }
             MonitorEffect::LookUp(host) => self.ports.names.reported(&host),
@@ -214,9 +214,11 @@ impl Monitor {
             None => Ok(()),
             Some(replicas) => {
                 let by = self.core.facts().address.clone();
-                self.ports
-                    .quorum_actor
-                    .try_send(ToQuorum(GroupsInput::Listed(name, by, replicas.clone())))
+                self.ports.quorum_actor.try_send(ToQuorum(GroupsInput::Listed(
+                    name,
+                    by,
+                    Listing::clone(replicas),
+                )))
             }
         };
         if listed.is_ok() {
@@ -284,7 +286,13 @@ impl Handler<Assign> for Monitor {
             let (generation, failure) = (self.core.generation(), LinkFailure::Closed);
             self.input(MonitorInput::LinkFailed { generation, failure }, ctx);
         }
-        if message.assignment.attention > Attention::Calm {
+        // In a crowd a busy moment makes hundreds suspect, one after the other, and each connection would stay for half a minute.
+        let is_worth_it = match message.assignment.attention {
+            Attention::Calm => false,
+            Attention::Suspect => !message.assignment.conditions.is_crowded,
+            Attention::Agreed => true,
+        };
+        if is_worth_it {
             self.link.prepare();
         }
         self.input(MonitorInput::Assigned(message.assignment), ctx);
@@ -362,5 +370,24 @@ pub fn instance_view(
         rebooting: facts.rebooting_since.is_some(),
         script_kill_sent: facts.script_kill_sent,
         reconf_flag,
+    }
+}
+
+#[cfg(all(test, target_pointer_width = "64"))]
+mod tests {
+    use actix::dev::ContextFut;
+    use sentinel_core::data::Shown;
+    use sentinel_core::replicated::Group;
+
+    use super::*;
+
+    /// The allocator has sizes in steps of up to a quarter: a field more may cost a sentinel with a thousand masters a megabyte.
+    #[test]
+    fn what_is_there_for_each_server_keeps_its_size() {
+        let (task, counts) = (104, 16);
+        let actor = size_of::<ContextFut<Monitor, Context<Monitor>>>();
+        assert!(actor + task <= 1_792, "{actor}");
+        assert!(size_of::<Shown>() + counts <= 640);
+        assert!(size_of::<Group>() + counts <= 384);
     }
 }

@@ -174,7 +174,7 @@ impl Supervisor {
 
     /// Once for each planned failover.
     fn hush(&self, group: &Group, before: &State) {
-        let holds = |group: &Group| group.plan.as_ref().is_some_and(Plan::holds_writes_back);
+        let holds = |group: &Group| group.plan.as_deref().is_some_and(Plan::holds_writes_back);
         if holds(group) && !before.groups.get(&group.name).is_some_and(|group| holds(group)) {
             let time = Duration::from_millis(hush_ms(group.options.down_after_ms));
             self.children_of(&group.name)
@@ -306,9 +306,12 @@ impl Supervisor {
     }
 
     /// Where a link to a server of this group reports hellos. What a message too many would have said, the next one does.
-    fn hello_port(&self, master: &MasterName) -> HelloPort {
+    fn hello_port(&self, master: &MasterName) -> Arc<HelloPort> {
+        if let Some((_, sibling)) = self.children_of(master).next() {
+            return sibling.link.hello_port();
+        }
         let (me, name) = (self.me.clone(), master.clone());
-        HelloPort {
+        Arc::new(HelloPort {
             master: master.clone(),
             sink: Arc::clone(&self.parts.hellos),
             hearing_changed: Arc::new(move || {
@@ -319,7 +322,7 @@ impl Supervisor {
                     Mailbox::Supervisor.was_full();
                 }
             }),
-        }
+        })
     }
 
     fn settings(&self, group: &Group, address: HostPort) -> LinkSettings {

@@ -130,7 +130,7 @@ fn summary(
         agreeing,
         plan_phase: group
             .plan
-            .as_ref()
+            .as_deref()
             .map(|open| plan::phase(&open.phase).to_owned()),
         settled: name.is_some_and(|name| name.settled),
         suspended_for: name.and_then(members::other_group),
@@ -193,7 +193,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
         },
         plan: group
             .plan
-            .as_ref()
+            .as_deref()
             .map(|open| plan::plan(open, &reader.state, &soft.chronicle)),
         history: group
             .history

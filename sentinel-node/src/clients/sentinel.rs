@@ -268,7 +268,7 @@ fn is_master_down(reader: &Reader<'_>, address: &HostPort) -> Frame {
     let sdown = reader
         .instance(group, &group.address)
         .is_some_and(|view| view.sdown_since.is_some());
-    let executor = group.plan.as_ref().and_then(|plan| {
+    let executor = group.plan.as_deref().and_then(|plan| {
         let member = reader.state.members.get(&plan.executor)?;
         Some((&member.myid, plan.failover_epoch))
     });

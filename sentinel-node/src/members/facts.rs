@@ -66,7 +66,9 @@ pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
         let instance = cell.load();
         let known = instance.connected && instance.info_at.is_some();
         if known && matches!(instance.role, crate::read::view::ReportedRole::Master) {
-            masters.entry(name.clone()).or_default().push(address.clone());
+            let of = masters.entry(name.clone()).or_default();
+            of.reserve_exact(1);
+            of.push(address.clone());
         }
     }
     masters

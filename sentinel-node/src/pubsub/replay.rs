@@ -33,7 +33,7 @@ pub fn replayed(subscription: &Subscription, state: &State, at: WallTime) -> Vec
 fn last_switch(group: &Group) -> Option<(&HostPort, &HostPort)> {
     let closed = group.history.iter().map(|closed| &closed.plan);
     let switch = |plan: &'_ Plan| matches!(plan.phase, Phase::Switched { .. });
-    let plan = closed.chain(group.plan.as_ref()).rfind(|plan| switch(plan))?;
+    let plan = closed.chain(group.plan.as_deref()).rfind(|plan| switch(plan))?;
     let to = plan
         .phase
         .replica()

@@ -93,7 +93,7 @@ impl Reader<'_> {
     }
 
     fn member(&self, group: &Group, node: NodeId, member: &Member) -> SentinelDescription {
-        let plan = group.plan.as_ref();
+        let plan = group.plan.as_deref();
         let executor = plan.and_then(|plan| self.state.members.get(&plan.executor));
         let soft = self.group_view(group).unwrap_or_default();
         let peer = self.peer(node);

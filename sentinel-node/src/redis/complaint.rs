@@ -8,9 +8,9 @@ use sentinel_core::monitor::{LinkFailure, PingAnswer};
 /// What a server complained of last, until it no longer does.
 #[derive(Debug, Default)]
 pub(super) struct Complaint {
-    said: Option<String>,
+    said: Option<Box<str>>,
     /// The same of the credentials, where the server serves all the same.
-    said_of_login: Option<String>,
+    said_of_login: Option<Box<str>>,
 }
 
 impl Complaint {
@@ -34,8 +34,8 @@ impl Complaint {
 
     /// A connection was made; `refused`: what the server said against the credentials, and serves it all the same.
     pub(super) fn of_login(&mut self, refused: Option<String>) -> Option<String> {
-        let is_news = self.said_of_login != refused;
-        self.said_of_login = refused;
+        let is_news = self.said_of_login.as_deref() != refused.as_deref();
+        self.said_of_login = refused.map(Into::into);
         let text = self.said_of_login.as_deref().filter(|_| is_news)?;
         let first = text.split(". ").next().unwrap_or_default();
         Some(format!(
@@ -63,8 +63,8 @@ impl Complaint {
     }
 
     fn news(&mut self, line: String) -> Option<String> {
-        let is_news = self.said.as_ref() != Some(&line);
-        self.said = Some(line.clone());
+        let is_news = self.said.as_deref() != Some(&line);
+        self.said = Some(line.as_str().into());
         is_news.then_some(line)
     }
 }

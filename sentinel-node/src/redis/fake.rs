@@ -119,6 +119,7 @@ impl Reports {
             let _ = input.send(news);
             std::future::ready(()).boxed()
         });
+        let hellos = Arc::new(hellos);
         (LinkPorts { deliver, hellos }, Self { inputs, news })
     }
 

@@ -91,7 +91,7 @@ pub struct LinkPorts {
     /// What it learned of the instance.
     pub deliver: Deliver,
     /// Hellos.
-    pub hellos: HelloPort,
+    pub hellos: Arc<HelloPort>,
 }
 
 /// The links of one instance, but for its probe, which the monitor has. Cheap to clone.
@@ -196,6 +196,12 @@ impl LinkHandle {
     /// not sent yet, and whose result is not told. What becomes of one that was sent goes to the port.
     pub fn publish(&self, text: Arc<str>) {
         self.commands().hello.send_replace(Some(text));
+    }
+
+    /// Where it reports hellos; the links of one group share that.
+    #[must_use]
+    pub fn hello_port(&self) -> Arc<HelloPort> {
+        Arc::clone(&self.0.ports.hellos)
     }
 
     /// Whether the probe connection hears hellos.

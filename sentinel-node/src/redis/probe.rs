@@ -119,11 +119,11 @@ pub enum ProbeRequest {
 /// See the module's description.
 pub struct Probe {
     settings: Arc<ArcSwap<LinkSettings>>,
-    hellos: HelloPort,
+    hellos: Arc<HelloPort>,
     hearing: SharedHearing,
     present: Option<Present>,
     connecting: Option<Connecting>,
-    refusal: Option<Refusal>,
+    refusal: Option<Box<Refusal>>,
     /// The last connection ended while hellos were asked for. Once that is chance (a repair ends the connections of all
     /// clients with its REPLICAOF), and who is then not asked again would hear nobody for a minute.
     ended_unanswered: bool,
@@ -138,7 +138,7 @@ impl Probe {
     /// Without a connection.
     pub(super) fn new(
         settings: Arc<ArcSwap<LinkSettings>>,
-        hellos: HelloPort,
+        hellos: Arc<HelloPort>,
         hearing: SharedHearing,
     ) -> Self {
         Self {
@@ -187,7 +187,7 @@ impl Probe {
                     None => continue,
                 }
             }
-            let is_over = |refusal: &mut Refusal| refusal.over.as_mut().poll(cx).is_ready();
+            let is_over = |refusal: &mut Box<Refusal>| refusal.over.as_mut().poll(cx).is_ready();
             if !self.refusal.as_mut().is_some_and(is_over) {
                 return Poll::Pending;
             }
@@ -391,11 +391,11 @@ impl Probe {
     fn wait(&mut self, hearing: Hearing, wait: Duration) {
         if let Some(present) = &mut self.present {
             present.listens = false;
-            self.refusal = Some(Refusal {
+            self.refusal = Some(Box::new(Refusal {
                 settings: Arc::clone(&present.settings),
                 hearing,
                 over: Box::pin(tokio::time::sleep(wait)),
-            });
+            }));
         }
     }
 

@@ -88,6 +88,6 @@ fn jumped(before: &State, after: &State) -> Vec<ClientReconfig> {
 fn by_failover(group: &Group) -> bool {
     let closed = group.history.iter().map(|closed| &closed.plan);
     closed
-        .chain(&group.plan)
+        .chain(group.plan.as_deref())
         .any(|plan| plan.failover_epoch == group.config_epoch)
 }

@@ -176,7 +176,7 @@ impl Source {
 
 /// A failover that has not switched yet has the disk for itself.
 fn is_switching(state: &State) -> bool {
-    let open = state.groups.values().filter_map(|group| group.plan.as_ref());
+    let open = state.groups.values().filter_map(|group| group.plan.as_deref());
     open.into_iter()
         .any(|plan| !matches!(plan.phase, Phase::Switched { .. }))
 }

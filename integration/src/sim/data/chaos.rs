@@ -104,7 +104,7 @@ impl World {
                     .last()
                     .groups
                     .get(&self.master)
-                    .and_then(|g| g.plan.as_ref());
+                    .and_then(|g| g.plan.as_deref());
                 let executor = plan.map(|plan| plan.executor);
                 let node = (0..self.nodes.len()).find(|n| Some(super::log::node_id(*n)) == executor);
                 if let Some(node) = node {

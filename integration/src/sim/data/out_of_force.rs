@@ -103,7 +103,11 @@ fn says_all_is_there(facts: &mut InstanceFacts) {
 
 /// The last plan that somebody asked for replaced, or is to replace, this server.
 fn is_given_up(group: &Group, server: &HostPort) -> bool {
-    let mut plans = group.plan.iter().chain(group.history.iter().map(|c| &c.plan));
+    let mut plans = group
+        .plan
+        .as_deref()
+        .into_iter()
+        .chain(group.history.iter().map(|c| &c.plan));
     let replaces = |plan: &Plan| plan.cause.is_requested() && plan.old_address == *server;
     plans.any(replaces)
 }
@@ -224,7 +228,7 @@ impl World {
     fn has_failed(&self, guard: &Guard) -> bool {
         let group = self.log.last().groups.get(&guard.master);
         group
-            .and_then(|g| g.plan.as_ref())
+            .and_then(|g| g.plan.as_deref())
             .is_some_and(|plan| !plan.failed.is_empty())
     }
 
@@ -271,7 +275,7 @@ impl World {
     /// What is committed instead.
     pub(crate) fn as_committed(&self, command: Command) -> Option<Command> {
         let plan = self.log.last().groups.get(&self.master);
-        let plan = plan.and_then(|g| g.plan.as_ref());
+        let plan = plan.and_then(|g| g.plan.as_deref());
         match (self.mutant, command, plan) {
             (Some(DataMutant::Unrecorded), Command::RecordLineage { .. }, _) => None,
             (

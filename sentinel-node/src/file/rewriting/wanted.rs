@@ -314,7 +314,7 @@ fn given(group: &Group, state: &State, own: &Own<'_>, ours: bool) -> Vec<(&'stat
 
 /// The epoch of the last plan for this master, which is what a vote was.
 fn leader_epoch(group: &Group) -> u64 {
-    let open = group.plan.as_ref().map(|plan| plan.failover_epoch);
+    let open = group.plan.as_deref().map(|plan| plan.failover_epoch);
     let closed = group.history.iter().map(|plan| plan.plan.failover_epoch);
     closed.chain(open).fold(group.config_epoch, u64::max)
 }

@@ -148,7 +148,7 @@ impl World {
 
     pub(crate) fn judge_promotion(&mut self, node: usize, server: usize) {
         let group = self.log.last().groups.get(&self.master);
-        let plan = group.and_then(|group| group.plan.as_ref());
+        let plan = group.and_then(|group| group.plan.as_deref());
         if plan.is_some_and(|plan| matches!(plan.cause, PlanCause::Named { .. })) {
             // An operator's word.
             return;
@@ -187,7 +187,7 @@ impl World {
         let is_deposed = deposed.any(|d| d.server == other && d.is_astray);
         // It did not do what it was told in this failover.
         let group = self.log.last().groups.get(&self.master);
-        let plan = group.and_then(|group| group.plan.as_ref());
+        let plan = group.and_then(|group| group.plan.as_deref());
         let has_failed = plan.is_some_and(|plan| plan.failed.contains(&of.address));
         let is_strange = of.is_foreign()
             || self.is_taken_for_a_strangers(node, process.id)

@@ -23,7 +23,7 @@ impl World {
             .last()
             .groups
             .get(&self.master)
-            .and_then(|g| g.plan.as_ref());
+            .and_then(|g| g.plan.as_deref());
         if let Some(plan) = plan {
             return format!(
                 "plan {} of {:?} is open at {:?}",

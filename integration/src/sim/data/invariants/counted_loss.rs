@@ -24,7 +24,7 @@ impl World {
         };
         let group = self.log.last().groups.get(&self.master);
         let is_planned = group
-            .and_then(|group| group.plan.as_ref())
+            .and_then(|group| group.plan.as_deref())
             .is_some_and(|plan| plan.cause.is_requested());
         if is_planned && self.is_known(node, self.committed_master()) {
             self.invariants.revocable.insert(*failover_epoch);

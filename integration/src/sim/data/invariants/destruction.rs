@@ -78,7 +78,7 @@ impl World {
         let epoch = after.config_epoch;
         let is_given_up = before
             .plan
-            .as_ref()
+            .as_deref()
             .is_some_and(|plan| plan.cause == PlanCause::Named { accept_loss: true });
         let heir = self.servers.number_of(&after.address);
         if let Some(heir) = heir.filter(|_| is_given_up) {

@@ -44,7 +44,7 @@ impl World {
             return;
         };
         let before = &self.log.states[self.log.len() - 1];
-        let plan = before.groups.get(&self.master).and_then(|g| g.plan.as_ref());
+        let plan = before.groups.get(&self.master).and_then(|g| g.plan.as_deref());
         let is_current = plan
             .is_some_and(|p| p.executor == node_id(node) && p.executor_generation == *executor_generation);
         if !is_current {

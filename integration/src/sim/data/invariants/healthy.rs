@@ -82,7 +82,7 @@ impl World {
     /// The entry may have been committed when all was well again: then the plan is to be closed, and nobody promoted.
     pub(super) fn judge_going_on(&mut self) {
         let group = self.log.last().groups.get(&self.master);
-        let open = group.and_then(|g| g.plan.as_ref()).map(|p| p.failover_epoch);
+        let open = group.and_then(|g| g.plan.as_deref()).map(|p| p.failover_epoch);
         let unhealthy = self
             .invariants
             .unhealthy

@@ -20,7 +20,10 @@ pub(crate) fn sent(
     if !matches!(what, Operation::Promote { .. }) {
         return Ok(());
     }
-    let plan = committed.groups.get(&guard.master).and_then(|g| g.plan.as_ref());
+    let plan = committed
+        .groups
+        .get(&guard.master)
+        .and_then(|g| g.plan.as_deref());
     let Some(plan) = plan else {
         return Err(format!("n{node} promotes {to} without an open plan"));
     };
