@@ -18,7 +18,7 @@ RUN_SOAK = $(CARGO) test --profile soak -p integration --no-fail-fast -- --test-
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo cluster test console-test sim sim-long soak bench bench-scale fuzz check fix deps
+.PHONY: help demo cluster test console-test sim sim-long soak bench bench-scale rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -68,6 +68,10 @@ bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MAS
 	@deploy/install-deps.sh bench
 	$(CARGO) build --release --bin sentinel-node --bin bench-scale
 	@$(CARGO) run --release --quiet --bin bench-scale -- --masters $(MASTERS) $(if $(ONLY),--only $(ONLY)) $(ARGS)
+
+rare-code: ## List anew the code that seldom runs, which the linker puts aside (needs valgrind)
+	$(CARGO) build --release --bin sentinel-node --bin bench-scale
+	@deploy/rare-code.sh
 
 fuzz: ## Fuzz every parser, and the property tests with new inputs (TIME=600 seconds each; TARGETS="conf acl")
 	@integration/fuzz/run $(TARGETS)
