@@ -112,7 +112,7 @@ impl Monitor {
         self.show();
         let resend = self.unsent.then(|| now.plus(RESEND_MS));
         let next = [self.core.next_wake(), resend].into_iter().flatten().min();
-        self.timer.arm(ctx, now, next, Self::wake);
+        self.timer.set(now, next);
     }
 
     /// From a future that is polled after the probe: with a new one all are polled again, and what is asked for now is sent.
@@ -239,7 +239,7 @@ async fn read_what_arrived() {
     }
 }
 
-/// Polls the probe, for ever.
+/// Polls the timer and then the probe, for ever: what the one asks for is sent in the same turn.
 struct Listening;
 
 impl ActorFuture<Monitor> for Listening {
@@ -251,6 +251,9 @@ impl ActorFuture<Monitor> for Listening {
         ctx: &mut Context<Monitor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
+        if actor.timer.has_rung(task) {
+            actor.wake(ctx);
+        }
         while let Poll::Ready(input) = actor.probe.poll(task) {
             actor.input(input, ctx);
         }
@@ -264,7 +267,6 @@ impl Actor for Monitor {
     fn started(&mut self, ctx: &mut Context<Self>) {
         ctx.set_mailbox_capacity(MAILBOX);
         self.input(MonitorInput::Timer, ctx);
-        // After the timer: what that asks for is sent in the same turn.
         ctx.spawn(Listening);
     }
 }

@@ -113,3 +113,25 @@ fn monitors_go_on_in_another_group_and_begin_anew_with_a_new_incarnation() {
         assert!(!Arc::ptr_eq(&lone, &cell(&supervisor)), "removed and added again");
     });
 }
+
+/// Waiting makes actix poll the futures of an actor in another order. What a timer asked for was then sent with the next one, and a
+/// server that was down was never tried again.
+#[test]
+fn a_monitor_that_was_hushed_goes_on_connecting() {
+    actix::System::new().block_on(async {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut own = state(7, 1, &["a"]);
+        let group = Arc::make_mut(own.groups.get_mut(&name("a")).unwrap());
+        group.address.port = server.local_addr().unwrap().port();
+        let mut supervisor = supervisor();
+        supervisor.adopt(Arc::new(own));
+        for round in 0..4 {
+            let accepted = tokio::time::timeout(Duration::from_secs(10), server.accept()).await;
+            assert!(accepted.is_ok(), "not tried again after {round} connections");
+            if round == 0 {
+                let hush = |child: &Child| deliver(&child.monitor, Hush(Duration::from_millis(1)));
+                supervisor.children.values().for_each(|child| hush(child));
+            }
+        }
+    });
+}

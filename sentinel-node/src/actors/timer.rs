@@ -64,6 +64,15 @@ struct Bell {
 }
 
 impl Bell {
+    /// Since it was last asked; that task is woken when it rings next.
+    fn has_rung(&self, task: &TaskContext<'_>) -> bool {
+        let mut actor = self.actor.borrow_mut();
+        if !actor.as_ref().is_some_and(|known| known.will_wake(task.waker())) {
+            *actor = Some(task.waker().clone());
+        }
+        self.rung.take()
+    }
+
     fn ring(&self) {
         self.rung.set(true);
         if let Some(actor) = &*self.actor.borrow() {
@@ -136,8 +145,7 @@ impl<A: Actor> ActorFuture<A> for Alarm<A> {
         ctx: &mut A::Context,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        self.bell.actor.replace(Some(task.waker().clone()));
-        if self.bell.rung.take() {
+        if self.bell.has_rung(task) {
             (self.fire)(actor, ctx);
         }
         Poll::Pending
@@ -171,31 +179,41 @@ impl Timer {
     ) where
         A: Actor<Context = Context<A>>,
     {
+        if self.bell.is_none() {
+            let bell = Rc::clone(self.bell());
+            ctx.spawn(Alarm { bell, fire });
+        }
+        self.set(now, at);
+    }
+
+    /// For an actor that has a future of its own, and wants to say what is polled after its timer: actix keeps no order among futures.
+    pub(super) fn has_rung(&mut self, task: &TaskContext<'_>) -> bool {
+        self.bell().has_rung(task)
+    }
+
+    fn bell(&mut self) -> &Rc<Bell> {
+        self.bell.get_or_insert_with(|| new_bell(&self.clock))
+    }
+
+    /// Makes it ring at `at`, `None` = never. Nothing is run: see [`Self::has_rung`].
+    pub(super) fn set(&mut self, now: MonoTime, at: Option<MonoTime>) {
         // What is due stays due since then. Set anew with each message, it would never fire for an actor that always has one.
         let is_due = |time: Option<MonoTime>| time.is_some_and(|time| time <= now);
         if self.armed == at || is_due(self.armed) && is_due(at) {
             return;
         }
-        let bell = self.bell.get_or_insert_with(|| {
-            let bell = new_bell(&self.clock);
-            let alarm = Alarm {
-                bell: Rc::clone(&bell),
-                fire,
-            };
-            ctx.spawn(alarm);
-            bell
-        });
+        let before = std::mem::replace(&mut self.armed, at);
+        let bell = self.bell();
         // Whatever it rang for has been looked at just now.
         bell.rung.set(false);
         ALARMS.with_borrow_mut(|alarms| {
-            if let Some(before) = self.armed {
+            if let Some(before) = before {
                 alarms.unset(before, bell);
             }
             if let Some(at) = at {
                 alarms.set(at, bell);
             }
         });
-        self.armed = at;
     }
 
     /// The timer fired; returns for when it was set.
