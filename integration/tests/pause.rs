@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::harness::http::{get, get_json};
 use integration::harness::sentinel::GROUP;
+use integration::harness::sentinel::Sentinel;
 use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
@@ -27,6 +28,12 @@ fn expect_paused(cluster: &Cluster, paused: bool) -> Result<()> {
         }
         Ok(())
     })
+}
+
+fn is_ready(node: &Sentinel) -> Result<()> {
+    let (status, body) = get(node.admin_port(), "/readyz")?;
+    ensure!(status == 200, "{status} {body}");
+    Ok(())
 }
 
 #[test]
@@ -53,11 +60,9 @@ fn a_paused_master_is_left_alone() {
             cluster.node_mut(2)?.start()?;
             expect_paused(cluster, true)?;
 
-            // Without it a sentinel names nobody whom it does not reach.
-            wait_for("the restarted sentinel has a majority", PATIENCE, || {
-                let (status, body) = get(cluster.node(2)?.admin_port(), "/readyz")?;
-                ensure!(status == 200, "{status} {body}");
-                Ok(())
+            // Without it a sentinel names nobody whom it does not reach; the restarted one may have been the raft_leader.
+            wait_for("all sentinels have a majority", PATIENCE, || {
+                cluster.nodes.iter().try_for_each(is_ready)
             })?;
 
             cluster.server_at_mut(old)?.process()?.kill9()?;
