@@ -246,16 +246,10 @@ fn records(
         servers.extend(record.map(|record| (address.clone(), record)));
     }
     // By whichever clock: it came after all failovers, and each may have had another executor.
-    let plans = group
-        .history
-        .iter()
-        .map(|closed| &closed.plan)
-        .chain(group.plan.as_deref());
-    let last = plans
-        .flat_map(|plan| &plan.timeline)
-        .map(|(_, at)| at.0)
-        .max()
-        .unwrap_or(0);
+    let closed = group.history.iter().map(|closed| &closed.plan);
+    let plans = closed.chain(group.plan.as_deref());
+    let steps = plans.flat_map(|plan| &plan.timeline);
+    let last = steps.map(|(_, at)| at.0).max().unwrap_or(0);
     for (address, shown) in by_hand {
         let record = record_of(shown, true);
         let record = Record {
