@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::http::{get, get_json};
-use integration::harness::sentinel::GROUP;
-use integration::harness::sentinel::Sentinel;
+use integration::harness::sentinel::{GROUP, Sentinel};
 use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
