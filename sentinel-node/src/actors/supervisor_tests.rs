@@ -125,13 +125,13 @@ fn a_monitor_that_was_hushed_goes_on_connecting() {
         group.address.port = server.local_addr().unwrap().port();
         let mut supervisor = supervisor();
         supervisor.adopt(Arc::new(own));
-        for round in 0..4 {
-            let accepted = tokio::time::timeout(Duration::from_secs(10), server.accept()).await;
-            assert!(accepted.is_ok(), "not tried again after {round} connections");
-            if round == 0 {
-                let hush = |child: &Child| deliver(&child.monitor, Hush(Duration::from_millis(1)));
-                supervisor.children.values().for_each(|child| hush(child));
-            }
+        let next = || tokio::time::timeout(Duration::from_secs(10), server.accept());
+        assert!(next().await.is_ok());
+        for child in supervisor.children.values() {
+            deliver(&child.monitor, Hush(Duration::from_millis(1)));
+        }
+        for round in 1..4 {
+            assert!(next().await.is_ok(), "not tried again after {round} connections");
         }
     });
 }
