@@ -7,6 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 built=${1:-target/release}
+command -v valgrind > /dev/null || { echo "rare-code: valgrind is missing: install the package of that name" >&2; exit 1; }
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -23,6 +24,8 @@ chmod +x "$work/sentinel-node"
 
 nm -S -t d "$work/traced" | awk 'NF == 4 && $3 ~ /[tT]/ && $4 ~ /^_ZN/ { print $4, $2 + 0 }' > "$work/all"
 cat "$work"/trace.* | grep -o ' _ZN[^ +]*' | sort -u > "$work/run"
+# Else nearly everything would be listed.
+grep -q 'sentinel_core7monitor' "$work/run" || { echo "rare-code: valgrind saw no monitor run; rare.ld is left as it is" >&2; exit 1; }
 
 # A name is a path of parts, each after its length, and a hash. Listed is the shortest path below which nothing ran.
 paths=$(awk '

@@ -332,8 +332,8 @@ impl Observer {
         }
     }
 
-    /// Whether no election can be due before the next look. openraft's clock ticks a hundred times a second to find that out, which was half of
-    /// what a follower costs; so it stands still meanwhile.
+    /// Whether no election can be due before the next look. openraft's clock ticks a hundred times a second to find that out,
+    /// and each tick wakes the process; so it stands still meanwhile.
     fn is_led(&self, status: &RaftStatus) -> bool {
         let follows = matches!(status.role, RaftRole::Follower | RaftRole::Learner) && status.has_majority;
         let soonest_ms = self.settings.election_timeout_ms.0;
