@@ -54,6 +54,17 @@ pub struct Report {
     pub at: MonoTime,
 }
 
+/// All that a probe changes of an instance that goes on as it did. That is told by itself: copying and comparing all facts once a
+/// second took longer than the probes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Progress {
+    last_ok: MonoTime,
+    offset: u64,
+    offset_at: MonoTime,
+    received_after: Option<MonoTime>,
+    reported_at: MonoTime,
+}
+
 /// Everything known of one instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InstanceFacts {
@@ -187,6 +198,28 @@ impl InstanceFacts {
         self.is_well() && self.repeats(before) && rest(self) == rest(before)
     }
 
+    /// How far it has come.
+    #[must_use]
+    pub fn progress(&self) -> Progress {
+        let report = self.report.as_ref();
+        Progress {
+            last_ok: self.last_ok,
+            offset: report.map_or(0, |r| r.offset),
+            offset_at: report.map(|r| r.offset_at).unwrap_or_default(),
+            received_after: report.and_then(|r| r.received_after),
+            reported_at: report.map(|r| r.at).unwrap_or_default(),
+        }
+    }
+
+    /// It has come so far, and nothing else is new.
+    pub fn go_on(&mut self, progress: Progress) {
+        self.last_ok = progress.last_ok;
+        if let Some(report) = &mut self.report {
+            (report.offset, report.offset_at) = (progress.offset, progress.offset_at);
+            (report.received_after, report.at) = (progress.received_after, progress.reported_at);
+        }
+    }
+
     /// It answers, and nothing is suspected.
     #[must_use]
     pub fn is_well(&self) -> bool {
@@ -223,7 +256,7 @@ impl InstanceFacts {
     }
 }
 
-/// The instances of one group, in the order of their addresses. The facts are shared with the monitors that told them.
+/// The instances of one group, in the order of their addresses. Whoever imagines what would be shares the facts.
 #[derive(Debug, Clone, Default)]
 pub struct Instances(LiteMap<HostPort, Arc<InstanceFacts>>);
 

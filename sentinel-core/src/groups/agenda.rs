@@ -14,8 +14,8 @@ use crate::time::{MonoTime, spread};
 const CALM_MS: u64 = 3_000;
 /// ... and up to so much more often, so that groups that once were looked at together are not for ever.
 const SPREAD_MS: u64 = 600;
-/// In a crowd, at times at which replicas are probed anyway.
-const GRID_MS: u64 = 50;
+/// In a crowd, at times that many have in common.
+const GRID_MS: u64 = 200;
 
 /// At most one time for each group.
 #[derive(Debug, Default)]

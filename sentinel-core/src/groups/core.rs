@@ -14,7 +14,8 @@ use super::refresh::Refresh;
 use super::tilt::Tilt;
 use super::types::{GroupSoft, GroupsEffect, GroupsInput, Times};
 use crate::failover::Crash;
-use crate::instance::InstanceFacts;
+use crate::instance::{InstanceFacts, Progress};
+use crate::monitor::{CROWD, Conditions, Periods};
 use crate::quorum::next_to_forget;
 use crate::replicated::State;
 use crate::settle::Presence;
@@ -82,18 +83,19 @@ impl GroupsCore {
         &self.groups
     }
 
-    /// See [`crate::monitor::Conditions::many_are_away`].
+    /// How this node is, for its monitors. `is_overloaded`: see [`crate::overload`].
     #[must_use]
-    pub fn many_are_away(&self) -> bool {
-        self.away.are_many()
-    }
-
-    /// Of hundreds of masters more than a tenth wait to be settled. The group needs the CPU to get there: so they are
-    /// watched as by a node that is overloaded.
-    #[must_use]
-    pub fn is_starting_many(&self) -> bool {
+    pub fn conditions(&self, periods: Periods, is_overloaded: bool) -> Conditions {
         let (all, settled) = (self.state.groups.len(), self.state.membership.settled.len());
-        all > MANY && all.saturating_sub(settled) > all / 10
+        // Of hundreds of masters more than a tenth wait to be settled: the group needs the CPU to get there.
+        let is_starting = all > MANY && all.saturating_sub(settled) > all / 10;
+        Conditions {
+            periods,
+            in_tilt: self.in_tilt(),
+            is_sparing: is_overloaded || is_starting,
+            is_crowded: all > CROWD,
+            many_are_away: self.away.are_many(),
+        }
     }
 
     /// Takes one input at `now`; `wall` goes into proposals.
@@ -170,6 +172,9 @@ impl GroupsCore {
                 Touched::None
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
+            GroupsInput::WentOn(name, address, progress) => {
+                self.take_progress(name, &address, progress, (now, wall))
+            }
             GroupsInput::InstanceGone(name, address) => {
                 self.tell(name, |soft| soft.forget_instance(&address))
             }
@@ -235,6 +240,34 @@ impl GroupsCore {
             true => Touched::One(name),
             // Nothing new of a group for which nothing is done: its turn comes.
             false => Touched::None,
+        }
+    }
+
+    fn take_progress(
+        &mut self,
+        name: MasterName,
+        address: &HostPort,
+        progress: Progress,
+        (now, wall): (MonoTime, WallTime),
+    ) -> Touched {
+        let Some(soft) = self.groups.get_mut(&name) else {
+            return Touched::None;
+        };
+        if let Some(facts) = soft.instances.get_mut(address) {
+            facts.go_on(progress);
+            let is_master = || {
+                self.state
+                    .groups
+                    .get(&name)
+                    .is_some_and(|g| g.address == *address)
+            };
+            if soft.chronicle.awaits_write(now) && is_master() {
+                soft.chronicle.look_for_write(facts, wall);
+            }
+        }
+        match soft.rests() {
+            true => Touched::None,
+            false => Touched::One(name),
         }
     }
 
@@ -328,13 +361,16 @@ impl GroupSoft {
 
     /// Takes in what a monitor tells. Returns whether the group is to be looked at because of it.
     fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
-        let rests = !self.is_attended() && self.work.is_at_rest();
         let before = self.instances.insert(Arc::clone(&facts));
         let repeats = before.is_some_and(|before| facts.repeats(&before));
         if !repeats {
             self.looked_at = None;
         }
-        !(rests && repeats)
+        !(self.rests() && repeats)
+    }
+
+    fn rests(&self) -> bool {
+        !self.is_attended() && self.work.is_at_rest()
     }
 }
 

@@ -135,3 +135,30 @@ fn no_digest_keeps_a_master_down() {
     pair.pass(4);
     assert!(!pair.heard().any(|opinion| opinion.down));
 }
+
+#[test]
+fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled() {
+    let mut state = three_nodes(options());
+    let name = |n: u64| MasterName::new(format!("m{n}")).unwrap();
+    let conditions = |state: &crate::replicated::State, is_overloaded| {
+        let core = GroupsCore::new(NODES[0], Arc::new(state.clone()), MonoTime(1));
+        core.conditions(crate::monitor::Periods::default(), is_overloaded)
+    };
+    assert!(conditions(&state, true).is_sparing && !conditions(&state, false).is_crowded);
+    for n in 10..510 {
+        let monitor = Command::Monitor {
+            master: name(n),
+            address: at(7),
+            options: options(),
+            at: WallTime(1),
+        };
+        let _ = apply(&mut state, n, &monitor);
+    }
+    for (settled, is_sparing) in [(440, true), (460, false)] {
+        Arc::make_mut(&mut state.membership).settled = (10..10 + settled).map(name).collect();
+        let conditions = conditions(&state, false);
+        assert!(conditions.is_crowded);
+        assert_eq!(conditions.is_sparing, is_sparing, "{settled}");
+        assert_eq!(conditions.says_hellos_everywhere(), !is_sparing);
+    }
+}

@@ -13,7 +13,7 @@ use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
 use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Reconf, Wish, Work};
-use crate::instance::{InstanceFacts, Instances};
+use crate::instance::{InstanceFacts, Instances, Progress};
 use crate::monitor::{Attention, Listing};
 use crate::odown::Opinions;
 use crate::quorum::{HeldClock, Hold};
@@ -29,6 +29,8 @@ pub enum GroupsInput {
     State(Arc<State>),
     /// Facts of one of this node's monitors.
     Instance(MasterName, Arc<InstanceFacts>),
+    /// ... and all that is new of them, where its instance goes on as it did.
+    WentOn(MasterName, HostPort, Progress),
     /// That monitor ended.
     InstanceGone(MasterName, HostPort),
     /// The master at the address lists these replicas.

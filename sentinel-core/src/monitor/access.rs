@@ -1,7 +1,5 @@
 //! What a monitor shows of itself.
 
-use std::sync::Arc;
-
 use super::core::MonitorCore;
 use super::types::Assignment;
 use crate::instance::InstanceFacts;
@@ -54,12 +52,6 @@ impl MonitorCore {
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.generation
-    }
-
-    /// The facts as of the last [`super::MonitorEffect::Changed`].
-    #[must_use]
-    pub fn told(&self) -> &Arc<InstanceFacts> {
-        &self.told.facts
     }
 
     /// `replica_announced` of the last INFO.

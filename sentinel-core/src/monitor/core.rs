@@ -13,10 +13,8 @@ use super::judge::judge;
 use super::links;
 use super::periods::Conditions;
 use super::reports::classify;
-use super::told::Told;
-use super::types::{
-    Assignment, Attention, Listing, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer, Schedule,
-};
+use super::told::{Change, Told};
+use super::types::{Assignment, Attention, Listing, MonitorEffect, MonitorInput, PingAnswer, Schedule};
 use super::unanswered::Unanswered;
 use crate::instance::InstanceFacts;
 use crate::names::Names;
@@ -66,6 +64,8 @@ pub struct MonitorCore {
     pub(super) followed_raw: Option<HostPort>,
     /// Host names that were reported in this step.
     pub(super) reported_hosts: BTreeSet<String>,
+    /// ... and whether there was one in its last report.
+    pub(super) reports_a_host: bool,
     pub(super) last_reply: MonoTime,
     /// When it was certainly there without an acceptable answer: it refused our credentials, or the link ended.
     pub(super) last_sign: MonoTime,
@@ -91,10 +91,9 @@ impl MonitorCore {
     /// A monitor that connects at its first timer.
     #[must_use]
     pub fn new(address: HostPort, assignment: Assignment, now: MonoTime) -> Self {
-        let facts = InstanceFacts::new(address, now);
         Self {
-            told: Told::new(&facts, now),
-            facts,
+            told: Told::new(now),
+            facts: InstanceFacts::new(address, now),
             role_taken: assignment.role,
             assignment,
             assigned_at: now,
@@ -118,6 +117,7 @@ impl MonitorCore {
             listed_raw: Vec::new(),
             followed_raw: None,
             reported_hosts: BTreeSet::new(),
+            reports_a_host: false,
             last_reply: now,
             last_sign: now,
             info_at: None,
@@ -135,9 +135,43 @@ impl MonitorCore {
     /// Takes one input at `now`.
     pub fn step(&mut self, now: MonoTime, input: MonitorInput, effects: &mut Vec<MonitorEffect>) {
         let timer = matches!(input, MonitorInput::Timer);
-        let is_told = input.tells_something();
-        let evidence = self.facts.evidence();
+        let before = self.may_be_news(&input).then(|| self.facts.clone());
+        let (evidence, progress) = (self.facts.evidence(), self.facts.progress());
         self.forgive_stall(now, timer);
+        self.take(input, before.is_some(), now, effects);
+        self.review_kinship(before.is_some(), now, effects);
+        // What else is known does not make an answer late: that is for the timer, which looks for answers first.
+        let may_judge = timer || !self.is_answer_overdue(now);
+        if may_judge {
+            self.act(now, effects);
+        }
+        self.update_silence(now);
+        self.kill_script(now, effects);
+        if may_judge {
+            self.judge(now, effects);
+        }
+        self.announce_role(now, effects);
+        while let Some(host) = self.reported_hosts.pop_first() {
+            effects.push(MonitorEffect::LookUp(host));
+        }
+        let change = match before {
+            Some(before) => Change::between(&before, &self.facts),
+            None if evidence != self.facts.evidence() => Change::News,
+            None if progress != self.facts.progress() => Change::Progress,
+            None => Change::None,
+        };
+        self.tell(change, now, effects);
+        self.expected_wake = self.poll_timeout(now);
+        self.last_step = now;
+    }
+
+    fn take(
+        &mut self,
+        input: MonitorInput,
+        may_be_news: bool,
+        now: MonoTime,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         match input {
             MonitorInput::Assigned(assignment) => {
                 let respell = assignment.group != self.assignment.group;
@@ -156,7 +190,8 @@ impl MonitorCore {
                 ping,
                 role,
             } if generation == self.generation => {
-                self.probed(&ping, role, now, effects);
+                self.probed(&ping, now);
+                self.take_role(role, may_be_news, now, effects);
             }
             MonitorInput::Info(mut report) => {
                 self.share_texts(&mut report);
@@ -181,27 +216,15 @@ impl MonitorCore {
             | MonitorInput::Probed { .. }
             | MonitorInput::Timer => {}
         }
-        self.review_kinship(is_told, now, effects);
-        // What else is known does not make an answer late: that is for the timer, which looks for answers first.
-        let may_judge = timer || !self.is_answer_overdue(now);
-        if may_judge {
-            self.act(now, effects);
-        }
-        self.update_silence(now);
-        self.kill_script(now, effects);
-        if may_judge {
-            self.judge(now, effects);
-        }
-        self.announce_role(now, effects);
-        let reported = std::mem::take(&mut self.reported_hosts);
-        effects.extend(reported.into_iter().map(MonitorEffect::LookUp));
-        let may_differ = is_told || evidence != self.facts.evidence();
+    }
+
+    fn tell(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         let repeat_ms = if self.is_attentive() { 0 } else { self.repeat_ms() };
-        if self.told.is_to_hear(&self.facts, may_differ, repeat_ms, now) {
-            effects.push(MonitorEffect::Changed);
+        match self.told.after(change, self.facts.is_well(), repeat_ms, now) {
+            Change::None => {}
+            Change::Progress if !self.is_attentive() => effects.push(MonitorEffect::WentOn),
+            Change::Progress | Change::Details | Change::News => effects.push(MonitorEffect::Changed),
         }
-        self.expected_wake = self.poll_timeout(now);
-        self.last_step = now;
     }
 
     /// When to be called with [`MonitorInput::Timer`] next; always in the future or now.
@@ -264,7 +287,7 @@ impl MonitorCore {
         if assignment.role != self.assignment.role {
             self.role_taken = assignment.role;
         }
-        let pace = |of: &Conditions| (of.periods, of.is_overloaded, of.many_are_away);
+        let pace = |of: &Conditions| (of.periods, of.is_sparing, of.many_are_away);
         let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
         self.assignment = assignment;
         if is_retimed {
@@ -301,13 +324,7 @@ impl MonitorCore {
         }
     }
 
-    fn probed(
-        &mut self,
-        ping: &PingAnswer,
-        role: RoleAnswer,
-        now: MonoTime,
-        effects: &mut Vec<MonitorEffect>,
-    ) {
+    fn probed(&mut self, ping: &PingAnswer, now: MonoTime) {
         let sent = self.in_flight.take();
         self.failures = 0;
         self.last_reply = now;
@@ -334,11 +351,6 @@ impl MonitorCore {
         // Sentinel: only a real PONG, neither LOADING nor MASTERDOWN, ends a reboot.
         if class == EvidenceClass::Alive && ping.is_ok() {
             self.facts.rebooting_since = None;
-        }
-        match role {
-            RoleAnswer::Role(role) => self.role_seen(role, now, effects),
-            RoleAnswer::Refused => self.role_refused = true,
-            RoleAnswer::NotAsked | RoleAnswer::Unusable => {}
         }
     }
 

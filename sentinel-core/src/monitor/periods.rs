@@ -6,7 +6,7 @@ use super::core::MonitorCore;
 use super::types::{Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
 use crate::data::Shown;
 use crate::instance::{ReplicationLink, Report};
-use crate::time::{MonoTime, spread};
+use crate::time::MonoTime;
 
 /// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
 const INFO_WATCH_PERIOD_MS: u64 = 1_000;
@@ -16,10 +16,14 @@ const MIN_GRID_MS: u64 = 5;
 /// ... and no more.
 const MAX_GRID_MS: u64 = 50;
 
-/// More groups than this are a crowd: enough to have some in each slot of the grid.
+/// More groups than this are a crowd.
 pub const CROWD: usize = 32;
 
-/// An overloaded node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
+/// So many groups that follow each other have the same slot. What is kept of them lies side by side, here and in the kernel, and finding it
+/// in memory is most of what a probe costs. They take some 5 ms; with 16 a node needed a sixth more.
+const TOGETHER: u32 = 128;
+
+/// A sparing node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
 const SPARING_INFO_PERIODS: u64 = 5;
 
 /// A healthy instance is asked for its role, and the others are told of it, this often at most: it is no news that nothing changed,
@@ -61,15 +65,24 @@ pub struct Conditions {
     pub periods: Periods,
     /// In TILT nothing becomes, or ceases to be, subjectively down.
     pub in_tilt: bool,
-    /// This node has too much to do ([`crate::overload`]): masters that are well are probed half as often, but
-    /// once a second, and at half as many moments; INFO is asked for half as often, and all of it only once a minute.
-    pub is_overloaded: bool,
+    /// This node has too much to do ([`crate::overload`]), or starts with hundreds of masters: those that are well are probed half as often,
+    /// but once a second, and at half as many moments; INFO is asked for half as often, and all of it only once a minute.
+    pub is_sparing: bool,
     /// It watches so many groups ([`CROWD`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
     /// goes with a probe.
     pub is_crowded: bool,
     /// Dozens of servers take no connection: those of groups that are not looked at closely are tried once a second, as Sentinel does,
     /// and replicas that wait for one of them are asked for INFO no more often than others.
     pub many_are_away: bool,
+}
+
+impl Conditions {
+    /// Whether a hello that is meant for all replicas is said on all, and not on one in turn. At a start with thousands of names hellos cost
+    /// more than probes, and whoever listens does so on all servers.
+    #[must_use]
+    pub fn says_hellos_everywhere(&self) -> bool {
+        !self.is_sparing
+    }
 }
 
 impl MonitorCore {
@@ -92,7 +105,7 @@ impl MonitorCore {
         match self.is_attentive() {
             true => period.min(SUSPECT_PROBE_PERIOD_MS),
             // What is said of replicas rests on reports of the last second or two.
-            false if self.conditions().is_overloaded => {
+            false if self.conditions().is_sparing => {
                 period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period))
             }
             false => period,
@@ -135,7 +148,7 @@ impl MonitorCore {
     /// The last time up to `at` at which this instance may be probed.
     fn slot_until(&self, at: MonoTime) -> MonoTime {
         let period = self.period_ms();
-        let grid = match self.conditions().is_overloaded {
+        let grid = match self.conditions().is_sparing {
             true => (period / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
             false => (period / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
         };
@@ -144,7 +157,8 @@ impl MonitorCore {
             .filter(|_| self.has_a_slot())
             .unwrap_or(1)
             .max(1);
-        let phase = spread(&self.assignment.master, slots).saturating_mul(grid);
+        let slot = u64::from(self.assignment.number / TOGETHER).checked_rem(slots);
+        let phase = slot.unwrap_or(0).saturating_mul(grid);
         let beyond = at.0.saturating_sub(phase).checked_rem(slots.saturating_mul(grid));
         MonoTime(at.0.saturating_sub(beyond.unwrap_or(0)))
     }
@@ -154,7 +168,7 @@ impl MonitorCore {
         let usual_ms = self.conditions().periods.info_ms;
         // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
         let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
-        let can_wait = self.conditions().is_overloaded && self.facts.shown.as_deref().is_some_and(is_filled);
+        let can_wait = self.conditions().is_sparing && self.facts.shown.as_deref().is_some_and(is_filled);
         let period_ms = match (self.is_attentive() || self.role_refused, can_wait) {
             (true, _) => usual_ms,
             (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
@@ -208,7 +222,7 @@ impl MonitorCore {
             || self.is_about_to_change_its_id()
         {
             INFO_WATCH_PERIOD_MS
-        } else if self.conditions().is_overloaded {
+        } else if self.conditions().is_sparing {
             self.conditions().periods.info_ms.saturating_mul(2)
         } else {
             self.conditions().periods.info_ms

@@ -7,11 +7,70 @@ use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 
 use super::core::MonitorCore;
-use super::types::{MonitorEffect, PingAnswer};
+use super::types::{MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
 use crate::instance::{ReplicationLink, Report};
+use crate::lineage::Kinship;
 use crate::time::MonoTime;
 
 impl MonitorCore {
+    /// Whether an input may say more than that time passes, that somebody answers, and how far a stream has come.
+    pub(super) fn may_be_news(&self, input: &MonitorInput) -> bool {
+        let MonitorInput::Probed { role, .. } = input else {
+            return !matches!(input, MonitorInput::Timer);
+        };
+        match role {
+            RoleAnswer::NotAsked => false,
+            RoleAnswer::Role(role) => self.offset_if_the_same(role).is_none(),
+            RoleAnswer::Refused | RoleAnswer::Unusable => true,
+        }
+    }
+
+    /// The offset in a ROLE that says what the last one said, of a server of the group that is in its place. Host names that the log
+    /// does not have are never the same: they are looked up again when they are reported.
+    fn offset_if_the_same(&self, role: &RoleReport) -> Option<u64> {
+        let last = self.facts.report.as_ref()?;
+        let (is_same, offset) = match role {
+            RoleReport::Master { offset, replicas } => {
+                let is_listed = |replica| replicas.iter().any(|(address, _)| address == replica);
+                let same = replicas.len() == self.listed_raw.len() && self.listed_raw.iter().all(is_listed);
+                let was_told = self.listed.is_some() || replicas.is_empty();
+                (last.role == ReportedRole::Master && same && was_told, offset)
+            }
+            RoleReport::Replica { master, link, offset } => {
+                let streams = *link == ReplicaLink::Connected && last.link == ReplicationLink::Up;
+                (streams && self.followed_raw.as_ref() == Some(master), offset)
+            }
+            RoleReport::Sentinel { .. } => return None,
+        };
+        let is_in_place = self.facts.kinship == Kinship::Ours && last.role == self.assignment.role;
+        let goes_on = is_same && is_in_place && !self.reports_a_host;
+        u64::try_from(*offset).ok().filter(|_| goes_on)
+    }
+
+    /// What came with a probe.
+    pub(super) fn take_role(
+        &mut self,
+        answer: RoleAnswer,
+        may_be_news: bool,
+        now: MonoTime,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
+        match answer {
+            RoleAnswer::Role(role) if may_be_news => self.role_seen(role, now, effects),
+            RoleAnswer::Role(role) => {
+                let offset = self.offset_if_the_same(&role);
+                if let Some((report, offset)) = self.facts.report.as_mut().zip(offset) {
+                    if report.link == ReplicationLink::Up && offset > report.offset {
+                        report.received_after = Some(report.at);
+                    }
+                    (report.offset, report.offset_at, report.at) = (offset, now, now);
+                }
+            }
+            RoleAnswer::Refused => self.role_refused = true,
+            RoleAnswer::NotAsked | RoleAnswer::Unusable => {}
+        }
+    }
+
     /// ROLE.
     pub(super) fn role_seen(&mut self, role: RoleReport, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         match role {
@@ -123,6 +182,7 @@ impl MonitorCore {
         offset: i64,
         now: MonoTime,
     ) {
+        self.reports_a_host = false;
         let follows = self.followed(follows);
         let offset = u64::try_from(offset).ok();
         self.facts.is_blank &= link != ReplicationLink::Up;

@@ -52,6 +52,7 @@ impl MonitorCore {
     /// A name that is not one of the log's has to be looked up for its own sake.
     fn report_host(&mut self, address: &HostPort) {
         if address.ip().is_none() && !self.assignment.group.contains(address) {
+            self.reports_a_host = true;
             self.reported_hosts.insert(address.host.to_string());
         }
     }
@@ -140,6 +141,7 @@ mod tests {
     fn monitor(own: &str, role: ReportedRole, spellings: &[&str]) -> MonitorCore {
         let assignment = Assignment {
             master: MasterName::new("m").unwrap(),
+            number: 0,
             master_address: at(spellings[0]),
             group: Arc::new(spellings.iter().map(|text| at(text)).collect::<BTreeSet<_>>()),
             role,

@@ -1,7 +1,7 @@
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::MasterName;
 
-use super::super::types::LinkFailure;
+use super::super::types::{LinkFailure, RoleAnswer};
 use super::*;
 use crate::fixture::at;
 use crate::monitor::Conditions;
@@ -40,6 +40,7 @@ const START: MonoTime = MonoTime(1_000_000);
 fn assignment(down_after_ms: u64) -> Assignment {
     Assignment {
         master: MasterName::new("m").unwrap(),
+        number: 0,
         master_address: HostPort::new("127.0.0.1", 6379),
         role: ReportedRole::Master,
         config_epoch: 0,
@@ -626,12 +627,14 @@ mod lag;
 mod links;
 #[path = "restart_tests.rs"]
 mod restarts;
+#[path = "told_tests.rs"]
+mod told;
 
 #[test]
 fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_its_end() {
     let probes_in_two_seconds = |is_sparing| {
         let mut world = World::new(assignment(1_200));
-        world.under(|node| node.is_overloaded = is_sparing);
+        world.under(|node| node.is_sparing = is_sparing);
         world.run(1_200);
         let before = world.probes;
         world.run(2_400);
@@ -673,7 +676,7 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
     let mut first_slots = std::collections::BTreeSet::new();
     for n in 0..100 {
         let mut assignment = assignment(2_400);
-        assignment.master = sentinel_proto::MasterName::new(format!("m{n}")).unwrap();
+        assignment.number = 20 * n;
         assignment.conditions.is_crowded = true;
         let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
         core.role_refused = true;
@@ -697,7 +700,7 @@ fn an_overloaded_node_asks_for_all_of_info_once_a_minute_unless_it_waits_for_new
         world.give(MonitorInput::FullInfo(Box::new(report)));
         let told = world.core.info_at().unwrap();
         assert!(world.core.is_all_due(told.plus(10_000)));
-        world.under(|node| node.is_overloaded = true);
+        world.under(|node| node.is_sparing = true);
         assert_eq!(world.core.is_all_due(told.plus(40_000)), !is_spared);
         assert!(world.core.is_all_due(told.plus(59_900)));
     }

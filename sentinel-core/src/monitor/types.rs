@@ -46,6 +46,8 @@ pub enum Attention {
 pub struct Assignment {
     /// Group.
     pub master: MasterName,
+    /// Of the groups of this node in the order in which it began to watch them.
+    pub number: u32,
     /// The group's committed master.
     pub master_address: HostPort,
     /// Role this instance should have.
@@ -66,6 +68,19 @@ pub struct Assignment {
     pub attention: Attention,
     /// How this node is.
     pub conditions: Conditions,
+}
+
+impl Assignment {
+    /// Whether the connection for orders is to be made before there is one. In a crowd a busy moment makes hundreds suspect, one
+    /// after the other, and each connection would stay for half a minute.
+    #[must_use]
+    pub fn expects_orders(&self) -> bool {
+        match self.attention {
+            Attention::Calm => false,
+            Attention::Suspect => !self.conditions.is_crowded,
+            Attention::Agreed => true,
+        }
+    }
 }
 
 /// Why a link could not be made or ended.
@@ -176,14 +191,6 @@ pub enum MonitorInput {
     Timer,
 }
 
-impl MonitorInput {
-    /// More than that time passes and that somebody answers.
-    pub(super) fn tells_something(&self) -> bool {
-        let is_pong = matches!(self, Self::Probed { role, .. } if *role == RoleAnswer::NotAsked);
-        !is_pong && !matches!(self, Self::Timer)
-    }
-}
-
 /// What a master says of its replicas, in the spelling of the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listing {
@@ -232,6 +239,8 @@ pub enum MonitorEffect {
     Event(Event),
     /// The facts changed in a way that others decide on.
     Changed,
+    /// ... in nothing but their [`crate::instance::Progress`].
+    WentOn,
     /// The master lists these replicas.
     ReplicasListed(Listing),
     /// Look up this host name, or again when that was long ago: the instance reported it.

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::Reconf;
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{Attention, LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
+use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_proto::{EvidenceClass, MasterName};
 
 use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Stop, ToQuorum};
@@ -181,6 +181,7 @@ impl Monitor {
                 self.unsent = true;
                 self.unshown |= !self.core.repeats_itself();
             }
+            MonitorEffect::WentOn => self.report_progress(),
             MonitorEffect::ReplicasListed(replicas) => {
                 self.listed = Some(Box::new(replicas));
                 self.unsent = true;
@@ -199,13 +200,20 @@ impl Monitor {
         self.emptied = emptied;
     }
 
+    /// What did not fit is told with all facts.
+    fn report_progress(&mut self) {
+        let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
+        let news = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
+        self.unsent = self.unsent || self.ports.quorum_actor.try_send(news).is_err();
+    }
+
     /// Tells the newest facts.
     fn report(&mut self) {
         if !self.unsent {
             return;
         }
         let name = self.core.assignment().master.clone();
-        let facts = Arc::clone(self.core.told());
+        let facts = Arc::new(self.core.facts().clone());
         let told = self
             .ports
             .quorum_actor
@@ -288,13 +296,7 @@ impl Handler<Assign> for Monitor {
             let (generation, failure) = (self.core.generation(), LinkFailure::Closed);
             self.input(MonitorInput::LinkFailed { generation, failure }, ctx);
         }
-        // In a crowd a busy moment makes hundreds suspect, one after the other, and each connection would stay for half a minute.
-        let is_worth_it = match message.assignment.attention {
-            Attention::Calm => false,
-            Attention::Suspect => !message.assignment.conditions.is_crowded,
-            Attention::Agreed => true,
-        };
-        if is_worth_it {
+        if message.assignment.expects_orders() {
             self.link.prepare();
         }
         self.input(MonitorInput::Assigned(message.assignment), ctx);

@@ -14,7 +14,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, REHEARSAL_MS, Wish};
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
-use sentinel_core::monitor::{Attention, CROWD, Conditions};
+use sentinel_core::monitor::{Attention, Conditions, Periods};
 use sentinel_core::overload::Load;
 use sentinel_core::replicated::Command;
 use sentinel_core::time::MonoTime;
@@ -72,8 +72,8 @@ pub struct Quorum {
     links: BTreeMap<InstanceKey, LinkHandle>,
     hosts: Hosts,
     timer: Timer,
-    conditions: Conditions,
-    /// Those that the monitors know.
+    periods: Periods,
+    /// What the monitors know of this node.
     told: Conditions,
     /// How closely they are to look at groups, where that did not fit into the supervisor's mailbox.
     untold: BTreeMap<MasterName, Attention>,
@@ -97,7 +97,7 @@ impl Quorum {
             view,
             links: BTreeMap::new(),
             hosts: Hosts::default(),
-            conditions: Conditions::default(),
+            periods: Periods::default(),
             told: Conditions::default(),
             untold: BTreeMap::new(),
             load: Load::default(),
@@ -125,11 +125,9 @@ impl Quorum {
 
     /// After a full mailbox again with the next input: the core says each change once.
     fn tell_monitors(&mut self) {
-        self.conditions.is_crowded = self.core.groups().len() > CROWD;
-        self.conditions.is_overloaded = self.load.is_over() || self.core.is_starting_many();
-        self.conditions.many_are_away = self.core.many_are_away();
-        if self.told != self.conditions && self.tell_supervisor(ToSupervisor::Conditions(self.conditions)) {
-            self.told = self.conditions;
+        let conditions = self.core.conditions(self.periods, self.load.is_over());
+        if self.told != conditions && self.tell_supervisor(ToSupervisor::Conditions(conditions)) {
+            self.told = conditions;
         }
         while let Some((master, attention)) = self.untold.pop_first() {
             if !self.tell_supervisor(ToSupervisor::Attention(master.clone(), attention)) {
@@ -180,7 +178,6 @@ impl Quorum {
                 changed.insert(master);
             }
             GroupsEffect::Tilt(since) => {
-                self.conditions.in_tilt = since.is_some();
                 self.view
                     .tilt_since
                     .store(since.map_or(0, |t| t.0), Ordering::Release);
@@ -331,7 +328,7 @@ impl Handler<Tuned> for Quorum {
     type Result = ();
 
     fn handle(&mut self, Tuned(times, periods): Tuned, ctx: &mut Context<Self>) {
-        self.conditions.periods = periods;
+        self.periods = periods;
         self.input(GroupsInput::Times(times), ctx);
     }
 }

@@ -86,6 +86,8 @@ pub struct Supervisor {
     children: BTreeMap<InstanceKey, Box<Child>>,
     attention: BTreeMap<MasterName, Attention>,
     conditions: Conditions,
+    /// Of the group that it began to watch last.
+    number: u32,
     /// Counts the hellos of a group: which replica is next.
     turns: BTreeMap<MasterName, usize>,
     /// One more connection for hellos, of groups whose probes hear none.
@@ -104,6 +106,7 @@ impl Supervisor {
             children: BTreeMap::new(),
             attention: BTreeMap::new(),
             conditions: Conditions::default(),
+            number: 0,
             turns: BTreeMap::new(),
             listeners: BTreeMap::new(),
             me: None,
@@ -199,9 +202,10 @@ impl Supervisor {
         }
         let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
         let members: Arc<BTreeSet<HostPort>> = Arc::new(addresses.cloned().collect());
+        let number = self.number_of(&group.name);
         for address in members.iter() {
             let key = (group.name.clone(), address.clone());
-            let assignment = self.assignment(group, &members, address);
+            let assignment = self.assignment((group, number), &members, address);
             let settings = self.settings(group, address.clone());
             match self.children.get_mut(&key) {
                 Some(child) if child.incarnation == group.incarnation => {
@@ -222,6 +226,16 @@ impl Supervisor {
         }
         self.listen(group);
         started
+    }
+
+    fn number_of(&mut self, name: &MasterName) -> u32 {
+        let known = self.children_of(name).next();
+        known
+            .map(|(_, child)| child.assignment.number)
+            .unwrap_or_else(|| {
+                self.number = self.number.wrapping_add(1);
+                self.number
+            })
     }
 
     /// Keeps a listener as long as none of the group's links hears hellos.
@@ -250,8 +264,7 @@ impl Supervisor {
     }
 
     fn publish(&mut self, group: &Group, payload: &Arc<str>, allow_master: bool, everywhere: bool) {
-        // At a start with thousands of names hellos cost more than probes, and whoever listens does so on all servers.
-        let everywhere = everywhere && !self.conditions.is_overloaded;
+        let everywhere = everywhere && self.conditions.says_hellos_everywhere();
         let places = self.places(group);
         let all: Vec<&Place> = publishes_on(&places, allow_master).collect();
         let turn = self.turns.entry(group.name.clone()).or_default();
@@ -330,7 +343,12 @@ impl Supervisor {
         LinkSettings::new(address, &group.options, &view.myid, outgoing)
     }
 
-    fn assignment(&self, group: &Group, members: &Arc<BTreeSet<HostPort>>, address: &HostPort) -> Assignment {
+    fn assignment(
+        &self,
+        (group, number): (&Group, u32),
+        members: &Arc<BTreeSet<HostPort>>,
+        address: &HostPort,
+    ) -> Assignment {
         let role = if *address == group.address {
             ReportedRole::Master
         } else {
@@ -338,6 +356,7 @@ impl Supervisor {
         };
         Assignment {
             master: group.name.clone(),
+            number,
             master_address: group.address.clone(),
             role,
             config_epoch: group.config_epoch,

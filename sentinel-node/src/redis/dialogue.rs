@@ -97,6 +97,12 @@ impl Dialogue {
         self.unflushed = true;
     }
 
+    /// The same, with the bytes of a request.
+    pub(super) fn say_encoded(&mut self, request: &[u8]) {
+        self.output.extend_from_slice(request);
+        self.unflushed = true;
+    }
+
     /// Asks something and waits for its answer; nothing else may be unanswered.
     pub(super) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
         self.say(words);

@@ -69,6 +69,8 @@ enum Asked {
 struct Present {
     generation: u64,
     settings: Arc<LinkSettings>,
+    /// Some command has another name. Said here, too: a probe would find nothing of the settings in the caches.
+    has_renamed: bool,
     dialogue: Dialogue,
     unanswered: VecDeque<Asked>,
     /// The answer to PING, while that to ROLE is missing.
@@ -216,7 +218,7 @@ impl Probe {
                 generation,
                 with_role,
             } => match self.present.as_mut().filter(|p| p.generation == generation) {
-                Some(present) => present.probe(with_role, &self.settings.load()),
+                Some(present) => present.probe(with_role),
                 None => self.gone = Some(generation),
             },
             ProbeRequest::Info { full } => {
@@ -257,6 +259,7 @@ impl Probe {
                 self.refusal = self.refusal.take().filter(|r| *r.settings == *settings);
                 self.present = Some(Present {
                     generation,
+                    has_renamed: !settings.renamed.is_empty(),
                     settings,
                     dialogue,
                     unanswered: VecDeque::new(),
@@ -348,7 +351,7 @@ impl Probe {
     fn informed(&mut self, full: bool, reply: &Frame) -> Option<MonitorInput> {
         let present = self.present.as_mut()?;
         if let Some(with_role) = present.held.take() {
-            present.probe(with_role, &self.settings.load());
+            present.probe(with_role);
         }
         let text = reply.as_bytes().filter(|_| reply.as_error().is_none())?;
         let report = Box::new(InstanceReport::parse(text));
@@ -426,15 +429,24 @@ impl Present {
         unanswered.any(|asked| matches!(asked, Asked::Info { .. }))
     }
 
-    fn probe(&mut self, with_role: bool, settings: &LinkSettings) {
+    fn probe(&mut self, with_role: bool) {
         if self.awaits_info() {
             self.held = Some(with_role);
             return;
         }
-        self.ask(Asked::Ping { with_role }, &[settings.name("PING")]);
+        self.ask_word(Asked::Ping { with_role }, "PING", b"*1\r\n$4\r\nPING\r\n");
         if with_role {
-            self.ask(Asked::Role, &[settings.name("ROLE")]);
+            self.ask_word(Asked::Role, "ROLE", b"*1\r\n$4\r\nROLE\r\n");
         }
+    }
+
+    /// `usual`: its bytes where no command is renamed.
+    fn ask_word(&mut self, what: Asked, command: &str, usual: &[u8]) {
+        match self.has_renamed {
+            true => self.dialogue.say(&[self.settings.name(command)]),
+            false => self.dialogue.say_encoded(usual),
+        }
+        self.unanswered.push_back(what);
     }
 
     fn ask(&mut self, what: Asked, words: &[&str]) {

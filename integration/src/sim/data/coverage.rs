@@ -61,6 +61,7 @@ impl DataCoverage {
             MonitorEffect::KillScript => "monitor: kill script",
             MonitorEffect::Event(_) => "monitor: event",
             MonitorEffect::Changed => "monitor: changed",
+            MonitorEffect::WentOn => "monitor: went on",
             MonitorEffect::ReplicasListed(_) => "monitor: replicas listed",
             MonitorEffect::LookUp(_) => "monitor: look up",
         });

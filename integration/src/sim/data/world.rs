@@ -472,6 +472,7 @@ impl World {
             MonitorEffect::KillScript => self.kill_script(node, server),
             MonitorEffect::Event(event) => self.event(node, &event),
             MonitorEffect::Changed => self.report(node, server),
+            MonitorEffect::WentOn => self.report_progress(node, server),
             MonitorEffect::ReplicasListed(listing) => {
                 let by = self.servers.list[server].address.clone();
                 let input = GroupsInput::Listed(self.master.clone(), by, listing);
@@ -493,6 +494,18 @@ impl World {
         self.as_seen(node, server, &mut told);
         let input = GroupsInput::Instance(self.master.clone(), told.into());
         self.inbox.push_back((node, Inbound::Groups(input)));
+    }
+
+    fn report_progress(&mut self, node: usize, server: usize) {
+        // What a rule out of force makes of facts may change with time alone.
+        if self.mutant.is_some() {
+            return self.report(node, server);
+        }
+        if let Some(progress) = self.watch_mut(node, server).map(|w| w.core.facts().progress()) {
+            let address = self.servers.list[server].address.clone();
+            let input = GroupsInput::WentOn(self.master.clone(), address, progress);
+            self.inbox.push_back((node, Inbound::Groups(input)));
+        }
     }
 
     fn step_groups(&mut self, node: usize, input: GroupsInput) {
@@ -583,6 +596,7 @@ impl World {
             let is_master = *address == group.address;
             let assignment = Assignment {
                 master: group.name.clone(),
+                number: 0,
                 master_address: group.address.clone(),
                 role: if is_master {
                     ReportedRole::Master

@@ -1,0 +1,94 @@
+//! What the owner of the groups is told of an instance that is well.
+
+use sentinel_proto::info::InstanceReport;
+
+use super::*;
+
+/// A replica in its place, and the facts that its group has from what was told.
+struct Listener {
+    core: MonitorCore,
+    now: MonoTime,
+    known: InstanceFacts,
+}
+
+impl Listener {
+    fn at_rest() -> Self {
+        let mut assignment = assignment(5_000);
+        (assignment.role, assignment.master_address) = (ReportedRole::Replica, at(6380));
+        let core = MonitorCore::new(at(6379), assignment, START);
+        let mut this = Self {
+            known: core.facts().clone(),
+            core,
+            now: START,
+        };
+        this.give(MonitorInput::Timer);
+        this.give(MonitorInput::LinkUp { generation: 1 });
+        let info = "run_id:a\nloading:0\nrole:slave\nmaster_host:127.0.0.1\nmaster_port:6380\nmaster_link_status:up\n";
+        this.give(MonitorInput::FullInfo(Box::new(InstanceReport::parse(info))));
+        this.answer(6380, ReplicaLink::Connected, 1);
+        let again = this.a_second_later(6380, ReplicaLink::Connected, 2);
+        assert_eq!(again, Some(MonitorEffect::Changed), "news are told twice");
+        this
+    }
+
+    fn give(&mut self, input: MonitorInput) -> Option<MonitorEffect> {
+        let mut effects = Vec::new();
+        self.core.step(self.now, input, &mut effects);
+        let is_told =
+            |effect: &MonitorEffect| matches!(effect, MonitorEffect::Changed | MonitorEffect::WentOn);
+        let told = effects.into_iter().find(is_told)?;
+        match told {
+            MonitorEffect::WentOn => self.known.go_on(self.core.facts().progress()),
+            _ => self.known = self.core.facts().clone(),
+        }
+        assert_eq!(self.known, *self.core.facts(), "after {told:?}");
+        Some(told)
+    }
+
+    fn answer(&mut self, port: u16, link: ReplicaLink, offset: i64) -> Option<MonitorEffect> {
+        let master = at(port);
+        self.give(MonitorInput::Probed {
+            generation: 1,
+            ping: Ok("PONG".into()),
+            role: RoleAnswer::Role(RoleReport::Replica { master, link, offset }),
+        })
+    }
+
+    fn a_second_later(&mut self, port: u16, link: ReplicaLink, offset: i64) -> Option<MonitorEffect> {
+        self.now = self.now.plus(1_000);
+        assert_eq!(self.give(MonitorInput::Timer), None);
+        self.answer(port, link, offset)
+    }
+}
+
+#[test]
+fn of_a_stream_that_goes_on_only_the_progress_is_told_and_nothing_is_missing() {
+    let mut replica = Listener::at_rest();
+    for (offset, has_received) in [(9, true), (9, false), (30, true)] {
+        let before = replica.now;
+        let told = replica.a_second_later(6380, ReplicaLink::Connected, offset);
+        assert_eq!(told, Some(MonitorEffect::WentOn));
+        let report = replica.known.report.as_ref().unwrap();
+        assert_eq!((report.offset, report.at), (offset.unsigned_abs(), replica.now));
+        assert_eq!(report.received_after == Some(before), has_received);
+    }
+}
+
+#[test]
+fn another_master_or_a_link_that_is_down_is_told_whole() {
+    for (port, link) in [(6381, ReplicaLink::Connected), (6380, ReplicaLink::Connect)] {
+        let told = Listener::at_rest().a_second_later(port, link, 9);
+        assert_eq!(told, Some(MonitorEffect::Changed));
+    }
+}
+
+#[test]
+fn in_a_crowd_a_suspicion_is_worth_no_second_connection() {
+    let expects = |attention, is_crowded| {
+        let mut assignment = assignment(1_000);
+        (assignment.attention, assignment.conditions.is_crowded) = (attention, is_crowded);
+        assignment.expects_orders()
+    };
+    assert!(expects(Attention::Suspect, false) && expects(Attention::Agreed, true));
+    assert!(!expects(Attention::Suspect, true) && !expects(Attention::Calm, false));
+}
