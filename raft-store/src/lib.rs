@@ -39,6 +39,7 @@ mod mirror;
 mod network;
 mod observe;
 pub mod outlet;
+mod pace;
 mod place;
 mod propose;
 mod rpc;

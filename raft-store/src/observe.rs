@@ -27,13 +27,11 @@ use crate::clock::{Instant, now};
 use crate::generation::Generation;
 use crate::machine::View;
 use crate::network::Peers;
+use crate::pace::{Clock, Pace};
 use crate::settings::RaftSettings;
 use crate::status::{Config, RaftRole, RaftStatus};
 use crate::tail::{Notable, Tail};
 use crate::types::{LogId, Raft, TypeConfig, index_of, nodes};
-
-/// How often a status is computed in any case: silence is a change too, and progress of the log is told of no more often.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 type Metrics = RaftMetrics<TypeConfig>;
 
@@ -293,18 +291,30 @@ impl Observer {
         own.send_replace(self.status());
         node.send_replace(self.status());
         let mut told = self.pulse();
-        let mut look_at = now() + LOOK_EVERY;
+        let mut pace = Pace::new(&self.settings, now());
+        let mut shown = self.progress();
         loop {
-            let woken = tokio::time::timeout_at(look_at, self.metrics.changed()).await;
-            let ended = matches!(woken, Ok(Err(_))) || own.is_closed();
-            let pulse = self.pulse();
-            if matches!(woken, Ok(Ok(()))) && pulse == told && now() < look_at {
+            let look_at = pace.next_look(self.progress() != shown);
+            let (is_time, has_ended) = tokio::select! {
+                biased;
+                changed = self.metrics.changed() => (false, changed.is_err()),
+                Ok(()) = self.heard_leader.changed() => (pace.may_look(now()), false),
+                () = tokio::time::sleep_until(look_at) => (true, false),
+            };
+            let ended = has_ended || own.is_closed();
+            let (pulse, progress) = (self.pulse(), self.progress());
+            let is_time = is_time || now() >= pace.next_look(progress != shown);
+            if !is_time && !has_ended && pulse == told {
                 continue;
             }
-            told = pulse;
-            look_at = now() + LOOK_EVERY;
+            (told, shown) = (pulse, progress);
             let next = self.status();
-            raft.runtime_config().tick(!self.is_led(&next));
+            let clock = pace.looked(&next, now());
+            raft.runtime_config().tick(clock == Clock::Ticks);
+            if clock == Clock::Beat {
+                // One that is not sent is not answered: then the clock ticks again.
+                let _ = tokio::time::timeout(Duration::ZERO, raft.trigger().heartbeat()).await;
+            }
             // An engine that was told to stop has nothing to say to the node; one that failed has.
             if (ended || self.is_stopped()) && next.failed.is_none() {
                 own.send_replace(next);
@@ -332,13 +342,16 @@ impl Observer {
         }
     }
 
-    /// Whether no election can be due before the next look. openraft's clock ticks a hundred times a second to find that out,
-    /// and each tick wakes the process; so it stands still meanwhile.
-    fn is_led(&self, status: &RaftStatus) -> bool {
-        let follows = matches!(status.role, RaftRole::Follower | RaftRole::Learner) && status.has_majority;
-        let soonest_ms = self.settings.election_timeout_ms.0;
-        let is_far = |heard_ms: u64| heard_ms.saturating_add(2 * millis(LOOK_EVERY)) < soonest_ms;
-        follows && status.leader_heard_ms.is_some_and(is_far)
+    /// How far the log is: stored, committed, applied, in a snapshot, and shown.
+    fn progress(&self) -> [u64; 5] {
+        let metrics = self.metrics.borrow_watched();
+        [
+            index_of(self.tail.borrow().last.as_ref()),
+            index_of(metrics.local_committed.as_ref()),
+            index_of(metrics.last_applied.as_ref()),
+            index_of(metrics.snapshot.as_ref()),
+            self.view.borrow().index.unwrap_or(0),
+        ]
     }
 
     fn is_stopped(&self) -> bool {

@@ -21,7 +21,7 @@ use raft_store::RaftHandle;
 use crate::clock::Moment;
 use crate::read::view::NodeView;
 
-/// Between two questions; the answer takes up to a heartbeat more.
+/// Between two questions at least. The answer comes with a heartbeat, and the next one is asked then: nobody is woken for it.
 const PAUSE: Duration = Duration::from_millis(40);
 /// Between two looks whether an entry is shown.
 const LOOK: Duration = Duration::from_millis(2);
@@ -52,7 +52,7 @@ impl Freshness {
 pub async fn keep(raft: RaftHandle, view: Arc<NodeView>) {
     let lease = raft.lease();
     loop {
-        let asked = Moment::now();
+        let (asked, pause) = (Moment::now(), tokio::time::sleep(PAUSE));
         if let Ok(index) = raft.confirm_reads(lease).await {
             if tokio::time::timeout(lease, shown(&raft, &view, index))
                 .await
@@ -61,7 +61,7 @@ pub async fn keep(raft: RaftHandle, view: Arc<NodeView>) {
                 view.freshness.extend(asked, lease);
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        pause.await;
     }
 }
 
