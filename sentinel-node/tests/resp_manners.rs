@@ -244,3 +244,21 @@ async fn counters_and_sizes_are_shown_as_they_are() {
     let rate = || server.context.rates.commands.load(Ordering::Relaxed);
     eventually("a rate", || rate() > 0).await;
 }
+
+#[tokio::test]
+async fn a_query_that_is_repeated_is_counted_and_follows_the_state() {
+    const QUERY: &str = "SENTINEL get-master-addr-by-name m";
+    let server = start(|_| {});
+    let mut client = Client::connect(&server).await;
+    let first = client.ask(QUERY).await;
+    for _ in 0..9 {
+        assert_eq!(client.ask(QUERY).await, first);
+    }
+    let counters = &server.context.counters;
+    let counts =
+        || [&counters.commands, &counters.reads, &counters.writes].map(|c| c.load(Ordering::Relaxed));
+    eventually("all are counted", || counts() == [10; 3]).await;
+    server.view.state.store(server_support::state(99, 7_777));
+    let port = client.ask(QUERY).await;
+    assert_eq!(port.elements().unwrap()[1].as_str(), Some("7777"));
+}

@@ -4,12 +4,12 @@
 //! one reply beyond [`FLUSH_BYTES`]. Events wait in the hub's queue; who is too far behind with them is closed.
 
 mod paused;
+mod reading;
 
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Poll, ready};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -17,7 +17,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use sentinel_core::replicated::Author;
 use sentinel_proto::reply::{ErrorReply, pubsub};
 use sentinel_proto::resp::{Frame, Limits, Protocol, ProtocolError, RequestDecoder, encode};
-use tokio::io::{AsyncRead as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +25,7 @@ use crate::file::{BufferLimits, OutputLimit};
 use crate::net::stream::{Endpoint, Stream};
 use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 
+use self::reading::{Shortcut, may_repeat, read};
 use super::context::Context;
 use super::deferred;
 use super::dispatch::{Action, Pattern, dispatch, is_peer};
@@ -149,7 +150,16 @@ impl Connection {
         let closed = close.clone().cancelled_owned();
         tokio::pin!(closed);
         loop {
-            let idle = idle(self.patience());
+            let patience = self.patience();
+            let is_plain = patience.is_none() && self.deliveries.is_none() && !self.stream.needs_flush();
+            let shortcut = (is_plain && self.decoder.is_idle()).then_some(Shortcut {
+                context: &self.context,
+                info: &self.info,
+                session: &self.session,
+                memo: &self.memo,
+                output: &mut self.output,
+            });
+            let idle = idle(patience);
             tokio::select! {
                 biased;
                 () = &mut closed => return End::Closed,
@@ -159,7 +169,7 @@ impl Connection {
                         return End::Closed;
                     }
                 }
-                count = read(&mut self.stream, &mut self.input) => match count {
+                count = read(&mut self.stream, &mut self.input, shortcut) => match count {
                     Ok(count @ 1..) => match self.process(count, close).await {
                         Ok(None) => {}
                         Ok(Some(end)) => return end,
@@ -274,15 +284,10 @@ impl Connection {
 
     /// The fast path: repetitions of the last address query.
     fn answer_repeated(&mut self) -> u64 {
-        let memo = &self.memo;
-        if self.context.pause.may_hold()
-            || !self.decoder.is_idle()
-            || !memo.is_valid(&self.context.view)
-            || !self.session.is_fresh(&self.context.acl)
-        {
+        if !self.decoder.is_idle() || !may_repeat(&self.context, &self.session, &self.memo) {
             return 0;
         }
-        memo.answer(&mut self.input, &mut self.output, FLUSH_BYTES)
+        self.memo.answer(&mut self.input, &mut self.output, FLUSH_BYTES)
     }
 
     async fn answer(&mut self, words: Vec<Bytes>, close: &CancellationToken) -> Result<Option<End>, ()> {
@@ -624,23 +629,6 @@ fn limits(limits: &BufferLimits) -> Limits {
         max_depth: 8,
         max_total: bytes(limits.query),
     }
-}
-
-/// Waits for input and appends it; 0 = the client is gone. Nothing is allocated while nothing is there. Unlike
-/// waiting for readiness first this lets tokio see that the socket is drained, which saves a system call a batch.
-async fn read(stream: &mut Stream, input: &mut BytesMut) -> std::io::Result<usize> {
-    poll_fn(|cx| {
-        pool::with_scratch(|scratch| {
-            let mut buffer = ReadBuf::new(scratch);
-            ready!(Pin::new(&mut *stream).poll_read(cx, &mut buffer))?;
-            if input.capacity() == 0 {
-                *input = pool::take();
-            }
-            input.extend_from_slice(buffer.filled());
-            Poll::Ready(Ok(buffer.filled().len()))
-        })
-    })
-    .await
 }
 
 /// Writes what the connection takes at once, at least one byte.

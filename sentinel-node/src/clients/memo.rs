@@ -61,6 +61,11 @@ impl Memo {
             .is_some_and(|version| view.may_answer() && version == Version::of(view))
     }
 
+    /// The reply, if these bytes are the request and no more.
+    pub(super) fn reply_to(&self, bytes: &[u8]) -> Option<&[u8]> {
+        (self.version.is_some() && *bytes == *self.request).then_some(&self.reply)
+    }
+
     /// Answers identical requests at the start of `input`; returns how many.
     pub(super) fn answer(&self, input: &mut BytesMut, output: &mut BytesMut, limit: usize) -> u64 {
         let mut answered = 0u64;
