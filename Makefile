@@ -59,10 +59,10 @@ soak: deps ## The real-process tests with their full repetitions, strict limits 
 	$(CARGO) build --profile soak --bin sentinel-node
 	SENTINEL_TEST_SOAK=1 $(RUN_SOAK)
 
-bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10)
+bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10 BEFORE=another/sentinel-node)
 	@deploy/install-deps.sh bench
 	$(CARGO) build --release --bin sentinel-node --bin bench
-	@$(CARGO) run --release --quiet --bin bench -- --runs $(RUNS)
+	@$(CARGO) run --release --quiet --bin bench -- --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE))
 
 bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@deploy/install-deps.sh bench

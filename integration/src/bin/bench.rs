@@ -1,7 +1,7 @@
 //! `make bench`: failovers by `kill -9` and address queries, ours and the system's `redis-sentinel` in one run.
 //!
 //! Options: `--runs N` (default 10), `--down-after MS` (default 1000), `--only ours|stock`, `--json FILE`,
-//! `--no-queries`, `--check` (exit 1 when a budget of the project is missed).
+//! `--before PROGRAM` (another build of ours, which takes turns with them), `--no-queries`, `--check` (exit 1 when a budget of the project is missed).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,6 +20,7 @@ struct Arguments {
     runs: usize,
     down_after_ms: u64,
     only: Option<String>,
+    before: Option<PathBuf>,
     json: PathBuf,
     queries: bool,
     check: bool,
@@ -66,6 +67,7 @@ fn arguments() -> Result<Arguments> {
         runs: 10,
         down_after_ms: 1000,
         only: None,
+        before: None,
         json: PathBuf::from("target/bench/failover.json"),
         queries: true,
         check: false,
@@ -77,6 +79,7 @@ fn arguments() -> Result<Arguments> {
             "--runs" => parsed.runs = value()?.parse().context("--runs")?,
             "--down-after" => parsed.down_after_ms = value()?.parse().context("--down-after")?,
             "--only" => parsed.only = Some(value()?),
+            "--before" => parsed.before = Some(std::path::absolute(value()?).context("--before")?),
             "--json" => parsed.json = PathBuf::from(value()?),
             "--no-queries" => parsed.queries = false,
             "--check" => parsed.check = true,
@@ -94,6 +97,9 @@ fn run() -> Result<bool> {
         let ours = Program::built_here()?;
         sides.push(("sentinel-node", ours.clone(), 0));
         sides.push(("sentinel-node, crash-down-after 200", ours, 200));
+    }
+    if let Some(before) = &arguments.before {
+        sides.push(("the build of before", Program::Ours(before.clone()), 0));
     }
     if wanted("stock") {
         sides.push(("redis-sentinel", Program::Stock, 0));
@@ -246,7 +252,10 @@ fn print_queries(sides: &[QuerySide]) {
 
 fn within_budget(sides: &[Side]) -> bool {
     let mut kept = true;
-    for side in sides.iter().filter(|side| side.program != "redis-sentinel") {
+    for side in sides
+        .iter()
+        .filter(|side| side.program.starts_with("sentinel-node"))
+    {
         for line in side
             .summary
             .iter()
