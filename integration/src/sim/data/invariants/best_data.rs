@@ -16,6 +16,7 @@ use sentinel_core::groups::GroupSoft;
 use sentinel_core::instance::InstanceFacts;
 use sentinel_core::replicated::PlanCause;
 
+use super::super::history::Point;
 use super::super::redis::{By, Persistence, Process, shown};
 use super::super::world::World;
 use super::Kind;
@@ -24,6 +25,8 @@ use super::Kind;
 const EQUAL_MS: u64 = 1_000;
 /// ... or of each other's bytes: what lies between two replicas at any moment, however little is written.
 const EQUAL_BYTES: u64 = 1_024;
+/// Counts of keys may differ by this and a sixteenth, whatever was written.
+const EQUAL_KEYS: u64 = 8;
 /// Who has been in reach for longer is known.
 const KNOWN_MS: u64 = 1_000;
 
@@ -82,6 +85,11 @@ impl World {
             .answering(node, server)
             .filter(|_| self.nodes[node].runs(now));
         process.is_some_and(|p| !p.is_busy(now) && !p.is_loading(now))
+    }
+
+    /// Whether it may be promoted is news to all: a failover for a master that is down chooses by reports of the last 300 ms.
+    pub(crate) fn note_priority(&mut self, server: usize) {
+        self.invariants.reach.forget(server);
     }
 
     /// Ten times a second.
@@ -203,6 +211,14 @@ impl World {
             && is_heeded
     }
 
+    /// Whether it follows a master that came back from an append-only file, and that the log does not know yet.
+    fn copies_a_file(&self, process: &Process) -> bool {
+        let master = self.committed_master();
+        let is_new = |p: &Process| p.id == process.id && !self.is_recorded(master, p);
+        let appends = self.servers.list[master].settings.persistence == Persistence::Aof;
+        appends && self.servers.process(master).is_some_and(is_new)
+    }
+
     /// How many writes a server has that the promoted one lacks; `None` = it is no better.
     fn holds_more(&self, node: usize, promoted: usize, other: usize) -> Option<u64> {
         let chosen = self.servers.process(promoted)?.data;
@@ -227,8 +243,11 @@ impl World {
             && history.keys(chosen) >= history.keys(process.data);
         // Nor could anybody see what it followed before it ended: the master was gone.
         let fewer = history.keys(process.data) <= history.keys(chosen);
-        let was_unseen = fewer && self.is_hidden_by_file(other);
+        let was_unseen = fewer && (self.is_hidden_by_file(other) || self.copies_a_file(process));
         let is_hidden = is_hidden || was_unseen;
+        // Of two with nothing in common only keys can be compared, and a few of those may have expired.
+        let is_unrelated = own == history.excess(chosen, Point::EMPTY).0 && own > 0;
+        let own = own + if is_unrelated { own / 16 + EQUAL_KEYS } else { 0 };
         (writes > own && bytes > EQUAL_BYTES && !is_apart && !is_hidden).then_some(writes)
     }
 }

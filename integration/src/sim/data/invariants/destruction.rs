@@ -150,6 +150,15 @@ impl World {
     pub(crate) fn stranger_goes(&mut self, server: usize) {
         let data: Vec<_> = self.data_of_stranger(server).collect();
         self.invariants.destruction.of_strangers.extend(data);
+        // It was taken for the group's server: with its record the log forgot that the one which comes back had been a master.
+        let is_adopted = self.invariants.destruction.copied.contains(&server);
+        let ours = self.servers.list[server].replaced.as_deref();
+        let hidden = ours
+            .filter(|ours| is_adopted && ours.was_master && ours.settings.persistence == Persistence::Aof);
+        self.invariants
+            .destruction
+            .unseen
+            .extend(hidden.map(|ours| ours.last));
         self.invariants
             .destruction
             .copied
