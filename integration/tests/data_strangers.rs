@@ -158,3 +158,31 @@ fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
         },
     );
 }
+
+/// A master without any replica may have no backlog, and then its snapshots name no id. One that was promoted has one.
+#[test]
+fn a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica() {
+    let options = ClusterOptions {
+        replicas: 1,
+        ..ClusterOptions::default()
+    };
+    scenario(
+        "a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica",
+        options,
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let file = cluster.server_at(new)?.config_path();
+            cluster.server_at_mut(new)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, new, Some(&file))?;
+            for node in &cluster.nodes {
+                wait_for("it is warned of", PATIENCE, || {
+                    ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
+                    Ok(())
+                })?;
+            }
+            stranger.is_untouched(FOREIGN)
+        },
+    );
+}

@@ -55,11 +55,18 @@ impl Lineage {
         self.line.knows(id)
     }
 
-    /// Whether this is the record of a master with which nobody was in sync.
+    /// Whether this is the record of a master with which nobody was in sync, and that may have had no backlog. Who went on from another
+    /// id has one for as long as it keeps the id that it got then.
     #[must_use]
     pub fn is_alone(&self, record: Option<&Record>) -> bool {
         let members = self.servers.values().filter(|other| other.in_sync);
-        record.is_some_and(|record| record.in_sync && record.was_master) && members.count() == 1
+        let went_on = |record: &Record| {
+            record
+                .position
+                .as_ref()
+                .is_some_and(|p| self.line.has_seen_fork(&p.id))
+        };
+        record.is_some_and(|r| r.in_sync && r.was_master && !went_on(r)) && members.count() == 1
     }
 
     /// The master was replaced: it is not waited for any more.

@@ -55,6 +55,20 @@ fn a_master_by_hand_that_stands_still_has_no_more_than_who_went_on() {
     );
 }
 
+/// Nothing was written to it since it started, which says nothing about what its file brought back.
+#[test]
+fn who_restarted_as_a_master_from_an_append_only_file_may_have_more_than_who_went_on() {
+    let mut scene = scene();
+    scene.lose(6379, 1_500);
+    scene.put(facts(6381, Some(6379), &down(9_000, 1)));
+    let text = "run_id:later\naof_enabled:1\nmaster_replid:nnnn\nmaster_repl_offset:0\n\
+                rdb_changes_since_last_save:9\nrdb_last_save_time:7\nkeys:150";
+    scene.put(facts(6380, None, text));
+    let (six80, six81) = (at(6380), at(6381));
+    assert!(scene.room(0).shown(&six80).unwrap().is_unwritten());
+    assert!(!scene.room(0).rank(&six81, &[&six80, &six81]).0);
+}
+
 /// The log knows the process before the restart only.
 #[test]
 fn who_restarted_and_was_made_a_master_by_hand_keeps_its_writes() {

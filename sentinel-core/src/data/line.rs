@@ -106,6 +106,14 @@ impl Line {
         self.branches.iter().rev().any(|branch| branch.id == id)
     }
 
+    /// Whether a server showed where this id forked off another one.
+    pub(crate) fn has_seen_fork(&self, id: &str) -> bool {
+        let branch = self.branches.iter().rev().find(|branch| branch.id == id);
+        branch
+            .and_then(|branch| branch.fork.as_ref())
+            .is_some_and(|fork| !fork.is_fuzzy)
+    }
+
     /// Whether no id was ever recorded.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -88,7 +88,12 @@ impl Room<'_> {
         let goes_on = in_sync
             .zip(self.shown(other))
             .is_some_and(|(r, s)| r.run_id == s.run_id);
-        goes_on && self.shown(x).is_some_and(is_idle)
+        // What an append-only file brought back may be of any time.
+        let is_hidden = |shown: &Shown| shown.has_aof && !self.is_recorded_process(x);
+        goes_on
+            && self
+                .shown(x)
+                .is_some_and(|shown| is_idle(shown) && !is_hidden(shown))
     }
 
     /// Whether a server went on where a master by hand stands still since: also where that has got another id for want of replicas.
@@ -168,9 +173,24 @@ impl Room<'_> {
         let was_in_sync = || self.record(x).is_some_and(|record| record.in_sync);
         let hides_more = || {
             self.has_more_keys_than(x, other)
+                || self.has_more_of_before(x, other)
                 || was_in_sync() && !self.has_last_of_master(other) && self.hides_more(x, other)
         };
         self.contains(x, other) || self.server(x).holds_keys() && (hides_more() || has_more())
+    }
+
+    /// Whether two servers have nothing in common, for the group began anew in between, and this one has more keys.
+    fn has_more_of_before(&self, x: &HostPort, other: &HostPort) -> bool {
+        let (own, other) = (self.server(x), self.server(other));
+        let (Standing::Sound(own_place), Standing::Sound(place)) = (&own.standing, &other.standing) else {
+            return false;
+        };
+        let keys = own
+            .shown
+            .and_then(Shown::counted)
+            .zip(other.shown.and_then(Shown::counted));
+        self.line.excess(own_place, place, false).is_none()
+            && keys.is_some_and(|(own, other)| are_more_keys(own, other))
     }
 
     /// Bytes that a master by hand has beyond another server at least: without a replica its offset stops after a while.
