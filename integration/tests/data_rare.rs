@@ -335,3 +335,64 @@ fn a_master_that_was_not_waited_for_keeps_what_it_has() {
         },
     );
 }
+
+/// Has the master hand over to its replica while only the executor runs. Returns the other sentinels.
+fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16) -> Result<Vec<usize>> {
+    let mut events = cluster.events()?;
+    // It falls behind, so that the master waits for it.
+    ask(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
+    ask(cluster, master, &["SET", "last", "1"])?;
+    let reply = cluster
+        .node(0)?
+        .client()?
+        .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?;
+    ensure!(reply.error().is_none(), "{reply}");
+    wait_for("the master hands over", PATIENCE, || {
+        let info = cluster.server_at(master)?.info("replication")?;
+        ensure!(info["master_failover_state"] == "waiting-for-sync", "not yet");
+        Ok(())
+    })?;
+    let others = vec![1, 2];
+    for node in &others {
+        cluster.node_mut(*node)?.process()?.kill9()?;
+    }
+    ask(cluster, replica, &["CLIENT", "UNPAUSE"])?;
+    events.wait("the executor has seen the master turn", PATIENCE, |event| {
+        event.name == "-role-change" && event.payload.starts_with("master ") && event.node == 0
+    })?;
+    ensure!(
+        cluster.server_at(replica)?.role()? == "master",
+        "it was not promoted"
+    );
+    Ok(others)
+}
+
+#[test]
+fn a_new_master_that_comes_back_with_less_before_the_switch_is_not_followed() {
+    let options = ClusterOptions {
+        replicas: 1,
+        ..ClusterOptions::down_after(5_000)
+    };
+    let name = "a_new_master_that_comes_back_with_less_before_the_switch_is_not_followed";
+    scenario(name, options, |cluster| {
+        cluster.wait_ready()?;
+        let master = cluster.master_port()?;
+        let replica = cluster.ports_but(master)[0];
+        write(cluster, master, "early", 10)?;
+        holds(cluster, replica, 10)?;
+        cluster.recorded()?;
+        save(cluster, replica)?;
+        write(cluster, master, "group", KEYS)?;
+        holds(cluster, replica, KEYS + 10)?;
+        let others = hand_over_without_a_majority(cluster, master, replica)?;
+        cluster.server_at_mut(replica)?.process()?.kill9()?;
+        cluster.server_at_mut(replica)?.restart()?;
+        wait_for("the executor has seen the restart", PATIENCE, || {
+            ensure!(cluster.node(0)?.log_count("+reboot")? > 0, "not yet");
+            Ok(())
+        })?;
+        cluster.start_sentinels(&others)?;
+        holds(cluster, replica, KEYS + 11)?;
+        holds(cluster, master, KEYS + 11)
+    });
+}

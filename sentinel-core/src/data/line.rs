@@ -60,6 +60,22 @@ pub struct Branch {
 }
 
 impl Branch {
+    /// The id that a server got with its promotion, and where that begins; `None` = it does not go back to the line.
+    pub(crate) fn of_promoted(info: &InstanceReport, line: &Line) -> Option<(Self, Position)> {
+        let parent = Position::before(info).filter(|parent| line.knows(&parent.id))?;
+        let (id, start) = (info.replid.clone()?, parent.offset);
+        let position = Position {
+            id: id.clone(),
+            offset: start,
+        };
+        let fork = Some(Fork {
+            parent,
+            start,
+            is_fuzzy: false,
+        });
+        Some((Self { id, fork }, position))
+    }
+
     /// The master that wrote this id was started again from an older state: whatever anybody has of it was the group's, up to its end.
     pub(crate) fn end_of(id: &str) -> Self {
         let parent = Position {

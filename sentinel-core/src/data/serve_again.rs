@@ -34,7 +34,13 @@ impl Room<'_> {
                     is_excluded: false,
                     ..self.promote_case(master, false)
                 };
-                matches!(promote(case).0, Promotion::Do { .. })
+                // Who follows it would copy it at once; an order may just have closed the connections of its monitors.
+                let is_late = |other: &HostPort| {
+                    self.shown(other).is_none()
+                        && self.priority(other) > 0
+                        && self.is_late_with_more(other, master)
+                };
+                matches!(promote(case).0, Promotion::Do { .. }) && !self.others(master).any(is_late)
             }
             Some(other) => {
                 server.holds_keys()

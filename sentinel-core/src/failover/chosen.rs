@@ -85,8 +85,13 @@ impl GroupSoft {
 impl Work {
     /// Whether that process was chosen, and the order to promote it was bound to it; `None` = not known here.
     pub(super) fn is_chosen(&self, replica: &HostPort, run_id: &str) -> Option<bool> {
+        Some(self.chosen_run(replica)? == run_id)
+    }
+
+    /// The `run_id` of that process.
+    pub(super) fn chosen_run(&self, replica: &HostPort) -> Option<&SmolStr> {
         let chosen = self.chosen.as_ref().filter(|chosen| chosen.replica == *replica)?;
-        Some(chosen.run_id.as_deref()? == run_id)
+        chosen.run_id.as_ref()
     }
 
     /// Whether who answers there may be another process than the chosen one.

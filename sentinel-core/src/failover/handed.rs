@@ -172,6 +172,7 @@ fn claimed(attempt: &mut Promoting, result: &OperationResult, wall: WallTime) ->
         *claim = Claim::False;
         return Some(false);
     }
+    attempt.target.promoted_shows = Some(report.clone());
     attempt.take_over_seen(wall);
     Some(true)
 }

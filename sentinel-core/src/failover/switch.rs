@@ -6,7 +6,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 
 use super::drive::conclude;
 use super::work::Scene;
-use crate::data::{Branch, Shown, shown_line};
+use crate::data::{Branch, Record, Shown, shown_line};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::quorum::has_stranger;
 use crate::replicated::{Conclusion, Plan, Step};
@@ -89,7 +89,15 @@ fn switch_to(
     let same = |run_id: &str| soft.work.is_chosen(replica, run_id).unwrap_or(is_shown);
     let shown = facts.and_then(|facts| facts.shown.as_ref());
     let Some(shown) = shown.filter(|shown| !shown.run_id.is_empty() && same(&shown.run_id)) else {
-        return Conclusion::Switch { address, steps };
+        return match as_promoted(soft, scene, replica) {
+            Some((branch, process)) => Conclusion::SwitchTo {
+                address,
+                steps,
+                branches: vec![branch],
+                process: Box::new(process),
+            },
+            None => Conclusion::Switch { address, steps },
+        };
     };
     // Since its promotion it has an id of its own, which its monitor may not have heard of yet.
     let news = soft
@@ -113,4 +121,20 @@ fn switch_to(
         branches: line.beyond(&scene.group.lineage.line),
         process: Box::new(shown.record(&line, true, scene.wall)),
     }
+}
+
+/// What a process that is gone had when it was promoted, by its answer to that. Without it nobody could tell that the old master holds
+/// what its successor has lost, and it would be made a replica of whatever came back.
+fn as_promoted(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> Option<(Branch, Record)> {
+    let lineage = &scene.group.lineage;
+    let answer = soft.work.promoting()?.target.promoted_shows.as_ref()?;
+    let (branch, position) = Branch::of_promoted(answer, &lineage.line)?;
+    let record = Record {
+        in_sync: true,
+        was_master: true,
+        run_id: soft.work.chosen_run(replica)?.clone(),
+        position: Some(position),
+        ..lineage.servers.get(replica)?.clone()
+    };
+    Some((branch, record))
 }

@@ -309,6 +309,9 @@ impl World {
         if self.was_given_up(server, old) {
             return self.coverage.note("writes that an operator gave up discarded");
         }
+        if is_strange && self.servers.history.keys(old) == 0 {
+            return self.coverage.note("a stranger without keys overwritten");
+        }
         if is_strange {
             let what =
                 format!("R{server} is somebody else's, and loses {writes} writes for R{master}: {text}");

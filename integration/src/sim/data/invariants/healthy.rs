@@ -68,7 +68,8 @@ impl World {
             let whole = is_whole(*replica) && is_whole(master);
             let heard = node.is_some_and(|node| self.answering(node, *replica).is_some());
             let told = since.max(self.silent_since(node, master) + TOLD_IN_MS);
-            let process = self.servers.process(*replica);
+            // One that runs a script says nothing but BUSY.
+            let process = self.servers.process(*replica).filter(|p| !p.is_busy(self.now));
             whole && heard && process.is_some_and(|p| p.upstream.is_some_and(|u| u.last_io > told))
         });
         if let Some(replica) = receiving.filter(|_| serves && self.schedule.witness) {
