@@ -20,7 +20,7 @@ const API_QUEUE: u64 = 1024;
 pub struct RaftSettings {
     /// Shortest and longest election timeout in milliseconds; the longest is also the quorum lease.
     pub election_timeout_ms: (u64, u64),
-    /// Interval of heartbeats in milliseconds.
+    /// Interval of heartbeats in milliseconds; up to twice that while they are answered.
     pub heartbeat_ms: u64,
     /// A snapshot is taken when this many entries were applied since the last one.
     pub snapshot_every: u64,
