@@ -166,7 +166,6 @@ impl World {
             Fault::Priority { at, priority } => {
                 let server = self.resolve(at);
                 self.servers.list[server].settings.priority = priority;
-                self.note_priority(server);
             }
             Fault::Failover { node, coordinated } => self.failover_by_hand(node, coordinated),
             _ => {}

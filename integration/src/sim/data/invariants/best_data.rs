@@ -87,11 +87,6 @@ impl World {
         process.is_some_and(|p| !p.is_busy(now) && !p.is_loading(now))
     }
 
-    /// Whether it may be promoted is news to all: a failover for a master that is down chooses by reports of the last 300 ms.
-    pub(crate) fn note_priority(&mut self, server: usize) {
-        self.invariants.reach.forget(server);
-    }
-
     /// Ten times a second.
     pub(crate) fn watch_reach(&mut self) {
         for node in 0..self.nodes.len() {
