@@ -7,7 +7,7 @@ use super::line::Position;
 use super::record::Record;
 use super::relation::are_pings;
 use super::room::{RECORD_AGE_S, Room};
-use super::server::{Server, Standing};
+use super::server::{Blankness, Server, Standing};
 use crate::instance::InstanceFacts;
 use crate::time::MonoTime;
 
@@ -112,12 +112,29 @@ impl<'a> Room<'a> {
         self.others(x).filter(move |other| excluded(other) && more(other))
     }
 
-    /// Whose data a candidate is promoted without.
+    /// Whose data a candidate is promoted without. The log is up to 30 s behind in how far a server was, and in whether it saves: so that is
+    /// everybody who is away, unless the candidate saw the end.
     #[must_use]
     pub fn unawaited(&self, x: &HostPort) -> Vec<HostPort> {
-        let (mut without, _) = self.missing_with_more(x);
+        let server = self.server(x);
+        let has_all = !self.is_from_disk(x) && self.contains_missing(x, server);
+        let mut without = match has_all || self.is_witness(x, server) {
+            true => self.missing_with_more(x).0,
+            false => self.missing(x).map(|(address, _)| address.clone()).collect(),
+        };
         without.extend(self.excluded_with_more(x).cloned());
         without
+    }
+
+    /// Whether it was started since it was in sync, and receives from nobody.
+    pub(super) fn is_from_disk(&self, x: &HostPort) -> bool {
+        !self.is_recorded_process(x) && self.shown(x).is_some_and(|shown| !shown.is_linked)
+    }
+
+    /// Whether a server that was not known to save came back with nothing: what was not waited for is gone.
+    pub(super) fn is_cache_again(&self, y: &HostPort) -> bool {
+        self.server(y).standing == Standing::Blank(Blankness::Reborn)
+            && self.record(y).is_some_and(|record| !record.persists)
     }
 
     /// Same process as recorded, all that it was recorded to have, and its link to the judged master held until that was last

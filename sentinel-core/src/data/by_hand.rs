@@ -7,17 +7,13 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::attach::{AttachRow, Attachment};
 use super::line::Position;
 use super::room::Room;
-use crate::replicated::{Phase, Plan, Step};
+use crate::replicated::{Plan, Step};
 use crate::time::MonoTime;
 
 impl<'a> Room<'a> {
     /// Failovers that replaced a server as the master.
     pub(super) fn depositions(&self, y: &HostPort) -> impl Iterator<Item = &'a Plan> {
-        let switched = |plan: &&'a Plan| matches!(plan.phase, Phase::Switched { .. });
-        let open = self.group.plan.as_deref().into_iter().filter(switched);
-        let history = self.group.history.iter();
-        let closed = history.filter(|c| c.outcome.switched()).map(|c| &c.plan);
-        open.chain(closed).filter(move |plan| plan.old_address == *y)
+        self.switches().filter(move |plan| plan.old_address == *y)
     }
 
     /// For how long a replica can have been a master, in milliseconds; `None` = it is none, or was not seen to follow.

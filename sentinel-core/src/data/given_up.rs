@@ -139,7 +139,7 @@ impl Room<'_> {
         word.is_some_and(|(given_up, shown)| !given_up.by.is_empty() && given_up.by == shown.run_id)
     }
 
-    /// The last failover did not wait for it, and no word came since. What the others have beyond the new master is the loss of
+    /// A failover did not wait for it, and no word came since. What the others have beyond the new master is the loss of
     /// that failover, as ever: they were read, or it had all that they were known to have.
     pub(super) fn was_not_awaited(&self, y: &HostPort) -> bool {
         let names = |plan: &Plan| {
@@ -153,7 +153,13 @@ impl Room<'_> {
             .as_ref()
             .map(|given_up| given_up.current_epoch);
         let counts = |plan: &&Plan| word.is_none_or(|current_epoch| current_epoch < plan.failover_epoch);
-        self.last_switch().filter(counts).is_some_and(names)
+        // Who followed after an earlier one was recorded anew.
+        let is_still_away = |plan: &&Plan| {
+            let ended = plan.timeline.iter().map(|(_, at)| *at).max();
+            self.record(y).is_some_and(|record| Some(record.seen) <= ended)
+        };
+        let mut switches = self.switches().filter(counts);
+        switches.next().is_some_and(names) || switches.filter(is_still_away).any(names)
     }
 }
 

@@ -24,6 +24,8 @@ pub struct PromoteCase {
     pub is_witness: bool,
     /// X has the last known position of every member of the in-sync set that cannot be read.
     pub contains_missing: bool,
+    /// X was started since it was in sync, and receives from nobody: it has what was on its disk.
+    pub is_from_disk: bool,
     /// `data-grace` has passed.
     pub is_over: bool,
     /// A refused server with priority 0 holds more than a second of writes beyond X.
@@ -93,9 +95,11 @@ pub fn promote(case: PromoteCase) -> (Promotion, PromoteRow) {
         c if c.is_classic => (Promotion::Do { is_taken: false }, Row::Classic),
         c if c.is_blank && c.others_hold_keys => (Promotion::Refuse, Row::Blank),
         c if c.is_blank && c.missing_persists && !c.is_over => (Promotion::Hold, Row::BlankAwaiting),
-        c if c.is_blank && c.missing_persists => (taken, Row::BlankLeft),
-        c if c.is_blank => (done, Row::BlankLeft),
+        // The log may not know yet that the others had keys.
+        c if c.is_blank => (taken, Row::BlankLeft),
         c if c.is_witness => (done, Row::Witness),
+        // What was last seen of the others need not have been their end.
+        c if c.contains_missing && c.is_from_disk => (taken, Row::ContainsMissing),
         c if c.contains_missing => (done, Row::ContainsMissing),
         c if !c.is_over => (Promotion::Hold, Row::Awaiting),
         _ => (taken, Row::Over),
@@ -109,7 +113,7 @@ mod tests {
     use super::*;
 
     fn every_case() -> impl Iterator<Item = PromoteCase> {
-        (0..1u16 << 12).map(|bits| {
+        (0..1u16 << 13).map(|bits| {
             let has = |bit: u16| bits & (1 << bit) != 0;
             PromoteCase {
                 is_read: has(0),
@@ -124,6 +128,7 @@ mod tests {
                 contains_missing: has(9),
                 is_over: has(10),
                 excluded_holds_more: has(11),
+                is_from_disk: has(12),
             }
         })
     }
@@ -173,9 +178,9 @@ mod tests {
         for case in every_case() {
             let (promotion, row) = promote(case);
             let unawaited = match row {
-                PromoteRow::Over => true,
-                PromoteRow::BlankLeft => case.missing_persists || case.excluded_holds_more,
-                PromoteRow::Witness | PromoteRow::ContainsMissing => case.excluded_holds_more,
+                PromoteRow::Over | PromoteRow::BlankLeft => true,
+                PromoteRow::Witness => case.excluded_holds_more,
+                PromoteRow::ContainsMissing => case.excluded_holds_more || case.is_from_disk,
                 _ => false,
             };
             assert_eq!(

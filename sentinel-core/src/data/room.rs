@@ -209,6 +209,7 @@ impl<'a> Room<'a> {
             missing_persists: self.missing_persists(x),
             is_witness: self.is_witness(x, server),
             contains_missing: self.contains_missing(x, server),
+            is_from_disk: self.is_from_disk(x),
             is_over: self.is_over(),
             excluded_holds_more: self.excluded_with_more(x).next().is_some(),
         }
@@ -374,7 +375,7 @@ impl<'a> Room<'a> {
             is_ours: matches!(server.standing, Standing::Sound(_) | Standing::Kin { .. }),
             is_deposed: self.is_deposed(y) && !has_lost,
             is_sibling: self.is_sibling(y, server, relation) && !has_lost,
-            was_taken: self.was_not_awaited(y),
+            was_taken: self.was_not_awaited(y) && !self.is_cache_again(y),
         })
     }
 
@@ -406,14 +407,17 @@ impl<'a> Room<'a> {
         facts.report.as_ref().is_some_and(same)
     }
 
-    /// The last failover that switched: the open one, or the newest closed one.
-    pub(crate) fn last_switch(&self) -> Option<&'a Plan> {
+    /// Failovers that switched, the newest first.
+    pub(super) fn switches(&self) -> impl Iterator<Item = &'a Plan> + use<'a> {
         let switched = |plan: &&Plan| matches!(plan.phase, Phase::Switched { .. });
         let open = self.group.plan.as_deref().filter(switched);
-        open.or_else(|| {
-            let closed = self.group.history.iter().rev().find(|c| c.outcome.switched());
-            closed.map(|c| &c.plan)
-        })
+        let closed = self.group.history.iter().rev().filter(|c| c.outcome.switched());
+        open.into_iter().chain(closed.map(|c| &c.plan))
+    }
+
+    /// The last failover that switched: the open one, or the newest closed one.
+    pub(crate) fn last_switch(&self) -> Option<&'a Plan> {
+        self.switches().next()
     }
 
     /// Whether a failover replaced it as the master, and it did not follow since.

@@ -202,7 +202,7 @@ fn blank_and_hollow_servers_are_refused_while_others_hold_keys() {
         scene.group.lineage = std::sync::Arc::new(cache);
         assert_eq!(
             scene.promote(6380).0,
-            Promotion::Do { is_taken: false },
+            Promotion::Do { is_taken: true },
             "nobody persists"
         );
     }
@@ -221,7 +221,7 @@ fn whoever_becomes_master_without_the_keys_of_an_excluded_server_takes_nothing_f
     assert_eq!(scene.promote(6380).0, Promotion::Refuse);
     scene.instances.get_mut(&at(6381)).unwrap().priority = 0;
     assert_eq!(scene.promote(6380).0, Promotion::Do { is_taken: true });
-    assert_eq!(scene.room(0).unawaited(&at(6380)), [at(6381)]);
+    assert_eq!(scene.room(0).unawaited(&at(6380)), [at(6379), at(6381)]);
 }
 
 fn by_hand(offset: u64, changes: u64) -> String {

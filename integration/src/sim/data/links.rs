@@ -568,7 +568,7 @@ impl World {
                 self.node_cut_at[server][former] = self.now;
             }
         }
-        self.before_order(node, what, guard, number);
+        self.before_order((node, server), what, guard, number);
         let was_replica = self.servers.process(server).is_some_and(|p| !p.is_master());
         let came = self.operate(server, what, guard, sending);
         self.after_order(node, (server, was_replica, sent.again), what, &came);

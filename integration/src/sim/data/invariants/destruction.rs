@@ -255,6 +255,7 @@ impl World {
         wiped.retain(|(server, _)| *server != news.server);
         wiped.extend(news.other_process.then_some((news.server, news.old)));
         self.judge_discarded(news, is_strange);
+        self.invariants.unawaited.forget(news.server);
         // Whatever a deposed master had of its own is gone now, by an order or by a master that came back. What it loses next is
         // what it copied, and no plan that replaced it counted that.
         for deposed in &mut self.invariants.destruction.deposed {
@@ -323,7 +324,7 @@ impl World {
                 .coverage
                 .note("writes discarded by a master that was moved by hand");
         }
-        if self.is_of_deposed(server, old, bytes) {
+        if !self.was_not_awaited(server, old) && self.is_of_deposed(server, old, bytes) {
             return;
         }
         if self.was_told_to_be_master(server) {

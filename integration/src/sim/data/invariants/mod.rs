@@ -12,6 +12,7 @@ mod healthy;
 mod masterless;
 mod paused;
 mod permit;
+mod unawaited;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,6 +111,7 @@ pub(crate) struct Invariants {
     destruction: destruction::Destruction,
     masterless: masterless::Masterless,
     reach: best_data::Reach,
+    unawaited: unawaited::Unawaited,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
     revocable: BTreeSet<u64>,
     /// The failover epoch of a plan against a healthy master, and how it was.
@@ -170,9 +172,18 @@ fn changes_state(what: &Operation) -> bool {
 
 impl World {
     /// An operation reaches its server, and is about to be done.
-    pub(crate) fn before_order(&mut self, node: usize, what: &Operation, guard: &Guard, number: u64) {
+    pub(crate) fn before_order(
+        &mut self,
+        (node, server): (usize, usize),
+        what: &Operation,
+        guard: &Guard,
+        number: u64,
+    ) {
         if !changes_state(what) {
             return;
+        }
+        if matches!(what, Operation::Promote { expected, .. } if !expected.is_named) {
+            self.note_who_is_away(server);
         }
         let result = self.invariants.executors.ordered(node, guard);
         self.invariants.check(Kind::Executors, result);

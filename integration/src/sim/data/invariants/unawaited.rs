@@ -1,0 +1,47 @@
+//! A replica that comes from its disk has seen the end of nothing. What the servers that are down when it is promoted have on
+//! theirs is no loss that the failover counted: `destruction` has no excuse for it.
+//!
+//! Source: docs/DATA.md, "Who is made a replica".
+
+use super::super::history::Point;
+use super::super::redis::Process;
+use super::super::world::World;
+
+/// Servers that were down at such a promotion, and what they would come back with.
+#[derive(Debug, Default)]
+pub(crate) struct Unawaited(Vec<(usize, Point)>);
+
+impl Unawaited {
+    /// It has followed somebody since.
+    pub(super) fn forget(&mut self, server: usize) {
+        self.0.retain(|(away, _)| *away != server);
+    }
+}
+
+impl World {
+    /// A server is about to be promoted.
+    pub(super) fn note_who_is_away(&mut self, promoted: usize) {
+        let never_linked = |p: &Process| !p.is_linked() && p.upstream.is_some_and(|u| u.down_since.is_none());
+        let Some(process) = self.servers.process(promoted).filter(|p| never_linked(p)) else {
+            return;
+        };
+        let group = self.log.last().groups.get(&self.master);
+        let is_awaited = |server: &usize| {
+            let record = group.and_then(|g| g.lineage.servers.get(&self.servers.list[*server].address));
+            record.is_some_and(|record| record.in_sync) && self.servers.process(*server).is_none()
+        };
+        let has_more = |(_, data): &(usize, Point)| self.servers.history.excess(*data, process.data).0 > 0;
+        let away = (0..self.servers.list.len()).filter(is_awaited);
+        let away: Vec<_> = away
+            .map(|server| (server, self.data_of(server)))
+            .filter(has_more)
+            .collect();
+        self.invariants.unawaited.0.extend(away);
+    }
+
+    /// Whether a server has all that it had on its disk then.
+    pub(super) fn was_not_awaited(&self, server: usize, data: Point) -> bool {
+        let mut away = self.invariants.unawaited.0.iter();
+        away.any(|(away, had)| *away == server && self.servers.history.excess(*had, data).0 == 0)
+    }
+}
