@@ -4,7 +4,8 @@
 //! Options: `--masters N,...` (default 10,100,500,1000,2000), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
 //! they are watched at rest, default 10), `--deaths one,tenth,all|none` (default: all three), `--patience S` (default 120),
 //! `--json FILE`, `--known yes|no` (the files of stock sentinels name all replicas and sentinels from the start; default yes,
-//! for else they need minutes to find hundreds).
+//! for else they need minutes to find hundreds), `--alone-from N` (default 2000: from so many masters on three stock sentinels and their
+//! servers need more than two cores, so one runs, at rest, and the model servers play the other two; its rows have a `*`).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -95,6 +96,7 @@ fn arguments(words: Vec<String>) -> Result<Arguments> {
             rest: Duration::from_secs(10),
             patience: Duration::from_secs(120),
             is_known: true,
+            alone_from: 2_000,
             deaths: names("one,tenth,all"),
         },
         json: PathBuf::from("target/bench/scale.json"),
@@ -114,6 +116,7 @@ fn arguments(words: Vec<String>) -> Result<Arguments> {
             "--patience" => parsed.plan.patience = Duration::from_secs(number()?),
             "--deaths" => parsed.plan.deaths = names(&value),
             "--known" => parsed.plan.is_known = value == "yes",
+            "--alone-from" => parsed.plan.alone_from = usize::try_from(number()?).context("--alone-from")?,
             "--json" => parsed.json = PathBuf::from(value),
             _ => bail!("unknown option {word}"),
         }

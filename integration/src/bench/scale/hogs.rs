@@ -75,8 +75,9 @@ pub fn crowd(bench_scale: &Path, net: u8, plan: &Crowd) -> Result<f64> {
         down_after_ms: plan.down_after_ms,
         patience: plan.patience,
         is_known: false,
+        is_alone: false,
     };
-    let house = House::start(&program, &models, &watched)?;
+    let house = House::start(&program, &mut models, &watched)?;
     house.wait_ready(plan.patience).with_context(|| house.tails())?;
     let (mut events, mut seen) = (house.events()?, Seen::default());
     let hogs = Hogs::start(plan.hogs);

@@ -1,6 +1,7 @@
 //! Three sentinels that watch all groups of the model servers.
 
 use std::fmt::Write as _;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -39,6 +40,8 @@ pub(super) struct Watched {
     /// The files of stock sentinels name all replicas and sentinels, as after an earlier run. Who finds hundreds of them writes
     /// and syncs its whole file for each.
     pub(super) is_known: bool,
+    /// One stock sentinel runs. The other two are played by two more model servers, which answer its PINGs, and by the echo of its hellos.
+    pub(super) is_alone: bool,
 }
 
 /// What a process uses.
@@ -63,15 +66,26 @@ fn run_id(node: &Sentinel) -> String {
     format!("{:040x}", node.port())
 }
 
+/// Addresses and ids of the sentinels that are played: the replicas of a group that nobody watches.
+fn stand_ins(models: &Models, watched: &Watched) -> impl Iterator<Item = (Ipv4Addr, String)> {
+    let addresses = models.replicas(watched.groups).filter(|_| watched.is_alone);
+    addresses.map(|ip| (ip, format!("{:040x}", ip.to_bits())))
+}
+
 impl House {
     /// Starts the sentinels.
-    pub(super) fn start(program: &Program, models: &Models, watched: &Watched) -> Result<Self> {
+    pub(super) fn start(program: &Program, models: &mut Models, watched: &Watched) -> Result<Self> {
         let folder = tempfile::Builder::new()
             .prefix("sentinel-scale-")
             .tempdir()
             .context("no folder")?;
         let prepare = |index| Sentinel::prepare(index, program.clone(), folder.path());
-        let nodes = (0..3).map(prepare).collect::<Result<Vec<_>>>()?;
+        let count = if watched.is_alone { 1 } else { 3 };
+        let nodes = (0..count).map(prepare).collect::<Result<Vec<_>>>()?;
+        if watched.is_alone {
+            let heads = stand_ins(models, watched).map(|(ip, id)| format!("{ip},{PORT},{id}"));
+            models.echo(&heads.collect::<Vec<_>>())?;
+        }
         let mut house = Self {
             nodes,
             groups: watched.groups,
@@ -122,6 +136,9 @@ impl House {
                     for other in self.nodes.iter().filter(|other| other.port() != port) {
                         let (port, id) = (other.port(), run_id(other));
                         writeln!(text, "sentinel known-sentinel {name} 127.0.0.1 {port} {id}")?;
+                    }
+                    for (ip, id) in stand_ins(models, watched) {
+                        writeln!(text, "sentinel known-sentinel {name} {ip} {PORT} {id}")?;
                     }
                 }
             }

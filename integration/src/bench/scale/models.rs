@@ -106,6 +106,14 @@ impl Models {
             .try_for_each(|shard| shard.ask("revive").map(drop))
     }
 
+    /// Has the servers play sentinels whose hellos begin like this.
+    pub(super) fn echo(&mut self, heads: &[String]) -> Result<()> {
+        let order = format!("echo {}", heads.join(" "));
+        self.shards
+            .iter_mut()
+            .try_for_each(|shard| shard.ask(&order).map(drop))
+    }
+
     /// What was received so far.
     pub(super) fn counts(&mut self) -> Result<Counts> {
         let mut sum = Counts::default();

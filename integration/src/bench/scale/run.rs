@@ -28,6 +28,8 @@ pub struct Plan {
     pub patience: Duration,
     /// The files of stock sentinels name all replicas and sentinels.
     pub is_known: bool,
+    /// From so many masters on only one stock sentinel runs, at rest, and the other two are played: three need more than the machine has.
+    pub alone_from: usize,
     /// `one`, `tenth`, `all`: who dies.
     pub deaths: BTreeSet<String>,
 }
@@ -71,7 +73,7 @@ pub struct Deaths {
 /// One side at one size.
 #[derive(Debug, Clone, Serialize)]
 pub struct Figures {
-    /// Which program.
+    /// Which program; with `*` where one ran, and the other two were played.
     pub program: String,
     /// Masters.
     pub masters: usize,
@@ -86,15 +88,21 @@ pub struct Figures {
 /// Measures one program.
 pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<Figures> {
     let own = std::env::current_exe().context("own path")?;
-    let mut models = Models::start(&own, net, plan.masters)?;
+    let is_alone = !program.is_ours() && plan.masters >= plan.alone_from;
+    let plan = &Plan {
+        deaths: plan.deaths.iter().filter(|_| !is_alone).cloned().collect(),
+        ..plan.clone()
+    };
+    let mut models = Models::start(&own, net, plan.masters + usize::from(is_alone))?;
     let watched = Watched {
         groups: plan.masters,
         down_after_ms: plan.down_after_ms,
         patience: plan.patience,
         is_known: plan.is_known,
+        is_alone,
     };
     let started = now();
-    let mut house = House::start(program, &models, &watched)?;
+    let mut house = House::start(program, &mut models, &watched)?;
     let outcome = measure_in(&mut house, &mut models, started, plan);
     let outcome = outcome.with_context(|| house.tails());
     if std::env::var_os("SENTINEL_TEST_KEEP").is_some() {
@@ -102,7 +110,7 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
     }
     let (ready_s, rest, deaths) = outcome?;
     Ok(Figures {
-        program: label.to_owned(),
+        program: format!("{label}{}", if is_alone { "*" } else { "" }),
         masters: plan.masters,
         ready_s,
         rest,

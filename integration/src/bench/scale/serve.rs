@@ -5,13 +5,14 @@
 //! | `kill N ...` | `ok` when these servers accept nothing any more and all their connections are closed |
 //! | `revive` | `ok` when all dead ones are there again |
 //! | `masters` | the numbers of the masters that live |
+//! | `echo HEAD ...` | `ok`; from now on each hello is said again a while later with each of these beginnings (`ip,port,id`) |
 //! | `count` | commands so far: PING, ROLE, INFO, PUBLISH, all |
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::{Bytes, BytesMut};
@@ -54,6 +55,8 @@ struct World {
     doors: RefCell<Vec<Door>>,
     counts: RefCell<Counts>,
     ids: RefCell<u64>,
+    /// Sentinels that are played: how their hellos begin.
+    echoes: RefCell<Vec<String>>,
     start: Instant,
 }
 
@@ -70,6 +73,7 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
         doors: RefCell::new(doors),
         counts: RefCell::default(),
         ids: RefCell::default(),
+        echoes: RefCell::default(),
         start: now(),
     });
     LocalSet::new().block_on(&runtime, async {
@@ -130,6 +134,11 @@ impl World {
                     .map(ToString::to_string)
                     .collect::<Vec<_>>()
                     .join(" ")
+            }
+            "echo" => {
+                self.echoes
+                    .replace(line.split(' ').skip(1).map(str::to_owned).collect());
+                "ok".to_owned()
             }
             "count" => {
                 let counts = *self.counts.borrow();
@@ -234,6 +243,19 @@ impl World {
             }
         }
         heard
+    }
+
+    /// Says a hello again as each sentinel that is played: spread over the two seconds until the next one, as real ones are.
+    fn echo(self: &Rc<Self>, server: usize, channel: &Bytes, text: &Bytes) {
+        let text = String::from_utf8_lossy(text);
+        let rest = text.splitn(4, ',').nth(3).unwrap_or_default();
+        for (turn, head) in (1..).zip(self.echoes.borrow().iter()) {
+            let (world, channel, text) = (Rc::clone(self), channel.clone(), format!("{head},{rest}"));
+            spawn_local(async move {
+                tokio::time::sleep(Duration::from_millis(666) * turn).await;
+                world.publish(server, &channel, &text.into());
+            });
+        }
     }
 
     /// CLIENT KILL TYPE: all but who asks.
@@ -351,7 +373,13 @@ impl Session {
                 Frame::Bulk(world.fleet.borrow().info(server, all, world.now_ms()).into())
             }
             "PUBLISH" => match words {
-                [_, channel, text] => Frame::Integer(world.publish(server, channel, text)),
+                [_, channel, text] => {
+                    let heard = world.publish(server, channel, text);
+                    if heard > 0 {
+                        world.echo(server, channel, text);
+                    }
+                    Frame::Integer(heard)
+                }
                 _ => Frame::error("ERR wrong number of arguments for 'publish' command"),
             },
             "SUBSCRIBE" => self.subscribe(),
