@@ -65,6 +65,37 @@ pub struct Progress {
     reported_at: MonoTime,
 }
 
+impl Progress {
+    /// The last acceptable answer.
+    #[must_use]
+    pub fn last_ok(&self) -> MonoTime {
+        self.last_ok
+    }
+
+    /// How far its stream has come, in bytes.
+    #[must_use]
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    pub(crate) fn reported_at(&self) -> MonoTime {
+        self.reported_at
+    }
+
+    /// PONG.
+    pub(crate) fn answered(&mut self, now: MonoTime) {
+        self.last_ok = now;
+    }
+
+    /// ROLE says what it said before, and this offset. `receives`: it is a replica whose link is up.
+    pub(crate) fn reported(&mut self, offset: u64, receives: bool, now: MonoTime) {
+        if receives && offset > self.offset {
+            self.received_after = Some(self.reported_at);
+        }
+        (self.offset, self.offset_at, self.reported_at) = (offset, now, now);
+    }
+}
+
 /// Everything known of one instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InstanceFacts {
@@ -269,7 +300,9 @@ impl Instances {
 
     /// A copy of the holder's own from then on.
     pub(crate) fn get_mut(&mut self, address: &HostPort) -> Option<&mut InstanceFacts> {
-        self.0.get_mut(address).map(Arc::make_mut)
+        // They are few: comparing costs less than ordering.
+        let found = self.0.iter_mut().find(|(other, _)| *other == address);
+        found.map(|(_, facts)| Arc::make_mut(facts))
     }
 
     /// Takes the newest facts; returns those of before.

@@ -130,9 +130,16 @@ impl InstanceReport {
         let (text, mut report) = (text.as_ref(), Self::default());
         match std::str::from_utf8(text) {
             Ok(text) => {
-                let mut start = 0;
+                let (mut start, mut is_passed_over) = (0, false);
                 for end in memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]) {
-                    report.take_line(text.get(start..end).unwrap_or_default());
+                    let line = text.get(start..end).unwrap_or_default();
+                    if line.starts_with('#') {
+                        // A third of all lines, and none that is read.
+                        is_passed_over = matches!(line.trim_end(), "# Clients" | "# Memory" | "# CPU");
+                    }
+                    if !is_passed_over {
+                        report.take_line(line);
+                    }
                     start = end.saturating_add(1);
                 }
             }

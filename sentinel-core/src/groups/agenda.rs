@@ -12,8 +12,10 @@ use crate::time::{MonoTime, spread};
 
 /// Without any news a group is looked at this often, in milliseconds. Whatever is due before that asks for it.
 const CALM_MS: u64 = 3_000;
-/// ... and up to so much more often, so that groups that once were looked at together are not for ever.
-const SPREAD_MS: u64 = 600;
+/// ... and in a crowd this often: about as often as INFO says something new of it.
+const CROWD_CALM_MS: u64 = 9_000;
+/// ... and up to a fifth more often, so that groups that once were looked at together are not for ever.
+const SPREAD: u64 = 5;
 /// In a crowd, at times that many have in common.
 const GRID_MS: u64 = 200;
 
@@ -27,10 +29,10 @@ pub(crate) struct Agenda {
 impl Agenda {
     /// The group was looked at: next at `at`, if that is before its turn comes anyway.
     pub(crate) fn looked_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
-        let turn = now.plus(CALM_MS.saturating_sub(spread(name, SPREAD_MS)));
+        let after = |calm_ms: u64| now.plus(calm_ms.saturating_sub(spread(name, calm_ms / SPREAD)));
         let turn = match self.by_name.len() > CROWD {
-            true => MonoTime(turn.0.saturating_sub(turn.0 % GRID_MS)),
-            false => turn,
+            true => MonoTime((after(CROWD_CALM_MS).0 / GRID_MS).saturating_mul(GRID_MS)),
+            false => after(CALM_MS),
         };
         let at = at.map_or(turn, |at| at.min(turn));
         let before = self.by_name.get_mut(name);
@@ -85,7 +87,7 @@ mod tests {
         assert_eq!(agenda.due(MonoTime(7)), std::slice::from_ref(&b));
         agenda.looked_at(&b, None, MonoTime(7));
         let turn = agenda.next().unwrap();
-        let soonest = 6 + CALM_MS - SPREAD_MS;
+        let soonest = 6 + CALM_MS - CALM_MS / SPREAD;
         assert!(
             (MonoTime(soonest)..=MonoTime(7 + CALM_MS)).contains(&turn),
             "{turn:?}"

@@ -172,8 +172,10 @@ impl GroupsCore {
                 Touched::None
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
-            GroupsInput::WentOn(name, address, progress) => {
-                self.take_progress(name, &address, progress, (now, wall))
+            GroupsInput::WentOn(all) => {
+                let take =
+                    |(name, address, progress)| self.take_progress(name, &address, progress, (now, wall));
+                Touched::Some(all.into_iter().filter_map(take).collect())
             }
             GroupsInput::InstanceGone(name, address) => {
                 self.tell(name, |soft| soft.forget_instance(&address))
@@ -243,16 +245,15 @@ impl GroupsCore {
         }
     }
 
+    /// Returns the name, if the group is to be looked at because of it.
     fn take_progress(
         &mut self,
         name: MasterName,
         address: &HostPort,
         progress: Progress,
         (now, wall): (MonoTime, WallTime),
-    ) -> Touched {
-        let Some(soft) = self.groups.get_mut(&name) else {
-            return Touched::None;
-        };
+    ) -> Option<MasterName> {
+        let soft = self.groups.get_mut(&name)?;
         if let Some(facts) = soft.instances.get_mut(address) {
             facts.go_on(progress);
             let is_master = || {
@@ -265,10 +266,7 @@ impl GroupsCore {
                 soft.chronicle.look_for_write(facts, wall);
             }
         }
-        match soft.rests() {
-            true => Touched::None,
-            false => Touched::One(name),
-        }
+        (!soft.rests()).then_some(name)
     }
 
     fn take_state(

@@ -29,8 +29,8 @@ pub enum GroupsInput {
     State(Arc<State>),
     /// Facts of one of this node's monitors.
     Instance(MasterName, Arc<InstanceFacts>),
-    /// ... and all that is new of them, where its instance goes on as it did.
-    WentOn(MasterName, HostPort, Progress),
+    /// ... and all that is new of them, for instances that go on as they did.
+    WentOn(Vec<(MasterName, HostPort, Progress)>),
     /// That monitor ended.
     InstanceGone(MasterName, HostPort),
     /// The master at the address lists these replicas.

@@ -243,8 +243,13 @@ impl MembershipCore {
         let turn = self.hearing.turn.clone();
         let passed_ms = turn.as_ref().map_or(TICK_MS, |(_, at)| now.ms_since(*at));
         let names = u64::try_from(watched.len()).unwrap_or(u64::MAX);
+        // Once all are settled, ticks may be further apart.
+        let longest_ms = match self.raft.state.membership.settled.len() >= watched.len() {
+            true => HELLO_SETTLED_MS / 2,
+            false => HELLO_MS,
+        };
         let share = names
-            .saturating_mul(passed_ms.min(HELLO_MS))
+            .saturating_mul(passed_ms.min(longest_ms))
             .checked_div(self.round_ms());
         let limit =
             usize::try_from(share.unwrap_or(0)).map_or(usize::MAX, |n| n.saturating_add(effects.len()));

@@ -219,7 +219,9 @@ impl MonitorCore {
     }
 
     fn tell(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        let repeat_ms = if self.is_attentive() { 0 } else { self.repeat_ms() };
+        // No routine begins before the details of an INFO are told.
+        let is_due = self.is_attentive() || change == Change::Details && self.has_a_slot();
+        let repeat_ms = if is_due { 0 } else { self.repeat_ms() };
         match self.told.after(change, self.facts.is_well(), repeat_ms, now) {
             Change::None => {}
             Change::Progress if !self.is_attentive() => effects.push(MonitorEffect::WentOn),
@@ -291,7 +293,7 @@ impl MonitorCore {
         let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
         self.assignment = assignment;
         if is_retimed {
-            self.schedule.next_info = self.schedule.next_info.min(now.plus(self.info_period_ms()));
+            self.schedule.next_info = self.schedule.next_info.min(self.retimed_info(now));
         }
         if afresh {
             self.assigned_at = now;
@@ -402,7 +404,7 @@ impl MonitorCore {
             let with_role = self.wants_role(now);
             self.in_flight = Some(now);
             self.pending_since = self.pending_since.or(Some(now));
-            self.schedule.next_probe = self.next_probe(now);
+            self.schedule.next_probe = self.slots().next_probe(now);
             self.unanswered.asked(u32::from(with_role), now);
             effects.push(MonitorEffect::SendProbe {
                 generation: self.generation,
@@ -426,7 +428,7 @@ impl MonitorCore {
         self.period_ms().clamp(50, self.assignment.down_after_ms.max(50))
     }
 
-    fn abandon_after_ms(&self) -> u64 {
+    pub(super) fn abandon_after_ms(&self) -> u64 {
         (self.assignment.down_after_ms / 2)
             .max(20)
             .saturating_add(self.own_delay_ms())

@@ -85,6 +85,34 @@ impl Conditions {
     }
 }
 
+/// The times at which an instance may be probed. A process that is woken for many instances at once has much less to do than one that is
+/// woken for each: so they are times that many have in common.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Slots {
+    period_ms: u64,
+    apart_ms: u64,
+    phase_ms: u64,
+}
+
+impl Slots {
+    /// When to probe after a probe at `now`: never later than the period says.
+    pub(super) fn next_probe(self, now: MonoTime) -> MonoTime {
+        self.until(now.plus(self.period_ms)).max(now.plus(1))
+    }
+
+    /// The last one within so many milliseconds; their end, if there is none.
+    pub(super) fn with_a_probe(self, within_ms: u64, now: MonoTime) -> MonoTime {
+        let at = now.plus(within_ms);
+        Some(self.until(at)).filter(|slot| *slot > now).unwrap_or(at)
+    }
+
+    /// The last one up to `at`.
+    fn until(self, at: MonoTime) -> MonoTime {
+        let beyond = at.0.saturating_sub(self.phase_ms).checked_rem(self.apart_ms);
+        MonoTime(at.0.saturating_sub(beyond.unwrap_or(0)))
+    }
+}
+
 impl MonitorCore {
     pub(super) fn conditions(&self) -> &Conditions {
         &self.assignment.conditions
@@ -128,39 +156,52 @@ impl MonitorCore {
         self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
     }
 
-    /// When to probe after a probe at `now`. A process that is woken for many instances at once has much less to do than one
-    /// that is woken for each: so probes are sent at times that many have in common, and never later than the period says.
-    pub(super) fn next_probe(&self, now: MonoTime) -> MonoTime {
-        self.slot_until(now.plus(self.period_ms())).max(now.plus(1))
-    }
-
     /// When to ask for INFO after it was asked for at `now`.
     pub(super) fn next_info(&self, now: MonoTime) -> MonoTime {
-        let at = now.plus(self.info_period_ms());
-        let with_a_probe = Some(self.slot_until(at)).filter(|slot| self.has_a_slot() && *slot > now);
-        with_a_probe.unwrap_or(at)
+        self.info_within(self.info_period_ms(), now)
     }
 
-    fn has_a_slot(&self) -> bool {
+    /// When to ask for it at the latest after the periods have changed. That happens to all at once, and would have them asked at once
+    /// from then on.
+    pub(super) fn retimed_info(&self, now: MonoTime) -> MonoTime {
+        let period_ms = self.info_period_ms();
+        let tenths = u64::from((self.assignment.number / TOGETHER).wrapping_mul(3) % 8);
+        let sooner_ms = (period_ms / 10).saturating_mul(tenths);
+        let sooner_ms = if self.has_a_slot() { sooner_ms } else { 0 };
+        self.info_within(period_ms.saturating_sub(sooner_ms), now)
+    }
+
+    fn info_within(&self, ms: u64, now: MonoTime) -> MonoTime {
+        match self.has_a_slot() {
+            true => self.slots().with_a_probe(ms, now),
+            false => now.plus(ms),
+        }
+    }
+
+    /// The period of INFO, if it is asked for with all sections each time, and nothing hurries it.
+    pub(super) fn usual_info_ms(&self) -> Option<u64> {
+        let usual_ms = self.conditions().periods.info_ms;
+        (!self.conditions().is_sparing && self.info_period_ms() == usual_ms).then_some(usual_ms)
+    }
+
+    pub(super) fn has_a_slot(&self) -> bool {
         self.conditions().is_crowded && !self.is_attentive()
     }
 
-    /// The last time up to `at` at which this instance may be probed.
-    fn slot_until(&self, at: MonoTime) -> MonoTime {
-        let period = self.period_ms();
+    pub(super) fn slots(&self) -> Slots {
+        let period_ms = self.period_ms();
         let grid = match self.conditions().is_sparing {
-            true => (period / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
-            false => (period / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
+            true => (period_ms / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
+            false => (period_ms / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
         };
-        let slots = period
-            .checked_div(grid)
-            .filter(|_| self.has_a_slot())
-            .unwrap_or(1)
-            .max(1);
-        let slot = u64::from(self.assignment.number / TOGETHER).checked_rem(slots);
-        let phase = slot.unwrap_or(0).saturating_mul(grid);
-        let beyond = at.0.saturating_sub(phase).checked_rem(slots.saturating_mul(grid));
-        MonoTime(at.0.saturating_sub(beyond.unwrap_or(0)))
+        let count = period_ms.checked_div(grid).filter(|_| self.has_a_slot());
+        let count = count.unwrap_or(1).max(1);
+        let slot = u64::from(self.assignment.number / TOGETHER).checked_rem(count);
+        Slots {
+            period_ms,
+            apart_ms: count.saturating_mul(grid),
+            phase_ms: slot.unwrap_or(0).saturating_mul(grid),
+        }
     }
 
     /// Whether time alone asks for all sections of INFO.

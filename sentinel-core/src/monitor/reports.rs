@@ -25,26 +25,34 @@ impl MonitorCore {
         }
     }
 
-    /// The offset in a ROLE that says what the last one said, of a server of the group that is in its place. Host names that the log
-    /// does not have are never the same: they are looked up again when they are reported.
+    /// The offset in a ROLE that says what the last one said, of a server of the group that is in its place.
     fn offset_if_the_same(&self, role: &RoleReport) -> Option<u64> {
-        let last = self.facts.report.as_ref()?;
+        let last = self.report_in_place()?;
         let (is_same, offset) = match role {
             RoleReport::Master { offset, replicas } => {
                 let is_listed = |replica| replicas.iter().any(|(address, _)| address == replica);
                 let same = replicas.len() == self.listed_raw.len() && self.listed_raw.iter().all(is_listed);
-                let was_told = self.listed.is_some() || replicas.is_empty();
-                (last.role == ReportedRole::Master && same && was_told, offset)
+                (last.role == ReportedRole::Master && same, offset)
             }
             RoleReport::Replica { master, link, offset } => {
-                let streams = *link == ReplicaLink::Connected && last.link == ReplicationLink::Up;
+                let streams = *link == ReplicaLink::Connected && last.role == ReportedRole::Replica;
                 (streams && self.followed_raw.as_ref() == Some(master), offset)
             }
             RoleReport::Sentinel { .. } => return None,
         };
+        u64::try_from(*offset).ok().filter(|_| is_same)
+    }
+
+    /// The last report, if nothing follows from hearing it again. Host names that the log does not have are never the same: they are
+    /// looked up again when they are reported.
+    pub(super) fn report_in_place(&self) -> Option<&Report> {
+        let last = self.facts.report.as_ref()?;
+        let is_at_rest = match last.role {
+            ReportedRole::Master => self.listed.is_some() || self.listed_raw.is_empty(),
+            ReportedRole::Replica => last.link == ReplicationLink::Up,
+        };
         let is_in_place = self.facts.kinship == Kinship::Ours && last.role == self.assignment.role;
-        let goes_on = is_same && is_in_place && !self.reports_a_host;
-        u64::try_from(*offset).ok().filter(|_| goes_on)
+        (is_at_rest && is_in_place && !self.reports_a_host).then_some(last)
     }
 
     /// What came with a probe.
@@ -58,12 +66,10 @@ impl MonitorCore {
         match answer {
             RoleAnswer::Role(role) if may_be_news => self.role_seen(role, now, effects),
             RoleAnswer::Role(role) => {
-                let offset = self.offset_if_the_same(&role);
-                if let Some((report, offset)) = self.facts.report.as_mut().zip(offset) {
-                    if report.link == ReplicationLink::Up && offset > report.offset {
-                        report.received_after = Some(report.at);
-                    }
-                    (report.offset, report.offset_at, report.at) = (offset, now, now);
+                if let Some(offset) = self.offset_if_the_same(&role) {
+                    let mut progress = self.facts.progress();
+                    progress.reported(offset, matches!(role, RoleReport::Replica { .. }), now);
+                    self.facts.go_on(progress);
                 }
             }
             RoleAnswer::Refused => self.role_refused = true,

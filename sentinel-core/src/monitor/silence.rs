@@ -6,7 +6,7 @@ use super::core::{Link, MonitorCore};
 use crate::time::MonoTime;
 
 /// Being woken this much later than asked means that this process did not run, or has more to do than it can.
-const STALL_MS: u64 = 50;
+pub(super) const STALL_MS: u64 = 50;
 /// A probe and its answer pass the queues of this process (link, socket, mailbox) this many times, a timer once.
 const PASSES: u64 = 4;
 

@@ -140,6 +140,7 @@ mod tests {
 
     fn monitor(own: &str, role: ReportedRole, spellings: &[&str]) -> MonitorCore {
         let assignment = Assignment {
+            is_settled: true,
             master: MasterName::new("m").unwrap(),
             number: 0,
             master_address: at(spellings[0]),

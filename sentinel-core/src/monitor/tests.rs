@@ -49,6 +49,7 @@ fn assignment(down_after_ms: u64) -> Assignment {
         reboot_down_after_ms: 0,
         group: Arc::new([6379, 6380].map(at).into()),
         lineage: Arc::default(),
+        is_settled: true,
         attention: Attention::Calm,
         conditions: Conditions::default(),
     }
@@ -627,6 +628,8 @@ mod lag;
 mod links;
 #[path = "restart_tests.rs"]
 mod restarts;
+#[path = "routine_tests.rs"]
+mod routines;
 #[path = "told_tests.rs"]
 mod told;
 
@@ -680,9 +683,13 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
         assignment.conditions.is_crowded = true;
         let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
         core.role_refused = true;
-        let first = core.next_probe(START);
+        let first = core.slots().next_probe(START);
         assert!(first.ms_since(START) <= 400 && first.0 % 50 == 0, "{first:?}");
-        assert_eq!(core.next_probe(first.plus(3)), first.plus(400), "woken late");
+        assert_eq!(
+            core.slots().next_probe(first.plus(3)),
+            first.plus(400),
+            "woken late"
+        );
         assert_eq!(core.next_info(first.plus(3)), first.plus(800));
         first_slots.insert(first);
     }

@@ -27,7 +27,7 @@ impl Change {
 }
 
 /// See the module's description.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Told {
     at: MonoTime,
     /// The greatest since then.
@@ -44,6 +44,11 @@ impl Told {
             untold: Change::None,
             repeats_itself: false,
         }
+    }
+
+    /// Nothing but progress is left to be told.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.repeats_itself && self.untold <= Change::Progress
     }
 
     /// Takes in what a step changed. Returns how much is to be told now, which then counts as told: of an instance that is well and goes

@@ -64,6 +64,8 @@ pub struct Assignment {
     pub group: Arc<BTreeSet<HostPort>>,
     /// How its servers are told from foreign ones.
     pub lineage: Arc<Lineage>,
+    /// The name is settled: nobody waits for the next hello about it.
+    pub is_settled: bool,
     /// How closely to look.
     pub attention: Attention,
     /// How this node is.
@@ -245,6 +247,17 @@ pub enum MonitorEffect {
     ReplicasListed(Listing),
     /// Look up this host name, or again when that was long ago: the instance reported it.
     LookUp(String),
+}
+
+impl MonitorEffect {
+    /// Whether it is something to be done with the probe link.
+    #[must_use]
+    pub fn needs_link(&self) -> bool {
+        matches!(
+            self,
+            Self::Connect { .. } | Self::Disconnect | Self::SendProbe { .. } | Self::SendInfo { .. }
+        )
+    }
 }
 
 /// When something is next due.

@@ -1,4 +1,5 @@
-//! Shell of [`MonitorCore`]: one per Redis instance. It polls the connection of its probe itself.
+//! Shell of [`MonitorCore`]: one per Redis instance. It polls the connection of its probe itself, or leaves that to the round
+//! ([`super::round`]) for as long as its core has a routine.
 //!
 //! Mailbox 256; commands await delivery, so nothing is lost. Reports to the quorum actor are coalesced:
 //! when one of them is full, the newest facts are sent again a moment later.
@@ -13,10 +14,12 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::Reconf;
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
+use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput, Routine};
+use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
 use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Stop, ToQuorum};
+use super::round::{Errand, Seat};
 use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::names::Resolver;
@@ -55,6 +58,7 @@ pub struct Monitor {
     ports: Arc<MonitorPorts>,
     cell: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
+    seat: Seat,
     flag: Option<Reconf>,
     listed: Option<Box<Listing>>,
     unsent: bool,
@@ -67,12 +71,13 @@ pub struct Monitor {
 impl Monitor {
     /// A monitor over these links, publishing in `cell`.
     #[must_use]
-    pub fn new(
+    pub(super) fn new(
         core: MonitorCore,
         clock: SharedClock,
         (link, probe): (LinkHandle, Probe),
         ports: Arc<MonitorPorts>,
         cell: Arc<ArcSwap<InstanceView>>,
+        seat: Seat,
     ) -> Self {
         let timer = Timer::new(&clock);
         let last_answer = Arc::clone(&cell.load().last_answer);
@@ -84,6 +89,7 @@ impl Monitor {
             ports,
             cell,
             timer,
+            seat,
             flag: None,
             listed: None,
             unsent: true,
@@ -95,6 +101,12 @@ impl Monitor {
 
     fn input(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
         let now = self.clock.mono();
+        let effects = self.step(input, now);
+        self.conclude(effects, ctx);
+        self.arm(now);
+    }
+
+    fn step(&mut self, input: MonitorInput, now: MonoTime) -> Vec<MonitorEffect> {
         // Not kept: most steps have none, and there are as many monitors as instances.
         let mut effects = Vec::new();
         // Told with the next input: at a start thousands of names change, one by one, for thousands of monitors.
@@ -105,18 +117,79 @@ impl Monitor {
         // What a healthy instance answers to a probe is no news, or the core says so.
         self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
         self.core.step(now, input, &mut effects);
+        effects
+    }
+
+    fn conclude(&mut self, effects: Vec<MonitorEffect>, ctx: &mut Context<Self>) {
         for effect in effects {
             self.run(effect, ctx);
         }
         self.report();
         self.show();
+    }
+
+    fn arm(&mut self, now: MonoTime) {
         let resend = self.unsent.then(|| now.plus(RESEND_MS));
         let next = [self.core.next_wake(), resend].into_iter().flatten().min();
         self.timer.set(now, next);
     }
 
+    fn routine(&self) -> Option<Routine> {
+        self.core.routine().filter(|_| !self.unsent)
+    }
+
+    /// Leaves its routine to the round, if it has one.
+    fn lend(&mut self, task: &TaskContext<'_>) {
+        let routine = self.probe.can_lend().then(|| self.routine()).flatten();
+        let Some(routine) = routine.filter(|_| self.seat.is_served()) else {
+            return;
+        };
+        let Some(connection) = self.probe.lend() else {
+            return task.waker().wake_by_ref();
+        };
+        self.timer.set(self.clock.mono(), None);
+        self.seat.leave(Errand {
+            routine,
+            connection,
+            master: self.core.assignment().master.clone(),
+            address: self.core.facts().address.clone(),
+            last_answer: Arc::clone(&self.last_answer),
+            names: Arc::clone(self.core.names()),
+            monitor: task.waker().clone(),
+            info: None,
+            is_over: false,
+        });
+    }
+
+    /// Takes the errand back, if there is one. Neither the core nor the probe is used before this.
+    fn recall(&mut self, ctx: &mut Context<Self>) {
+        if let Some(mut errand) = self.seat.take() {
+            errand.is_over = true;
+            self.go_on_from(errand, ctx);
+        }
+    }
+
+    /// Takes in what became of an errand. One that was only stopped for its INFO is left again, unless that said something new.
+    fn go_on_from(&mut self, mut errand: Errand, ctx: &mut Context<Self>) {
+        let now = self.clock.mono();
+        self.core.resume(&errand.routine);
+        let info = errand.info.take().map(|info| self.probe.take_info(info));
+        let mut effects = info.map(|info| self.step(info, now)).unwrap_or_default();
+        if !errand.is_over && !effects.iter().any(MonitorEffect::needs_link) {
+            self.conclude(std::mem::take(&mut effects), ctx);
+            if let Some(routine) = self.routine() {
+                return self.seat.put_back(Errand { routine, ..errand });
+            }
+        }
+        self.seat.release(&errand.connection);
+        self.probe.take_back(errand.connection);
+        self.conclude(effects, ctx);
+        self.arm(now);
+    }
+
     /// From a future that is polled after the probe: with a new one all are polled again, and what is asked for now is sent.
     fn input_after(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
+        self.recall(ctx);
         self.input(input, ctx);
         ctx.spawn(std::future::ready(()).into_actor(self));
     }
@@ -203,7 +276,11 @@ impl Monitor {
     /// What did not fit is told with all facts.
     fn report_progress(&mut self) {
         let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
-        let news = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
+        let news = ToQuorum(GroupsInput::WentOn(vec![(
+            name,
+            facts.address.clone(),
+            facts.progress(),
+        )]));
         self.unsent = self.unsent || self.ports.quorum_actor.try_send(news).is_err();
     }
 
@@ -259,12 +336,19 @@ impl ActorFuture<Monitor> for Listening {
         ctx: &mut Context<Monitor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
+        if let Some(errand) = actor.seat.take_if_stopped() {
+            actor.go_on_from(errand, ctx);
+        }
+        if actor.seat.is_busy() {
+            return Poll::Pending;
+        }
         if actor.timer.has_rung(task) {
             actor.wake(ctx);
         }
         while let Poll::Ready(input) = actor.probe.poll(task) {
             actor.input(input, ctx);
         }
+        actor.lend(task);
         Poll::Pending
     }
 }
@@ -283,6 +367,7 @@ impl Handler<Observed> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: Observed, ctx: &mut Context<Self>) {
+        self.recall(ctx);
         self.input(message.0, ctx);
     }
 }
@@ -291,6 +376,7 @@ impl Handler<Assign> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: Assign, ctx: &mut Context<Self>) {
+        self.recall(ctx);
         if self.link.change_settings(message.settings) {
             self.probe.request(ProbeRequest::Disconnect);
             let (generation, failure) = (self.core.generation(), LinkFailure::Closed);
@@ -307,6 +393,7 @@ impl Handler<Hush> for Monitor {
     type Result = ();
 
     fn handle(&mut self, Hush(time): Hush, ctx: &mut Context<Self>) {
+        self.recall(ctx);
         ctx.wait(tokio::time::sleep(time).into_actor(self));
     }
 }
@@ -314,15 +401,19 @@ impl Handler<Hush> for Monitor {
 impl Handler<SayHello> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, message: SayHello, _: &mut Context<Self>) {
-        self.probe.request(ProbeRequest::Publish(message.0));
+    fn handle(&mut self, message: SayHello, ctx: &mut Context<Self>) {
+        if !self.seat.publish(&message.0) {
+            self.recall(ctx);
+            self.probe.request(ProbeRequest::Publish(message.0));
+        }
     }
 }
 
 impl Handler<ShowFlag> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, message: ShowFlag, _: &mut Context<Self>) {
+    fn handle(&mut self, message: ShowFlag, ctx: &mut Context<Self>) {
+        self.recall(ctx);
         self.flag = message.0;
         self.unshown = true;
         self.show();

@@ -28,6 +28,7 @@ use super::messages::{
     Assign, Hush, LinkChanged, Observed, SayHello, ShowFlag, StateApplied, Stop, ToQuorum, ToSupervisor,
 };
 use super::monitor::{Monitor, MonitorPorts, instance_view};
+use super::round::Round;
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::read::counted::Mailbox;
@@ -94,6 +95,7 @@ pub struct Supervisor {
     listeners: BTreeMap<MasterName, HelloLink>,
     /// This actor, for its links; there once it has started.
     me: Option<Recipient<ToSupervisor>>,
+    round: Round,
 }
 
 impl Supervisor {
@@ -101,6 +103,7 @@ impl Supervisor {
     #[must_use]
     pub fn new(parts: SupervisorParts) -> Self {
         Self {
+            round: Round::new(&parts.clock, &parts.ports, &parts.view),
             parts,
             state: Arc::default(),
             children: BTreeMap::new(),
@@ -126,6 +129,14 @@ impl Supervisor {
         let mut topology = false;
         for group in &changed {
             self.hush(group, &before);
+            topology |= self.reconcile(group);
+        }
+        let (was, is) = (&before.membership.settled, &state.membership.settled);
+        for group in is
+            .difference(was)
+            .chain(was.difference(is))
+            .filter_map(|name| state.groups.get(name))
+        {
             topology |= self.reconcile(group);
         }
         let added = changed
@@ -365,6 +376,7 @@ impl Supervisor {
             reboot_down_after_ms: group.options.master_reboot_down_after_ms,
             group: Arc::clone(members),
             lineage: Arc::clone(&group.lineage),
+            is_settled: self.state.membership.settled.contains(&group.name),
             attention: self.attention.get(&group.name).copied().unwrap_or_default(),
             conditions: self.conditions,
         }
@@ -405,7 +417,14 @@ impl Supervisor {
             if links.try_send(change).is_err() {
                 Mailbox::Quorum.was_full();
             }
-            Monitor::new(core, clock, (link, probe), ports, Arc::clone(&cell))
+            Monitor::new(
+                core,
+                clock,
+                (link, probe),
+                ports,
+                Arc::clone(&cell),
+                self.round.seat(),
+            )
         });
         // actix runs the closure before `create` returns.
         let Some(link) = started else {

@@ -98,6 +98,12 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
         page::seconds(get(&context.view.lag_ms)),
     );
     page.single(
+        "servers_in_routine",
+        "gauge",
+        "Servers that are well, and are probed in one loop: with more than 32 masters that is cheaper.",
+        get(&context.view.routines),
+    );
+    page.single(
         "applied_index",
         "gauge",
         "Last applied log entry.",

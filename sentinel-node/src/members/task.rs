@@ -9,7 +9,8 @@ use std::time::Duration;
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
 use sentinel_core::membership::{
-    ConfigChange, Effect, FoundedBy, Input, LOOKS_MS, MembershipCore, Own, TICK_MS, Topic,
+    ConfigChange, Effect, FoundedBy, HELLO_SETTLED_MS, Input, LOOKS_MS, MembershipCore, Own, Published,
+    TICK_MS, Topic,
 };
 use sentinel_core::names::Names;
 use sentinel_core::replicated::founding::{founded, refounded};
@@ -47,6 +48,8 @@ const LOOK_SHARE: u64 = 20;
 const LONGEST_REST_MS: u64 = 1_000;
 /// ... and within this while a name waits to be settled: the quiet that it waits for counts only between looks.
 const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
+/// While nothing happens to the members of a group that acts on all names, a tick has nothing to do but hellos.
+const LONGEST_QUIET_REST_MS: u64 = HELLO_SETTLED_MS / 2;
 /// Own addresses that are remembered.
 const MAX_ADDRESSES: usize = 64;
 
@@ -137,6 +140,8 @@ struct Task {
     roll: Arc<Roll>,
     /// Until when what is applied waits.
     rests_until: MonoTime,
+    /// Something happened since the last tick, beyond hellos of the own group and entries about masters.
+    is_stirred: bool,
     /// Reasons that were logged, and when; and since when each holds.
     said: BTreeMap<Option<MasterName>, (String, u64, bool)>,
 }
@@ -164,6 +169,7 @@ impl Task {
             names: Arc::default(),
             roll: Arc::default(),
             rests_until: MonoTime::default(),
+            is_stirred: true,
             said: BTreeMap::new(),
             parts,
         }
@@ -173,7 +179,12 @@ impl Task {
         let mut status = self.parts.raft.watch();
         let mut tick = tokio::time::interval(Duration::from_millis(TICK_MS));
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // When the next tick would be due, were it not quiet.
+        let mut put_off: Option<MonoTime> = None;
         loop {
+            if let Some(due) = put_off.take_if(|_| self.is_stirred) {
+                tick.reset_after(Duration::from_millis(due.ms_since(self.parts.clock.mono())));
+            }
             let rest_ms = self.rests_until.ms_since(self.parts.clock.mono());
             let changed = async {
                 if rest_ms > 0 {
@@ -200,10 +211,12 @@ impl Task {
                 _ = tick.tick() => {
                     let began = self.parts.clock.mono();
                     self.on_tick();
-                    let took_ms = self.parts.clock.mono().ms_since(began);
+                    let ended = self.parts.clock.mono();
                     let state = &self.core.raft().state;
                     let names = (state.groups.len(), state.membership.settled.len());
-                    tick.reset_after(Duration::from_millis(rest_between_ticks_ms(names, took_ms)));
+                    let rest_ms = rest_between_ticks_ms(names, ended.ms_since(began));
+                    put_off = Some(ended.plus(rest_ms));
+                    tick.reset_after(Duration::from_millis(rest_ms.max(self.quiet_rest_ms())));
                 }
             }
             if received.overflowed.swap(false, Ordering::AcqRel) {
@@ -214,7 +227,26 @@ impl Task {
         }
     }
 
+    /// How long the next tick may wait if nothing happens; 0 = something has since the last one, or may by time alone.
+    fn quiet_rest_ms(&mut self) -> u64 {
+        let raft = self.core.raft();
+        let names = raft.state.groups.len();
+        let acts = raft.raft_leader.is_some() && raft.state.membership.settled.len() >= names;
+        let is_whole = raft.config.learners.is_empty() && self.core.reasons().next().is_none();
+        match !std::mem::take(&mut self.is_stirred) && acts && is_whole {
+            true => u64::try_from(names).map_or(0, |n| n.saturating_mul(5).min(LONGEST_QUIET_REST_MS)),
+            false => 0,
+        }
+    }
+
     fn on_news(&mut self, news: News) {
+        self.is_stirred |= match &news {
+            News::Input(input) => match input.as_ref() {
+                Input::Heard(_, hello) => hello.gid != self.core.raft().gid,
+                input => !matches!(input, Input::Published(_, Published::Sent)),
+            },
+            News::DialedAs(..) | News::Myself(_) | News::Local(_) | News::Ask(_) => true,
+        };
         match news {
             News::Input(input) => {
                 if matches!(*input, Input::Changed(_)) {
@@ -273,6 +305,7 @@ impl Task {
             // The end of the exchange is news again.
             return;
         };
+        self.is_stirred |= facts::outline(&raft) != facts::outline(self.core.raft());
         self.step(Input::Raft(Box::new(raft)));
         self.keep_own_settings();
         let roll = roll::roll(&self.core, self.parts.clock.mono());

@@ -76,6 +76,8 @@ pub struct NodeView {
     pub is_overloaded: AtomicBool,
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
+    /// Servers that are probed in the one loop for those that are well.
+    pub routines: AtomicU64,
     /// Times that SENTINEL DEBUG changes.
     pub tuning: Arc<Tuning>,
     /// Host names.
@@ -104,6 +106,7 @@ impl NodeView {
             total_tilt: AtomicU64::new(0),
             is_overloaded: AtomicBool::new(false),
             lag_ms: AtomicU64::new(0),
+            routines: AtomicU64::new(0),
             tuning: Arc::default(),
             names: Resolver::default(),
         }

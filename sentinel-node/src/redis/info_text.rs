@@ -3,7 +3,6 @@
 //! Its 5 KB would be a third of all that is kept of a server, and most of them are the same everywhere. So it is packed, with the first
 //! one that this process saw as the dictionary.
 
-use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use lz4_flex::block::{compress_prepend_size_with_dict, decompress_size_prepended_with_dict};
@@ -25,11 +24,19 @@ impl InfoText {
     /// Packs what a server said.
     #[must_use]
     pub fn new(text: &[u8]) -> Self {
+        Self::with_report(text).0
+    }
+
+    /// The same, and what it says.
+    #[must_use]
+    pub fn with_report(text: &[u8]) -> (Self, Box<InstanceReport>) {
+        let report = Box::new(InstanceReport::parse(text));
         let dictionary = DICTIONARY.get_or_init(|| text.get(..DICTIONARY_BYTES).unwrap_or(text).to_vec());
-        Self {
+        let packed = Self {
             packed: compress_prepend_size_with_dict(text, dictionary).into(),
-            has_no_replicas: text_of(text).contains("connected_slaves:0"),
-        }
+            has_no_replicas: report.connected_replicas == Some(0),
+        };
+        (packed, report)
     }
 
     /// Whether it said so. Asked with each hello, for which nothing is unpacked.
@@ -53,11 +60,6 @@ impl InfoText {
     pub fn report(&self) -> InstanceReport {
         InstanceReport::parse(self.bytes())
     }
-}
-
-/// The strict way is several times as fast, and mostly enough.
-fn text_of(bytes: &[u8]) -> Cow<'_, str> {
-    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 #[cfg(test)]

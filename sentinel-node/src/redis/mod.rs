@@ -16,6 +16,7 @@ pub mod hello;
 pub mod hello_link;
 pub mod hosts;
 pub mod info_text;
+pub mod lent;
 pub mod link;
 mod look;
 mod operate;

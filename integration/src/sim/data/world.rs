@@ -503,7 +503,7 @@ impl World {
         }
         if let Some(progress) = self.watch_mut(node, server).map(|w| w.core.facts().progress()) {
             let address = self.servers.list[server].address.clone();
-            let input = GroupsInput::WentOn(self.master.clone(), address, progress);
+            let input = GroupsInput::WentOn(vec![(self.master.clone(), address, progress)]);
             self.inbox.push_back((node, Inbound::Groups(input)));
         }
     }
@@ -609,6 +609,7 @@ impl World {
                 reboot_down_after_ms: group.options.master_reboot_down_after_ms,
                 group: Arc::clone(&members),
                 lineage: Arc::clone(&group.lineage),
+                is_settled: true,
                 attention: memory.attention,
                 conditions: Conditions {
                     in_tilt: memory.in_tilt,

@@ -1,0 +1,179 @@
+//! The connection of a probe while a routine ([`sentinel_core::monitor::Routine`]) has it: written to and read when that says so, without
+//! the runtime. It understands the expected answer, and hellos. Whatever else it reads, or cannot write, goes back to the probe with it.
+
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use sentinel_proto::hello::HELLO_CHANNEL;
+use sentinel_proto::info::InstanceReport;
+use sentinel_proto::resp::encode_command;
+use sentinel_proto::role_gist::RoleGist;
+
+use super::dialogue::{PONG, READ, split_hello};
+use super::hello::{HelloPort, PublishResult};
+use super::info_text::InfoText;
+use super::link::LinkSettings;
+
+/// An INFO with all sections.
+pub type Info = (InfoText, Box<InstanceReport>);
+
+/// What was asked for behind a PING.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Behind {
+    pub(super) role: bool,
+    pub(super) info: bool,
+}
+
+/// See the module's description.
+pub struct Lent {
+    pub(super) socket: TcpStream,
+    pub(super) generation: u64,
+    pub(super) settings: Arc<LinkSettings>,
+    pub(super) hellos: Arc<HelloPort>,
+    /// A PUBLISH without an answer. It comes before that of the probe.
+    pub(super) publishes: bool,
+    /// A probe without an answer.
+    pub(super) asked: Option<Behind>,
+    pub(super) unsent: Box<[u8]>,
+    pub(super) unread: Box<[u8]>,
+}
+
+/// What a look for an answer finds.
+#[derive(Debug)]
+pub enum Found {
+    /// None yet.
+    Nothing,
+    /// The expected one, with the offset of its ROLE, and its INFO.
+    Expected(Option<u64>, Option<Info>),
+    /// Something that is for the probe to read, or the end of the connection.
+    Other,
+}
+
+impl Lent {
+    /// The socket, to be told when it is closed.
+    #[must_use]
+    pub fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
+    /// Sends a probe. `false` = not all of it: the rest is for the probe to send, or to fail at.
+    pub fn ask(&mut self, role: bool, info: bool) -> bool {
+        self.asked = Some(Behind { role, info });
+        self.send(match (role, info) {
+            (false, false) => b"*1\r\n$4\r\nPING\r\n",
+            (true, false) => b"*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nROLE\r\n",
+            (false, true) => b"*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nINFO\r\n",
+            (true, true) => b"*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nROLE\r\n*1\r\n$4\r\nINFO\r\n",
+        })
+    }
+
+    /// Sends a hello, whose answer is read with that of the next probe. `false` = it is for the probe to do, or to finish: that takes
+    /// no second one meanwhile.
+    pub fn publish(&mut self, text: &str) -> bool {
+        if self.asked.is_some() || self.publishes {
+            return false;
+        }
+        let mut request = BytesMut::new();
+        encode_command(&["PUBLISH", HELLO_CHANNEL, text], &mut request);
+        self.publishes = true;
+        self.send(&request)
+    }
+
+    fn send(&mut self, request: &[u8]) -> bool {
+        let sent = self.socket.write(request).unwrap_or(0);
+        self.unsent = request.get(sent..).unwrap_or_default().into();
+        self.unsent.is_empty()
+    }
+
+    /// Looks for the answer; `role`: what ROLE is expected to say, if it was asked for.
+    pub fn look(&mut self, role: Option<RoleGist>) -> Found {
+        READ.with_borrow_mut(|room| match self.socket.read(room) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Found::Nothing,
+            // The probe finds it closed, too.
+            Ok(0) | Err(_) => Found::Other,
+            Ok(length) => self.take(room.get(..length).unwrap_or_default(), role),
+        })
+    }
+
+    fn take(&mut self, read: &[u8], role: Option<RoleGist>) -> Found {
+        let mut read = self.hear(read);
+        if let Some((_, rest)) = split_number(b":", read).filter(|_| self.publishes) {
+            self.publishes = false;
+            self.hellos
+                .published(&self.settings.address, PublishResult::Published);
+            read = self.hear(rest);
+        }
+        if read.is_empty() {
+            return Found::Nothing;
+        }
+        let Some(answer) = self.expected(read, role) else {
+            self.unread = read.into();
+            return Found::Other;
+        };
+        self.hear(answer.hellos);
+        self.asked = None;
+        Found::Expected(answer.offset, answer.info.map(InfoText::with_report))
+    }
+
+    /// `None` = it is another answer, or not all of it.
+    fn expected<'a>(&self, read: &'a [u8], role: Option<RoleGist>) -> Option<Answer<'a>> {
+        let mut rest = read.strip_prefix(PONG).filter(|_| !self.publishes)?;
+        let (mut offset, mut info) = (None, None);
+        if let Some(expected) = role {
+            let (_, said, after) = RoleGist::read(rest).filter(|(gist, ..)| *gist == expected)?;
+            (offset, rest) = (Some(said), after);
+        }
+        if self.asked?.info {
+            let (text, after) = split_text(rest)?;
+            (info, rest) = (Some(text), after);
+        }
+        let hellos = rest;
+        while !rest.is_empty() {
+            rest = split_hello(rest)?.1;
+        }
+        Some(Answer { offset, info, hellos })
+    }
+
+    /// Passes on the hellos that `read` begins with, and returns the rest.
+    fn hear<'a>(&self, mut read: &'a [u8]) -> &'a [u8] {
+        while let Some((text, rest)) = split_hello(read) {
+            self.hellos.heard(&self.settings.address, text.to_owned());
+            read = rest;
+        }
+        read
+    }
+}
+
+struct Answer<'a> {
+    offset: Option<u64>,
+    info: Option<&'a [u8]>,
+    /// All that follows it.
+    hellos: &'a [u8],
+}
+
+/// The number on the first line, if that is of this kind, and what follows the line.
+fn split_number<'a>(kind: &[u8], bytes: &'a [u8]) -> Option<(usize, &'a [u8])> {
+    let line = bytes.strip_prefix(kind)?;
+    let (digits, rest) = line.split_at_checked(line.iter().position(|byte| !byte.is_ascii_digit())?)?;
+    Some((
+        std::str::from_utf8(digits).ok()?.parse().ok()?,
+        rest.strip_prefix(b"\r\n")?,
+    ))
+}
+
+/// The text that `bytes` begin with, as RESP2 or RESP3 has it, and what follows.
+fn split_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (kind, format): (&[u8], &[u8]) = match bytes.first()? {
+        b'=' => (b"=", b"txt:"),
+        _ => (b"$", b""),
+    };
+    let (length, rest) = split_number(kind, bytes)?;
+    let (text, rest) = rest.split_at_checked(length)?;
+    Some((text.strip_prefix(format)?, rest.strip_prefix(b"\r\n")?))
+}
+
+#[cfg(test)]
+#[path = "lent_tests.rs"]
+mod tests;
