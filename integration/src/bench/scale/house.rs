@@ -11,6 +11,7 @@ use super::fleet::PORT;
 use super::models::Models;
 use crate::bench::queries::cpu_ns;
 use crate::harness::events::Events;
+use crate::harness::http::get;
 use crate::harness::process::tail;
 use crate::harness::sentinel::{Program, Sentinel};
 use crate::harness::wait::wait_for_every;
@@ -118,6 +119,8 @@ impl House {
                 writeln!(text, "admin-port {}", node.admin_port())?;
             } else {
                 text.push_str("bind 127.0.0.1\nprotected-mode no\n");
+                // It reads nothing from a descriptor above `maxclients`, and calls that server down.
+                writeln!(text, "maxclients {}", (self.groups * 7).max(10_000))?;
             }
             let is_known = watched.is_known && !self.is_ours;
             if is_known {
@@ -154,6 +157,25 @@ impl House {
             self.nodes.iter().try_for_each(|node| self.is_whole(node))
         })?;
         wait_for_every(LOOK, "all groups may be acted on", patience, || self.may_act())
+    }
+
+    /// Waits until none of ours is overloaded: one that is asks less, and would seem cheaper than it is.
+    pub(super) fn wait_unhurried(&self, patience: Duration) -> Result<()> {
+        let is_unhurried = |node: &Sentinel| {
+            let (_, metrics) = get(node.admin_port(), "/metrics")?;
+            ensure!(
+                metrics.contains("\nsentinel_overloaded 0"),
+                "node {}",
+                node.index()
+            );
+            Ok(())
+        };
+        wait_for_every(8 * LOOK, "no sentinel is overloaded", patience, || {
+            self.nodes
+                .iter()
+                .filter(|_| self.is_ours)
+                .try_for_each(is_unhurried)
+        })
     }
 
     fn is_whole(&self, node: &Sentinel) -> Result<()> {

@@ -125,7 +125,8 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
     let ready_s = ms_since(started) / 1_000.0;
     eprintln!("  ready after {ready_s:.1} s");
     // What a start leaves to be done is not rest.
-    pause(plan.rest.min(Duration::from_secs(3)));
+    house.wait_unhurried(plan.patience)?;
+    pause(plan.rest.min(Duration::from_secs(10)));
     let rest = rest(house, models, plan)?;
     let mut deaths = BTreeMap::new();
     let tenth = (plan.masters / 10).max(1);
