@@ -173,9 +173,12 @@ impl GroupsCore {
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
             GroupsInput::WentOn(all) => {
-                let take =
-                    |(name, address, progress)| self.take_progress(name, &address, progress, (now, wall));
-                Touched::Some(all.into_iter().filter_map(take).collect())
+                let groups = all.chunk_by(|one, next| one.0 == next.0);
+                Touched::Some(
+                    groups
+                        .filter_map(|of| self.take_progress(of, (now, wall)))
+                        .collect(),
+                )
             }
             GroupsInput::InstanceGone(name, address) => {
                 self.tell(name, |soft| soft.forget_instance(&address))
@@ -245,28 +248,25 @@ impl GroupsCore {
         }
     }
 
-    /// Returns the name, if the group is to be looked at because of it.
+    /// Of servers of one group. Returns its name, if it is to be looked at because of that.
     fn take_progress(
         &mut self,
-        name: MasterName,
-        address: &HostPort,
-        progress: Progress,
+        servers: &[(MasterName, HostPort, Progress)],
         (now, wall): (MonoTime, WallTime),
     ) -> Option<MasterName> {
-        let soft = self.groups.get_mut(&name)?;
-        if let Some(facts) = soft.instances.get_mut(address) {
-            facts.go_on(progress);
-            let is_master = || {
-                self.state
-                    .groups
-                    .get(&name)
-                    .is_some_and(|g| g.address == *address)
+        let (name, ..) = servers.first()?;
+        let soft = self.groups.get_mut(name)?;
+        for (_, address, progress) in servers {
+            let Some(facts) = soft.instances.get_mut(address) else {
+                continue;
             };
+            facts.go_on(*progress);
+            let is_master = || self.state.groups.get(name).is_some_and(|g| g.address == *address);
             if soft.chronicle.awaits_write(now) && is_master() {
                 soft.chronicle.look_for_write(facts, wall);
             }
         }
-        (!soft.rests()).then_some(name)
+        (!soft.rests()).then(|| name.clone())
     }
 
     fn take_state(

@@ -89,7 +89,7 @@ impl Conditions {
 /// woken for each: so they are times that many have in common.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slots {
-    period_ms: u64,
+    pub(super) period_ms: u64,
     apart_ms: u64,
     phase_ms: u64,
 }

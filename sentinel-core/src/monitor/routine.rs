@@ -11,18 +11,18 @@ use sentinel_proto::role_gist::RoleGist;
 
 use super::core::{Link, MonitorCore};
 use super::periods::Slots;
-use super::silence::STALL_MS;
+use super::silence::{STALL_MS, is_late};
 use super::told::{Change, Told};
 use super::types::Schedule;
 use crate::instance::Progress;
 use crate::time::MonoTime;
 
 /// Nobody is woken for an answer: it is looked for so many milliseconds after the probe. Without one after the last, the routine is over.
-const LOOKS_MS: [u64; 3] = [2, 12, 44];
+const LOOKS_MS: [u64; 4] = [4, 16, 40, 100];
 /// ... at multiples of this, for those of a slot to be read together.
 const LOOK_GRID_MS: u64 = 4;
-/// Twice the time until the last look. Nothing follows from a missing answer before that.
-const LEAST_PATIENCE_MS: u64 = 100;
+/// A routine is for an instance of which a missing answer means nothing for so long: well beyond the last look.
+const LEAST_PATIENCE_MS: u64 = 150;
 /// Who took longer for its last answer would be handed back and forth.
 const QUICK_MS: u64 = 25;
 /// A shorter routine is not worth handing out.
@@ -92,7 +92,7 @@ impl Routine {
             return Turn::Look(sent.with_role.then_some(self.role));
         }
         // What follows from being late is for the monitor to say.
-        if now < self.schedule.next_probe || now.ms_since(self.due()) >= STALL_MS {
+        if now < self.schedule.next_probe || is_late(now.ms_since(self.due()), self.slots.period_ms) {
             return Turn::Over;
         }
         let with_info = now >= self.schedule.next_info;
@@ -174,8 +174,9 @@ impl MonitorCore {
         let awaits = self.in_flight.is_some() || self.pending_since.is_some() || self.wants_all;
         let has_restarted = facts.emptied_since.is_some() || facts.rebooting_since.is_some();
         let is_usual = self.assignment.is_settled && !self.role_refused && self.lag_ms < STALL_MS;
+        let until_info_ms = self.schedule.next_info.ms_since(self.last_step);
         let has_time = self.period_ms().min(self.abandon_after_ms()) >= LEAST_PATIENCE_MS
-            && self.schedule.next_info.ms_since(self.last_step) >= LEAST_MS;
+            && self.usual_info_ms().unwrap_or(until_info_ms) >= LEAST_MS;
         let is_well = self.link == Link::Up && facts.is_well() && self.told.is_at_rest();
         is_well && is_usual && has_time && !awaits && !has_restarted
     }

@@ -75,7 +75,7 @@ impl Watch {
     fn ask(&mut self, with_role: bool, with_info: bool) {
         self.note(&format!("PING, ROLE {with_role}, INFO {with_info}"));
         self.asked = Some((
-            MonoTime((self.now.0 + 2).next_multiple_of(4)),
+            MonoTime((self.now.0 + 4).next_multiple_of(4)),
             with_role,
             with_info,
         ));

@@ -165,16 +165,17 @@ impl Monitor {
     fn recall(&mut self, ctx: &mut Context<Self>) {
         if let Some(mut errand) = self.seat.take() {
             errand.is_over = true;
-            self.go_on_from(errand, ctx);
+            self.go_on_from(errand, None, ctx);
         }
     }
 
-    /// Takes in what became of an errand. One that was only stopped for its INFO is left again, unless that said something new.
-    fn go_on_from(&mut self, mut errand: Errand, ctx: &mut Context<Self>) {
+    /// Takes in what became of an errand, and then `input`. One that is not over is left again, if the core has a routine still.
+    fn go_on_from(&mut self, mut errand: Errand, input: Option<MonitorInput>, ctx: &mut Context<Self>) {
         let now = self.clock.mono();
         self.core.resume(&errand.routine);
         let info = errand.info.take().map(|info| self.probe.take_info(info));
-        let mut effects = info.map(|info| self.step(info, now)).unwrap_or_default();
+        let inputs = info.into_iter().chain(input);
+        let mut effects: Vec<_> = inputs.flat_map(|input| self.step(input, now)).collect();
         if !errand.is_over && !effects.iter().any(MonitorEffect::needs_link) {
             self.conclude(std::mem::take(&mut effects), ctx);
             if let Some(routine) = self.routine() {
@@ -337,7 +338,7 @@ impl ActorFuture<Monitor> for Listening {
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
         if let Some(errand) = actor.seat.take_if_stopped() {
-            actor.go_on_from(errand, ctx);
+            actor.go_on_from(errand, None, ctx);
         }
         if actor.seat.is_busy() {
             return Poll::Pending;
@@ -376,8 +377,8 @@ impl Handler<Assign> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: Assign, ctx: &mut Context<Self>) {
-        self.recall(ctx);
         if self.link.change_settings(message.settings) {
+            self.recall(ctx);
             self.probe.request(ProbeRequest::Disconnect);
             let (generation, failure) = (self.core.generation(), LinkFailure::Closed);
             self.input(MonitorInput::LinkFailed { generation, failure }, ctx);
@@ -385,7 +386,12 @@ impl Handler<Assign> for Monitor {
         if message.assignment.expects_orders() {
             self.link.prepare();
         }
-        self.input(MonitorInput::Assigned(message.assignment), ctx);
+        // All monitors get one when the node is overloaded, and when that is over.
+        let input = MonitorInput::Assigned(message.assignment);
+        match self.seat.take() {
+            Some(errand) => self.go_on_from(errand, Some(input), ctx),
+            None => self.input(input, ctx),
+        }
     }
 }
 

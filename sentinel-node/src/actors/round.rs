@@ -1,10 +1,11 @@
 //! One loop that does the routines of all monitors of a crowd ([`Routine`]).
 //!
 //! A monitor leaves its routine and its connection at its seat, and sleeps. The loop sends the probes of a slot, reads their answers a moment
-//! later, and tells the quorum actor of all of them in one message. Nobody is woken for an answer; but for a connection that ends, at once.
+//! later, and tells the quorum actor of dozens in one message. Nobody is woken for an answer; but for a connection that ends, at once.
 //!
 //! The loop decides nothing. It wakes a monitor whose routine is over, and that takes both back: as it does before any other input. Where
-//! it was over for an INFO, and all is as it was, the next routine begins at once.
+//! it only stopped for an INFO or an assignment, and the core has a routine still, that begins at once.
+//!
 //! All of it is on the thread of the actors, so neither waits for the other.
 
 use std::cell::RefCell;
@@ -30,6 +31,9 @@ use crate::net::hangups::Hangups;
 use crate::read::counted::Mailbox;
 use crate::read::view::{LastAnswer, NodeView};
 use crate::redis::lent::{Found, Info, Lent};
+
+/// After so many seats, half a millisecond, the actors of this thread have their turn: each step of a failover waits for that.
+const AT_ONCE: usize = 32;
 
 /// What a monitor leaves at its seat.
 pub(super) struct Errand {
@@ -119,6 +123,18 @@ impl Round {
         })))
     }
 
+    /// For as long as the runtime lives.
+    async fn go(self) {
+        loop {
+            let (at, seats) = poll_fn(|cx| self.0.borrow_mut().poll_due(cx)).await;
+            for few in seats.chunks(AT_ONCE) {
+                self.0.borrow_mut().visit(at, few);
+                tokio::task::yield_now().await;
+            }
+            self.0.borrow_mut().set_timer();
+        }
+    }
+
     /// A seat for the life of a monitor.
     pub(super) fn seat(&self) -> Seat {
         let mut seats = self.0.borrow_mut();
@@ -138,26 +154,24 @@ impl Seats {
         self.errands.get_mut(seat)?.as_mut()
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Ends the errands whose connections are closed. Ready with the seats of a slot that is due.
+    fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<(MonoTime, Vec<usize>)> {
         for seat in self.hangups.as_ref().map(|h| h.closed(cx)).unwrap_or_default() {
             self.errand(seat).map(Errand::end);
         }
-        if self.timer.has_rung(cx) {
-            self.timer.fired();
-            // One slot at a time: the actors of this thread have their turn in between.
-            if let Some((at, seats)) = self.due.pop_first() {
-                self.go_round(at, seats);
-            }
-            self.set_timer();
+        if !self.timer.has_rung(cx) {
+            return Poll::Pending;
         }
-        Poll::Pending
-    }
-
-    fn go_round(&mut self, at: MonoTime, mut seats: Vec<usize>) {
-        let (names, mut went_on) = (self.ports.names.names(), Vec::new());
+        self.timer.fired();
+        let (at, mut seats) = self.due.pop_first().unwrap_or_default();
         seats.sort_unstable();
         seats.dedup();
-        for seat in seats {
+        Poll::Ready((at, seats))
+    }
+
+    fn visit(&mut self, at: MonoTime, seats: &[usize]) {
+        let (names, mut went_on) = (self.ports.names.names(), Vec::new());
+        for &seat in seats {
             // Read for each: this process may be stopped between any two.
             let now = self.clock.mono().max(at);
             let is_due = |errand: &&mut Errand| errand.goes_on() && errand.routine.due() == at;
@@ -201,8 +215,7 @@ impl Seat {
         if seats.hangups.is_none() {
             seats.hangups = Hangups::new().ok();
             if seats.hangups.is_some() {
-                let round = self.round.clone();
-                actix::spawn(poll_fn(move |cx| round.0.borrow_mut().poll(cx)));
+                actix::spawn(self.round.clone().go());
             }
         }
         seats.hangups.is_some()

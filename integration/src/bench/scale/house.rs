@@ -25,7 +25,7 @@ pub(super) struct House {
     /// The sentinels.
     pub(super) nodes: Vec<Sentinel>,
     groups: usize,
-    is_ours: bool,
+    pub(super) is_ours: bool,
     folder: TempDir,
 }
 

@@ -138,14 +138,14 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
     for (who, doomed) in doomed {
         if plan.deaths.contains(who) {
             if !deaths.is_empty() {
-                models.revive()?;
-                // Until then a group has two masters, and its next failover is another matter.
-                wait_for("the old masters follow", plan.patience, || {
-                    let masters = models.count_masters()?;
-                    ensure!(masters == plan.masters, "{masters} masters");
-                    Ok(())
-                })?;
-                house.wait_ready(plan.patience).context("after a failover")?;
+                match recover(house, models, plan) {
+                    // What was measured of a stock sentinel until then counts.
+                    Err(why) if !house.is_ours => {
+                        eprintln!("  no more deaths: {why:#}");
+                        break;
+                    }
+                    outcome => outcome?,
+                }
             }
             let figures = strike(house, models, &doomed, plan)?;
             eprintln!("  {who}: {figures:?}");
@@ -158,6 +158,17 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
         }
     }
     Ok((ready_s, rest, deaths))
+}
+
+fn recover(house: &House, models: &mut Models, plan: &Plan) -> Result<()> {
+    models.revive()?;
+    // Until then a group has two masters, and its next failover is another matter.
+    wait_for("the old masters follow", plan.patience, || {
+        let masters = models.count_masters()?;
+        ensure!(masters == plan.masters, "{masters} masters");
+        Ok(())
+    })?;
+    house.wait_ready(plan.patience).context("after a failover")
 }
 
 fn rest(house: &mut House, models: &mut Models, plan: &Plan) -> Result<Rest> {
