@@ -118,10 +118,16 @@ impl<'a> Room<'a> {
     pub fn unawaited(&self, x: &HostPort) -> Vec<HostPort> {
         let server = self.server(x);
         let has_all = !self.is_from_disk(x) && self.contains_missing(x, server);
-        let mut without = match has_all || self.is_witness(x, server) {
-            true => self.missing_with_more(x).0,
-            false => self.missing(x).map(|(address, _)| address.clone()).collect(),
+        let saw_the_end = has_all || self.is_witness(x, server);
+        // Who went on under an id that the log never knew is taken to have what the replicas had (docs/DATA.md, "Prices").
+        let known = &self.group.lineage.line;
+        let went_on = matches!(&server.standing, Standing::Sound(own) if !known.knows(&own.id));
+        let (with_more, _) = self.missing_with_more(x);
+        let counts = |away: &&HostPort| {
+            with_more.contains(away) || !saw_the_end && (!went_on || **away == self.group.address)
         };
+        let away = self.missing(x).map(|(address, _)| address);
+        let mut without: Vec<HostPort> = away.filter(counts).cloned().collect();
         without.extend(self.excluded_with_more(x).cloned());
         without
     }

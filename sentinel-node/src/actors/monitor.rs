@@ -1,5 +1,5 @@
 //! Shell of [`MonitorCore`]: one per Redis instance. It polls the connection of its probe itself, or leaves that to the round
-//! ([`super::round`]) for as long as its core has a routine.
+//! (`round.rs`) for as long as its core has a routine.
 //!
 //! Mailbox 256; commands await delivery, so nothing is lost. Reports to the quorum actor are coalesced:
 //! when one of them is full, the newest facts are sent again a moment later.
