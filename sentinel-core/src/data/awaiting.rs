@@ -132,9 +132,12 @@ impl<'a> Room<'a> {
         without
     }
 
-    /// Whether it was started since it was in sync, and receives from nobody.
+    /// Whether it was started since the log last knew it, and has received from nobody since.
     pub(super) fn is_from_disk(&self, x: &HostPort) -> bool {
-        !self.is_recorded_process(x) && self.shown(x).is_some_and(|shown| !shown.is_linked)
+        let report = self.instances.get(x).and_then(|facts| facts.report.as_ref());
+        let was_linked = report.is_some_and(|r| r.follows.is_some() && r.link_down_ms.is_some());
+        let was_in_sync = self.shown(x).is_none_or(|shown| shown.memory.in_sync.is_some());
+        !self.is_recorded_process(x) && !was_linked && !was_in_sync
     }
 
     /// Whether a server that was not known to save came back with nothing: what was not waited for is gone.

@@ -24,7 +24,7 @@ pub struct PromoteCase {
     pub is_witness: bool,
     /// X has the last known position of every member of the in-sync set that cannot be read.
     pub contains_missing: bool,
-    /// X was started since it was in sync, and receives from nobody: it has what was on its disk.
+    /// X was started since the log last knew it, and has received from nobody since: it has what was on its disk.
     pub is_from_disk: bool,
     /// `data-grace` has passed.
     pub is_over: bool,
