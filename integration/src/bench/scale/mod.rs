@@ -5,6 +5,7 @@ mod fleet;
 mod hogs;
 mod house;
 mod models;
+mod played;
 mod run;
 mod serve;
 

@@ -127,6 +127,7 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
     // What a start leaves to be done is not rest.
     house.wait_unhurried(plan.patience)?;
     pause(plan.rest.min(Duration::from_secs(10)));
+    eprintln!("  at rest after {:.1} s", ms_since(started) / 1_000.0);
     let rest = rest(house, models, plan)?;
     let mut deaths = BTreeMap::new();
     let tenth = (plan.masters / 10).max(1);

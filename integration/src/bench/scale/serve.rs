@@ -5,7 +5,7 @@
 //! | `kill N ...` | `ok` when these servers accept nothing any more and all their connections are closed |
 //! | `revive` | `ok` when all dead ones are there again |
 //! | `masters` | the numbers of the masters that live |
-//! | `echo HEAD ...` | `ok`; from now on each hello is said again a while later with each of these beginnings (`ip,port,id`) |
+//! | `echo HEAD ...` | `ok`; from now on sentinels whose hellos have these beginnings (`ip,port,id`) are played ([`Played`]) |
 //! | `count` | commands so far: PING, ROLE, INFO, PUBLISH, all |
 
 use std::cell::RefCell;
@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, LocalSet, spawn_local};
 
 use super::fleet::{Fleet, PORT, Role};
+use super::played::Played;
 use crate::harness::time::now;
 
 /// Commands that were received.
@@ -55,8 +56,7 @@ struct World {
     doors: RefCell<Vec<Door>>,
     counts: RefCell<Counts>,
     ids: RefCell<u64>,
-    /// Sentinels that are played: how their hellos begin.
-    echoes: RefCell<Vec<String>>,
+    played: RefCell<Vec<Played>>,
     start: Instant,
 }
 
@@ -73,7 +73,7 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
         doors: RefCell::new(doors),
         counts: RefCell::default(),
         ids: RefCell::default(),
-        echoes: RefCell::default(),
+        played: RefCell::default(),
         start: now(),
     });
     LocalSet::new().block_on(&runtime, async {
@@ -136,8 +136,7 @@ impl World {
                     .join(" ")
             }
             "echo" => {
-                self.echoes
-                    .replace(line.split(' ').skip(1).map(str::to_owned).collect());
+                self.played.replace(line.split(' ').skip(1).map(Played::new).collect());
                 "ok".to_owned()
             }
             "count" => {
@@ -248,13 +247,21 @@ impl World {
     /// Says a hello again as each sentinel that is played: spread over the two seconds until the next one, as real ones are.
     fn echo(self: &Rc<Self>, server: usize, channel: &Bytes, text: &Bytes) {
         let text = String::from_utf8_lossy(text);
-        let rest = text.splitn(4, ',').nth(3).unwrap_or_default();
-        for (turn, head) in (1..).zip(self.echoes.borrow().iter()) {
-            let (world, channel, text) = (Rc::clone(self), channel.clone(), format!("{head},{rest}"));
+        for (turn, played) in (1..).zip(self.played.borrow().iter()) {
+            let (world, channel, text) = (Rc::clone(self), channel.clone(), played.hello_like(&text));
             spawn_local(async move {
                 tokio::time::sleep(Duration::from_millis(666) * turn).await;
                 world.publish(server, &channel, &text.into());
             });
+        }
+    }
+
+    /// A hello that was said to a sentinel that this server plays is said back.
+    fn greet_back(&self, server: usize, text: &Bytes) {
+        let address = self.fleet.borrow().address_of(server);
+        let mut played = self.played.borrow_mut();
+        if let Some(played) = played.iter_mut().find(|played| played.address() == address) {
+            played.greet_back(&String::from_utf8_lossy(text));
         }
     }
 
@@ -375,8 +382,9 @@ impl Session {
             "PUBLISH" => match words {
                 [_, channel, text] => {
                     let heard = world.publish(server, channel, text);
-                    if heard > 0 {
-                        world.echo(server, channel, text);
+                    match heard {
+                        0 => world.greet_back(server, text),
+                        _ => world.echo(server, channel, text),
                     }
                     Frame::Integer(heard)
                 }
