@@ -199,7 +199,7 @@ impl MonitorCore {
         let slot = u64::from(self.assignment.number / TOGETHER).checked_rem(count);
         Slots {
             period_ms,
-            apart_ms: count.saturating_mul(grid),
+            apart_ms: if self.has_a_slot() { period_ms } else { grid },
             phase_ms: slot.unwrap_or(0).saturating_mul(grid),
         }
     }

@@ -11,20 +11,21 @@ use sentinel_proto::role_gist::RoleGist;
 
 use super::core::{Link, MonitorCore};
 use super::periods::Slots;
-use super::silence::{STALL_MS, is_late};
+use super::silence::STALL_MS;
 use super::told::{Change, Told};
 use super::types::Schedule;
 use crate::instance::Progress;
 use crate::time::MonoTime;
 
 /// Nobody is woken for an answer: it is looked for so many milliseconds after the probe. Without one after the last, the routine is over.
-const LOOKS_MS: [u64; 4] = [4, 16, 40, 100];
+/// The first is after the probes of a slot are out and answered: at 4 ms a quarter of the looks found nothing.
+const LOOKS_MS: [u64; 4] = [16, 36, 64, 100];
 /// ... at multiples of this, for those of a slot to be read together.
 const LOOK_GRID_MS: u64 = 4;
 /// A routine is for an instance of which a missing answer means nothing for so long: well beyond the last look.
 const LEAST_PATIENCE_MS: u64 = 150;
 /// Who took longer for its last answer would be handed back and forth.
-const QUICK_MS: u64 = 25;
+const QUICK_MS: u64 = 80;
 /// A shorter routine is not worth handing out.
 const LEAST_MS: u64 = 2_000;
 
@@ -35,6 +36,8 @@ pub struct Routine {
     is_replica: bool,
     slots: Slots,
     repeat_ms: u64,
+    /// Who is late by so much may have been stopped.
+    stopped_ms: u64,
     /// Between two INFOs with all sections; `None` = the monitor decides what to ask for.
     info_ms: Option<NonZeroU64>,
     schedule: Schedule,
@@ -48,6 +51,8 @@ pub struct Routine {
 #[derive(Debug, Clone, Copy)]
 struct Sent {
     at: MonoTime,
+    /// After it was due. It matters only if no answer comes.
+    late_ms: u32,
     with_role: bool,
     /// Looks that found no answer.
     looks: u8,
@@ -66,7 +71,7 @@ pub enum Turn {
     /// Look for the answer. If it is PONG, and the ROLE that was asked for has this gist: [`Routine::answered`]. If it is another one, the
     /// routine is over.
     Look(Option<RoleGist>),
-    /// It is over: an answer is missing, this process is late, or INFO is due that the monitor has to ask for.
+    /// It is over: an answer is missing, this process was stopped, or INFO is due that the monitor has to ask for.
     Over,
 }
 
@@ -75,24 +80,35 @@ impl Routine {
     #[must_use]
     pub fn due(&self) -> MonoTime {
         let Some(sent) = self.in_flight else {
-            return self.schedule.next_probe.min(self.schedule.next_info);
+            return self.next_question();
         };
         let look = LOOKS_MS.get(usize::from(sent.looks)).map(|ms| sent.at.plus(*ms));
         let on_grid = look.and_then(|at| at.0.checked_next_multiple_of(LOOK_GRID_MS));
-        on_grid.map_or(sent.at, MonoTime)
+        on_grid.map_or(sent.at, MonoTime).min(self.next_question())
+    }
+
+    fn next_question(&self) -> MonoTime {
+        self.schedule.next_probe.min(self.schedule.next_info)
     }
 
     /// What is to be done now, at or after [`Self::due`].
     pub fn turn(&mut self, now: MonoTime) -> Turn {
+        // After a late probe the next slot may come before the last look.
+        let is_last = now >= self.next_question();
         if let Some(sent) = &mut self.in_flight {
             if usize::from(sent.looks) >= LOOKS_MS.len() {
                 return Turn::Over;
             }
-            sent.looks = sent.looks.saturating_add(1);
+            sent.looks = if is_last {
+                u8::MAX
+            } else {
+                sent.looks.saturating_add(1)
+            };
             return Turn::Look(sent.with_role.then_some(self.role));
         }
-        // What follows from being late is for the monitor to say.
-        if now < self.schedule.next_probe || is_late(now.ms_since(self.due()), self.slots.period_ms) {
+        // What follows from a stop is for the monitor to say. Were that so for any lateness, a late node would have more to do.
+        let late_ms = now.ms_since(self.due());
+        if now < self.schedule.next_probe || late_ms >= self.stopped_ms {
             return Turn::Over;
         }
         let with_info = now >= self.schedule.next_info;
@@ -105,6 +121,7 @@ impl Routine {
         let with_role = now.ms_since(self.progress.reported_at()) >= self.repeat_ms;
         self.in_flight = Some(Sent {
             at: now,
+            late_ms: u32::try_from(late_ms).unwrap_or(u32::MAX),
             with_role,
             looks: 0,
         });
@@ -158,6 +175,7 @@ impl MonitorCore {
             is_replica: report.role == ReportedRole::Replica,
             slots: self.slots(),
             repeat_ms: self.repeat_ms(),
+            stopped_ms: self.stopped_ms().min(LEAST_MS),
             info_ms: self.usual_info_ms().and_then(NonZeroU64::new),
             schedule: self.schedule,
             in_flight: None,
@@ -188,6 +206,7 @@ impl MonitorCore {
         self.answered_probe = Some(routine.answered_probe);
         (self.schedule, self.told) = (routine.schedule, routine.told);
         if let Some(sent) = routine.in_flight {
+            self.forgive_gap(sent.late_ms.into(), sent.at);
             (self.in_flight, self.pending_since) = (Some(sent.at), Some(sent.at));
             self.unanswered.asked(u32::from(sent.with_role), sent.at);
         }

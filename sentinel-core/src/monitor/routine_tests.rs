@@ -75,7 +75,7 @@ impl Watch {
     fn ask(&mut self, with_role: bool, with_info: bool) {
         self.note(&format!("PING, ROLE {with_role}, INFO {with_info}"));
         self.asked = Some((
-            MonoTime((self.now.0 + 4).next_multiple_of(4)),
+            MonoTime((self.now.0 + 16).next_multiple_of(4)),
             with_role,
             with_info,
         ));
@@ -177,7 +177,16 @@ fn whatever_happens_and_whenever_it_is_noticed_as_without_a_routine() {
         .into_iter()
         .flat_map(|role| [(role, 1_000), (role, 6_000)])
     {
-        for fault in [Fault::None, Hangs, IsBusy, Turns, Stall(300), Stall(5_000)] {
+        for fault in [
+            Fault::None,
+            Hangs,
+            IsBusy,
+            Turns,
+            Stall(150),
+            Stall(300),
+            Stall(450),
+            Stall(5_000),
+        ] {
             for at_ms in (19_000..21_000).step_by(83) {
                 let [with, without] = [true, false].map(|hands_out| {
                     let mut watch = Watch::new(role, down_after_ms, hands_out);
@@ -221,5 +230,20 @@ fn who_is_looked_at_closely_or_is_one_of_few_has_no_routine() {
         watch.by_routine = 0;
         watch.run(5_000);
         assert_eq!(watch.by_routine, 0);
+    }
+}
+
+#[test]
+fn a_late_process_keeps_its_routines() {
+    let mut watch = Watch::new(ReportedRole::Master, 2_000, true);
+    watch.run(5_000);
+    for _ in 0..5 {
+        while watch.asked.is_some() {
+            watch.run(1);
+        }
+        watch.now = watch.routine.as_ref().unwrap().due().plus(200);
+        let before = watch.by_routine;
+        watch.run(50);
+        assert_eq!(watch.by_routine, before + 1);
     }
 }

@@ -10,11 +10,6 @@ pub(super) const STALL_MS: u64 = 50;
 /// A probe and its answer pass the queues of this process (link, socket, mailbox) this many times, a timer once.
 const PASSES: u64 = 4;
 
-/// Whether being woken so much later than asked matters for an instance with this probe period.
-pub(super) fn is_late(gap_ms: u64, period_ms: u64) -> bool {
-    gap_ms >= STALL_MS.max(period_ms / 4)
-}
-
 impl MonitorCore {
     /// A process that did not run has no right to blame others: silence is moved by the gap.
     pub(super) fn forgive_stall(&mut self, now: MonoTime, timer: bool) {
@@ -24,9 +19,18 @@ impl MonitorCore {
         else {
             return;
         };
-        let gap = now.ms_since(expected);
-        let late = is_late(gap, self.period_ms());
-        let stopped = gap >= self.assignment.down_after_ms / 2;
+        self.forgive_gap(now.ms_since(expected), now);
+    }
+
+    /// Woken so much later than asked, this process was not busy but stopped.
+    pub(super) fn stopped_ms(&self) -> u64 {
+        self.assignment.down_after_ms / 2
+    }
+
+    /// It was woken at `now`, so many milliseconds later than asked.
+    pub(super) fn forgive_gap(&mut self, gap: u64, now: MonoTime) {
+        let late = gap >= STALL_MS.max(self.period_ms() / 4);
+        let stopped = gap >= self.stopped_ms();
         // A refusal is an answer, however late it is read: hundreds of verdicts do not go and come with this node's load.
         let has_answered = self.conditions().many_are_away && self.facts.class == EvidenceClass::Refused;
         let late = late && (stopped || !has_answered);

@@ -170,7 +170,8 @@ impl Seats {
     }
 
     fn visit(&mut self, at: MonoTime, seats: &[usize]) {
-        let (names, mut went_on) = (self.ports.names.names(), Vec::new());
+        let (names, mut went_on) = (self.ports.names.names(), Vec::with_capacity(seats.len()));
+        let mut next = Vec::with_capacity(seats.len());
         for &seat in seats {
             // Read for each: this process may be stopped between any two.
             let now = self.clock.mono().max(at);
@@ -183,10 +184,17 @@ impl Seats {
                 false => errand.is_over = true,
             }
             if errand.goes_on() {
-                let due = errand.routine.due();
-                self.due.entry(due).or_default().push(seat);
+                next.push((errand.routine.due(), seat));
             } else {
                 errand.monitor.wake_by_ref();
+            }
+        }
+        for together in next.chunk_by(|one, other| one.0 == other.0) {
+            if let Some((due, _)) = together.first() {
+                self.due
+                    .entry(*due)
+                    .or_default()
+                    .extend(together.iter().map(|(_, seat)| seat));
             }
         }
         // What does not fit is told again in a second.
