@@ -93,6 +93,7 @@ pub struct MembershipCore {
     dialled: BTreeSet<HostPort>,
     pub(super) reasons: BTreeMap<Option<MasterName>, Reason>,
     pub(super) closing: BTreeMap<PublicKey, MonoTime>,
+    pub(super) is_stirred: bool,
 }
 
 impl MembershipCore {
@@ -146,6 +147,7 @@ impl MembershipCore {
             dialled: BTreeSet::new(),
             reasons: BTreeMap::new(),
             closing: BTreeMap::new(),
+            is_stirred: true,
         }
     }
 
@@ -167,6 +169,7 @@ impl MembershipCore {
 
     /// Takes one input at `now`.
     pub fn step(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) {
+        self.is_stirred |= self.stirs(&input);
         if !self.take(now, input, effects) {
             // The next tick is soon enough.
             return;

@@ -59,24 +59,6 @@ pub(super) fn raft_facts(
     })
 }
 
-/// What of the facts is about the members, or the number of names.
-pub(super) fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
-    let (state, membership) = (&raft.state, &raft.state.membership);
-    let names = (
-        state.groups.len(),
-        membership.settled.len(),
-        &membership.suspended,
-    );
-    (
-        raft.gid,
-        raft.raft_leader,
-        raft.leads,
-        &raft.config,
-        &state.members,
-        names,
-    )
-}
-
 /// Servers that say that they are masters.
 pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
     let mut masters: BTreeMap<MasterName, Vec<HostPort>> = BTreeMap::new();

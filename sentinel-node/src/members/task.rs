@@ -9,8 +9,7 @@ use std::time::Duration;
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
 use sentinel_core::membership::{
-    ConfigChange, Effect, FoundedBy, HELLO_SETTLED_MS, Input, LOOKS_MS, MembershipCore, Own, Published,
-    TICK_MS, Topic,
+    ConfigChange, Effect, FoundedBy, Input, MembershipCore, Own, TICK_MS, Topic, rest_after_look_ms,
 };
 use sentinel_core::names::Names;
 use sentinel_core::replicated::founding::{founded, refounded};
@@ -41,15 +40,6 @@ const REPEAT_MS: u64 = 60_000;
 const QUIET_MS: u64 = 10_000;
 /// The group whose log has what this node's file says.
 const LINES_FACT: &str = "lines-gid";
-/// Looks at the applied state take one part in so many of the time, and so do ticks: what one costs grows with the number of
-/// names, and so does the number of entries at a start.
-const LOOK_SHARE: u64 = 20;
-/// ... but the next look, or tick, comes within this: what is slow because the machine is busy would else be waited for.
-const LONGEST_REST_MS: u64 = 1_000;
-/// ... and within this while a name waits to be settled: the quiet that it waits for counts only between looks.
-const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
-/// While nothing happens to the members of a group that acts on all names, a tick has nothing to do but hellos.
-const LONGEST_QUIET_REST_MS: u64 = HELLO_SETTLED_MS / 2;
 /// Own addresses that are remembered.
 const MAX_ADDRESSES: usize = 64;
 
@@ -140,8 +130,6 @@ struct Task {
     roll: Arc<Roll>,
     /// Until when what is applied waits.
     rests_until: MonoTime,
-    /// Something happened since the last tick, beyond hellos of the own group and entries about masters.
-    is_stirred: bool,
     /// Reasons that were logged, and when; and since when each holds.
     said: BTreeMap<Option<MasterName>, (String, u64, bool)>,
 }
@@ -169,7 +157,6 @@ impl Task {
             names: Arc::default(),
             roll: Arc::default(),
             rests_until: MonoTime::default(),
-            is_stirred: true,
             said: BTreeMap::new(),
             parts,
         }
@@ -182,7 +169,7 @@ impl Task {
         // When the next tick would be due, were it not quiet.
         let mut put_off: Option<MonoTime> = None;
         loop {
-            if let Some(due) = put_off.take_if(|_| self.is_stirred) {
+            if let Some(due) = put_off.take_if(|_| self.core.is_stirred()) {
                 tick.reset_after(Duration::from_millis(due.ms_since(self.parts.clock.mono())));
             }
             let rest_ms = self.rests_until.ms_since(self.parts.clock.mono());
@@ -205,18 +192,15 @@ impl Task {
                     let began = self.parts.clock.mono();
                     self.look_at_raft();
                     let ended = self.parts.clock.mono();
-                    let rest_ms = ended.ms_since(began).saturating_mul(LOOK_SHARE);
-                    self.rests_until = ended.plus(rest_ms.min(LONGEST_REST_MS));
+                    self.rests_until = ended.plus(rest_after_look_ms(ended.ms_since(began)));
                 }
                 _ = tick.tick() => {
                     let began = self.parts.clock.mono();
                     self.on_tick();
                     let ended = self.parts.clock.mono();
-                    let state = &self.core.raft().state;
-                    let names = (state.groups.len(), state.membership.settled.len());
-                    let rest_ms = rest_between_ticks_ms(names, ended.ms_since(began));
-                    put_off = Some(ended.plus(rest_ms));
-                    tick.reset_after(Duration::from_millis(rest_ms.max(self.quiet_rest_ms())));
+                    let rest = self.core.rest(ended.ms_since(began));
+                    put_off = Some(ended.plus(rest.stirred_ms));
+                    tick.reset_after(Duration::from_millis(rest.quiet_ms));
                 }
             }
             if received.overflowed.swap(false, Ordering::AcqRel) {
@@ -227,26 +211,7 @@ impl Task {
         }
     }
 
-    /// How long the next tick may wait if nothing happens; 0 = something has since the last one, or may by time alone.
-    fn quiet_rest_ms(&mut self) -> u64 {
-        let raft = self.core.raft();
-        let names = raft.state.groups.len();
-        let acts = raft.raft_leader.is_some() && raft.state.membership.settled.len() >= names;
-        let is_whole = raft.config.learners.is_empty() && self.core.reasons().next().is_none();
-        match !std::mem::take(&mut self.is_stirred) && acts && is_whole {
-            true => u64::try_from(names).map_or(0, |n| n.saturating_mul(5).min(LONGEST_QUIET_REST_MS)),
-            false => 0,
-        }
-    }
-
     fn on_news(&mut self, news: News) {
-        self.is_stirred |= match &news {
-            News::Input(input) => match input.as_ref() {
-                Input::Heard(_, hello) => hello.gid != self.core.raft().gid,
-                input => !matches!(input, Input::Published(_, Published::Sent)),
-            },
-            News::DialedAs(..) | News::Myself(_) | News::Local(_) | News::Ask(_) => true,
-        };
         match news {
             News::Input(input) => {
                 if matches!(*input, Input::Changed(_)) {
@@ -305,7 +270,6 @@ impl Task {
             // The end of the exchange is news again.
             return;
         };
-        self.is_stirred |= facts::outline(&raft) != facts::outline(self.core.raft());
         self.step(Input::Raft(Box::new(raft)));
         self.keep_own_settings();
         let roll = roll::roll(&self.core, self.parts.clock.mono());
@@ -555,18 +519,6 @@ impl Task {
     }
 }
 
-/// A tick costs some 3 us for each name: no more than a hundredth of the CPU goes into them, and a quarter of that once the group acts on
-/// all names.
-fn rest_between_ticks_ms((names, settled): (usize, usize), took_ms: u64) -> u64 {
-    let count = u64::try_from(names).unwrap_or(u64::MAX);
-    let (by_names_ms, longest_ms) = match settled >= names {
-        true => (count.saturating_mul(2), LONGEST_REST_MS),
-        false => (count / 2, LONGEST_UNSETTLED_REST_MS),
-    };
-    let rest_ms = took_ms.saturating_mul(LOOK_SHARE).max(by_names_ms);
-    rest_ms.clamp(TICK_MS, longest_ms)
-}
-
 fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts> {
     facts::raft_facts(
         &raft.status(),
@@ -587,17 +539,4 @@ fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
         return Err("a name is settled in the log".to_owned());
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn however_many_names_wait_to_be_settled_their_quiet_adds_up() {
-        for (names, took_ms) in [(1, 0), (2_000, 6), (500, 60), (2_000, 400)] {
-            let period_ms = took_ms + rest_between_ticks_ms((names, names - 1), took_ms);
-            assert!(period_ms < LOOKS_MS, "{names} names: {period_ms} ms");
-        }
-    }
 }

@@ -75,3 +75,38 @@ fn members_speak_of_a_name_at_the_same_time_and_once() {
         assert_eq!(spoken_of(&mut node), expected);
     }
 }
+
+#[test]
+fn however_many_names_wait_to_be_settled_their_quiet_adds_up() {
+    let mut node = crowded();
+    for took_ms in [0, 6, 60, 400] {
+        let period_ms = took_ms + node.core.rest(took_ms).quiet_ms;
+        assert!(period_ms < LOOKS_MS, "{period_ms} ms");
+    }
+}
+
+#[test]
+fn ticks_are_far_apart_until_something_happens_to_the_members() {
+    let mut node = crowded();
+    let state = Arc::make_mut(&mut node.core.raft.state);
+    for master in state.groups.keys().cloned().collect::<Vec<_>>() {
+        Arc::make_mut(&mut state.membership).settled.insert(master);
+    }
+    let mut led_by_nobody = node.core.raft.clone();
+    led_by_nobody.raft_leader = None;
+    for (input, stirs) in [
+        (Input::Heard(name(), hello(6, 50)), false),
+        (Input::Published(name(), Published::Sent), false),
+        (Input::Raft(Box::new(node.core.raft.clone())), false),
+        (Input::Heard(name(), hello(7, 0)), true),
+        (Input::Lost(key(6)), true),
+        (Input::Raft(Box::new(led_by_nobody)), true),
+    ] {
+        node.core.reasons.clear();
+        node.core.rest(0);
+        node.tell(input);
+        assert_eq!(node.core.is_stirred(), stirs);
+        assert_eq!(node.core.rest(0).quiet_ms, if stirs { 1_000 } else { 2_500 });
+    }
+    assert_eq!(node.core.rest(0).quiet_ms, 1_000, "there is no raft_leader");
+}
