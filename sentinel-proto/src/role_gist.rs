@@ -4,6 +4,7 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 
+use crate::resp::in_place::{Rest, decimal};
 use crate::types::HostPort;
 
 /// A hash of the role and of the addresses that are named with it, in any order. Of this process: it is neither stored nor sent.
@@ -49,46 +50,6 @@ fn hash(host: &[u8], port: u64) -> u64 {
     hasher.write_u64(port);
     hasher.write(host);
     hasher.finish()
-}
-
-/// What is not read yet.
-struct Rest<'a>(&'a [u8]);
-
-impl<'a> Rest<'a> {
-    fn skip(&mut self, expected: &[u8]) -> Option<()> {
-        self.0 = self.0.strip_prefix(expected)?;
-        Some(())
-    }
-
-    /// A line of this kind with a number that is not negative.
-    fn number(&mut self, kind: u8) -> Option<u64> {
-        self.skip(&[kind])?;
-        let digits = self.take(self.0.iter().position(|byte| *byte == b'\r')?)?;
-        decimal(digits)
-    }
-
-    fn bulk(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.number(b'$')?).ok()?;
-        self.take(length)
-    }
-
-    /// So many bytes, and the end of their line.
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest.strip_prefix(b"\r\n")?;
-        Some(taken)
-    }
-}
-
-/// No more digits than fit the signed numbers of the protocol.
-fn decimal(digits: &[u8]) -> Option<u64> {
-    let add = |sum: u64, digit: &u8| {
-        let digit = char::from(*digit).to_digit(10)?;
-        sum.checked_mul(10)?.checked_add(digit.into())
-    };
-    (1..=18)
-        .contains(&digits.len())
-        .then(|| digits.iter().try_fold(0, add))?
 }
 
 #[cfg(test)]

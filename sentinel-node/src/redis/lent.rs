@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use sentinel_proto::hello::HELLO_CHANNEL;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::encode_command;
+use sentinel_proto::resp::in_place::Rest;
 use sentinel_proto::role_gist::RoleGist;
 
 use super::dialogue::{PONG, READ, split_hello};
@@ -99,11 +100,12 @@ impl Lent {
 
     fn take(&mut self, read: &[u8], role: Option<RoleGist>) -> Found {
         let mut read = self.hear(read);
-        if let Some((_, rest)) = split_number(b":", read).filter(|_| self.publishes) {
+        let mut rest = Rest(read);
+        if self.publishes && rest.number(b':').is_some() {
             self.publishes = false;
             self.hellos
                 .published(&self.settings.address, PublishResult::Published);
-            read = self.hear(rest);
+            read = self.hear(rest.0);
         }
         if read.is_empty() {
             return Found::Nothing;
@@ -126,8 +128,9 @@ impl Lent {
             (offset, rest) = (Some(said), after);
         }
         if self.asked?.info {
-            let (text, after) = split_text(rest)?;
-            (info, rest) = (Some(text), after);
+            let mut after = Rest(rest);
+            info = Some(after.text()?);
+            rest = after.0;
         }
         let hellos = rest;
         while !rest.is_empty() {
@@ -151,27 +154,6 @@ struct Answer<'a> {
     info: Option<&'a [u8]>,
     /// All that follows it.
     hellos: &'a [u8],
-}
-
-/// The number on the first line, if that is of this kind, and what follows the line.
-fn split_number<'a>(kind: &[u8], bytes: &'a [u8]) -> Option<(usize, &'a [u8])> {
-    let line = bytes.strip_prefix(kind)?;
-    let (digits, rest) = line.split_at_checked(line.iter().position(|byte| !byte.is_ascii_digit())?)?;
-    Some((
-        std::str::from_utf8(digits).ok()?.parse().ok()?,
-        rest.strip_prefix(b"\r\n")?,
-    ))
-}
-
-/// The text that `bytes` begin with, as RESP2 or RESP3 has it, and what follows.
-fn split_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (kind, format): (&[u8], &[u8]) = match bytes.first()? {
-        b'=' => (b"=", b"txt:"),
-        _ => (b"$", b""),
-    };
-    let (length, rest) = split_number(kind, bytes)?;
-    let (text, rest) = rest.split_at_checked(length)?;
-    Some((text.strip_prefix(format)?, rest.strip_prefix(b"\r\n")?))
 }
 
 #[cfg(test)]

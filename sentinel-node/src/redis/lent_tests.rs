@@ -197,3 +197,22 @@ async fn the_end_of_a_connection_is_told_at_once_and_an_answer_is_not() {
         }
     ));
 }
+
+#[tokio::test]
+async fn what_a_full_socket_does_not_take_is_sent_by_the_probe_once() {
+    let mut world = World::new().await;
+    let mut lent = world.probe.lend().unwrap();
+    // More than the buffers of both ends hold.
+    let long = "x".repeat(16 << 20);
+    assert!(!lent.publish(&long));
+    world.probe.take_back(lent);
+    let World { probe, peer, .. } = &mut world;
+    let words = ["PUBLISH", HELLO_CHANNEL, &long];
+    tokio::select! {
+        input = next(probe) => panic!("{input:?}"),
+        () = peer.expect(&words) => {}
+    }
+    world.peer.say(":1\r\n").await;
+    let probed = world.probe_by_itself("+PONG\r\n").await;
+    assert!(matches!(probed, MonitorInput::Probed { ping: Ok(_), .. }));
+}

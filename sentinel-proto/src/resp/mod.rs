@@ -10,6 +10,7 @@
 mod decode;
 mod encode;
 mod frame;
+pub mod in_place;
 mod limits;
 mod number;
 mod request;

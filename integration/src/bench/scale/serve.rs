@@ -136,7 +136,8 @@ impl World {
                     .join(" ")
             }
             "echo" => {
-                self.played.replace(line.split(' ').skip(1).map(Played::new).collect());
+                self.played
+                    .replace(line.split(' ').skip(1).map(Played::new).collect());
                 "ok".to_owned()
             }
             "count" => {
