@@ -116,10 +116,9 @@ fn what_only_info_or_role_tells_is_noticed() {
         )?;
         let mut events = cluster.events()?;
         ensure!(client.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
-        events
-            .wait("its role is noticed", PATIENCE, |event| {
-                event.name == "-role-change"
-            })
-            .map(drop)
+        events.wait("it is turned back", PATIENCE, |event| {
+            event.name == "+convert-to-slave"
+        })?;
+        cluster.wait_attached()
     });
 }

@@ -260,3 +260,30 @@ fn a_planned_failover_keeps_what_a_master_by_hand_was_given() {
         },
     );
 }
+
+/// A sentinel says a hello on it before any has seen that it is no replica any more: that moves its offset, and is no write.
+#[test]
+fn a_hello_on_a_master_by_hand_is_no_reason_to_hold_it() {
+    scenario(
+        "a_hello_on_a_master_by_hand_is_no_reason_to_hold_it",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            cluster.recorded()?;
+            let master = cluster.master_port()?;
+            let made = *cluster.ports_but(master).first().context("no replica")?;
+            // Its count of changes is another one than at the last look.
+            write(cluster, master, "group", KEYS)?;
+            holds(cluster, made, KEYS)?;
+            let mut events = cluster.events()?;
+            let mut client = cluster.server_at(made)?.client()?;
+            client.command(&["REPLICAOF", "NO", "ONE"])?;
+            client.command(&["PUBLISH", "__sentinel__:hello", &"a".repeat(150)])?;
+            let said = events.wait("it is judged", PATIENCE, |e| {
+                ["+data-held", "+convert-to-slave"].contains(&e.name.as_str())
+            })?;
+            ensure!(said.name == "+convert-to-slave", "{said:?}");
+            cluster.wait_attached()
+        },
+    );
+}

@@ -109,6 +109,15 @@ pub(crate) fn are_pings(bytes: u64, seconds: u64) -> bool {
     bytes % PING_BYTES == 0 && count <= (seconds / PING_PERIOD_S).saturating_add(1)
 }
 
+/// What a hello of this length adds to a stream as its first command; `None` = there was none.
+pub(super) fn hello_bytes(length: u16) -> Option<u64> {
+    const AROUND: &str =
+        "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$7\r\nPUBLISH\r\n$18\r\n__sentinel__:hello\r\n$\r\n\r\n";
+    let digits = u64::from(length.checked_ilog10()?).saturating_add(1);
+    let around = u64::try_from(AROUND.len()).ok()?;
+    Some(around.saturating_add(digits).saturating_add(length.into()))
+}
+
 #[cfg(test)]
 #[path = "relation_tests.rs"]
 mod tests;

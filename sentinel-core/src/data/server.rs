@@ -20,7 +20,7 @@ use smol_str::SmolStr;
 
 use super::line::{Branch, Fork, Line, Position};
 use super::record::Record;
-use super::relation::are_pings;
+use super::relation::{are_pings, hello_bytes};
 use crate::time::MonoTime;
 
 /// Key counts that differ by no more than this are alike, as are those within a factor of two: replicas count keys that have
@@ -106,6 +106,8 @@ pub struct Memory {
     pub forked: Option<(SmolStr, Option<ChangeMark>)>,
     /// It had been written to with its present id before the first look at it.
     pub is_written: bool,
+    /// Length of the last hello that was heard on it; 0 = none. On a master that is part of the stream.
+    pub(crate) hello_length: u16,
     /// The id that it showed before the present one in the same process, where INFO does not say so.
     pub former: Option<Box<Position>>,
     /// Whom it was last seen in sync with, and when.
@@ -228,7 +230,7 @@ impl Shown {
         }
     }
 
-    /// The first look at a new id with the change mark: what is beyond the fork by now are PINGs, or may be expiry, or writes.
+    /// The first look at a new id with the change mark: what is beyond the fork by now are PINGs and a hello, or may be expiry, or writes.
     fn look_at_fork(&mut self, before: Option<&Self>) {
         let mark = self.mark_now(before);
         let since_s = before.map_or(FIRST_LOOK_S, |b| self.at.ms_since(b.at).div_ceil(1_000));
@@ -237,7 +239,14 @@ impl Shown {
             .offset
             .zip(start)
             .map_or(0, |(offset, start)| offset.saturating_sub(start));
-        let is_clean = are_pings(beyond, since_s.min(FIRST_LOOK_S)) || self.expired_keys > Some(0);
+        let are_pings = |bytes| are_pings(bytes, since_s.min(FIRST_LOOK_S));
+        // A sentinel that had not seen its new role yet took it for a replica.
+        let but_hello = hello_bytes(self.memory.hello_length).and_then(|bytes| beyond.checked_sub(bytes));
+        let is_unchanged = self.role == ReportedRole::Master && before.is_some_and(|b| b.change == mark);
+        let is_clean = are_pings(beyond)
+            || but_hello.is_some_and(are_pings)
+            || is_unchanged
+            || self.expired_keys > Some(0);
         self.memory.is_written = mark.is_some() && !is_clean;
         self.memory.forked = Some((self.id.clone(), mark.filter(|_| is_clean)));
     }

@@ -266,3 +266,29 @@ fn a_hollow_server_that_was_promoted_is_not_empty_once_it_was_written_to() {
         "not the one that was promoted"
     );
 }
+
+#[test]
+fn a_hello_is_told_from_a_write_by_its_size_and_no_change_is_no_write() {
+    let info = |lines: String| {
+        InstanceReport::parse(format!("run_id:n\nrdb_last_save_time:1\nexpired_keys:0\n{lines}"))
+    };
+    for (heard, beyond, changes, is_unwritten) in [
+        (150, 223, 9, true),
+        (150, 223 + 14, 9, true),
+        (150, 223 + 31, 9, false),
+        (150, 54, 9, false),
+        (0, 223, 9, false),
+        (0, 223, 5, true),
+    ] {
+        let follows = "role:slave\nmaster_replid:aaaa\nmaster_repl_offset:400\nrdb_changes_since_last_save:5";
+        let mut before = Shown::of(&info(follows.to_owned()), None, Some(at(6379)), MonoTime(0)).unwrap();
+        before.memory.hello_length = heard;
+        let turned = info(format!(
+            "role:master\nmaster_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:501\n\
+             master_repl_offset:{}\nrdb_changes_since_last_save:{changes}",
+            500 + beyond
+        ));
+        let shown = Shown::of(&turned, Some(&before), None, MonoTime(1_000)).unwrap();
+        assert_eq!(shown.is_unwritten(), is_unwritten, "{heard}, {beyond}, {changes}");
+    }
+}

@@ -208,6 +208,7 @@ impl MonitorCore {
                 self.informed(&report, now, effects);
                 self.note_shown(&report, true, now);
             }
+            MonitorInput::HelloHeard(length) => self.note_hello(length),
             MonitorInput::RoleSeen(role) => self.role_seen(role, now, effects),
             MonitorInput::ScriptKill { sent } => self.script_kill(sent, now),
             MonitorInput::Names(names) => self.take_names(names, effects),

@@ -69,6 +69,17 @@ impl MonitorCore {
         }
     }
 
+    pub(super) fn note_hello(&mut self, length: u16) {
+        if let Some(shown) = self
+            .facts
+            .shown
+            .as_mut()
+            .filter(|s| s.memory.hello_length != length)
+        {
+            Arc::make_mut(shown).memory.hello_length = length;
+        }
+    }
+
     /// Judges by what is known now, remembers members, and warns of a foreign server, once per process.
     /// It follows from what the server and the log say: without news (`is_told`) only a warning may be due.
     pub(super) fn review_kinship(&mut self, is_told: bool, now: MonoTime, effects: &mut Vec<MonitorEffect>) {

@@ -180,6 +180,8 @@ pub enum MonitorInput {
     Info(Box<InstanceReport>),
     /// INFO with all sections arrived.
     FullInfo(Box<InstanceReport>),
+    /// The last hello that was heard on it had so many bytes. Needed only before the INFO of a replica that has become a master.
+    HelloHeard(u16),
     /// What host names resolve to changed.
     Names(Arc<Names>),
     /// ROLE arrived with an operation.

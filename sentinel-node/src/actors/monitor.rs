@@ -114,6 +114,12 @@ impl Monitor {
         if !Arc::ptr_eq(&names, self.core.names()) {
             self.core.step(now, MonitorInput::Names(names), &mut effects);
         }
+        let is_master =
+            matches!(&input, MonitorInput::FullInfo(info) if info.role == Some(ReportedRole::Master));
+        if is_master && self.core.assignment().role == ReportedRole::Replica {
+            let hello = MonitorInput::HelloHeard(self.probe.last_hello_length());
+            self.core.step(now, hello, &mut effects);
+        }
         // What a healthy instance answers to a probe is no news, or the core says so.
         self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
         self.core.step(now, input, &mut effects);

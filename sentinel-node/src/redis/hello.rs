@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use arc_swap::ArcSwap;
 use sentinel_proto::hello::HELLO_CHANNEL;
@@ -83,7 +84,6 @@ impl SharedHearing {
 }
 
 /// What a link needs to report hellos.
-#[derive(Clone)]
 pub struct HelloPort {
     /// The group for which the link was made.
     pub master: MasterName,
@@ -91,10 +91,14 @@ pub struct HelloPort {
     pub sink: HelloSink,
     /// Told when [`Hearing`] of the link is another one.
     pub hearing_changed: Arc<dyn Fn() + Send + Sync>,
+    /// Of the last one that was heard, in bytes; 0 = none.
+    pub last_length: AtomicU16,
 }
 
 impl HelloPort {
     pub(super) fn heard(&self, on: &HostPort, payload: String) {
+        let length = u16::try_from(payload.len()).unwrap_or(0);
+        self.last_length.store(length, Ordering::Relaxed);
         (self.sink)(HelloNews::Heard(HelloHeard {
             master: self.master.clone(),
             on: on.clone(),

@@ -19,6 +19,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -165,6 +166,12 @@ impl Probe {
     #[must_use]
     pub fn info(&self) -> Option<&InfoText> {
         self.info.as_ref()
+    }
+
+    /// Bytes of the last hello that was heard on its server; 0 = none.
+    #[must_use]
+    pub fn last_hello_length(&self) -> u16 {
+        self.hellos.last_length.load(Ordering::Relaxed)
     }
 
     /// The next thing that it learns. What was asked for before is sent meanwhile, so it has to be polled after each request.
