@@ -287,3 +287,37 @@ fn a_hello_on_a_master_by_hand_is_no_reason_to_hold_it() {
         },
     );
 }
+
+/// Its offset is higher than the master's, and counts in another stream.
+#[test]
+fn a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date() {
+    scenario(
+        "a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, made, mut events) = held(cluster)?;
+            let others = cluster.ports_but(master);
+            let named = *others.iter().find(|port| **port != made).context("no replica")?;
+            let mut client = cluster.server_at(named)?.client()?;
+            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            holds(cluster, named, 2 * KEYS)?;
+            write(cluster, master, "later", 1)?;
+            let words = [
+                "SENTINEL",
+                "FAILOVER",
+                GROUP,
+                "TO",
+                "127.0.0.1",
+                &named.to_string(),
+            ];
+            let reply = cluster.node(0)?.command(&words)?;
+            ensure!(reply.is_ok(), "{reply}");
+            let end = events.wait("the failover ends", PATIENCE, |e| {
+                e.name == "+switch-master" || e.name.starts_with("-failover-abort")
+            })?;
+            ensure!(end.name != "+switch-master", "{end:?}");
+            ensure!(keys(cluster, master)? == KEYS + 1);
+            Ok(())
+        },
+    );
+}

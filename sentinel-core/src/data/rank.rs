@@ -170,7 +170,8 @@ impl Room<'_> {
                 beyond > self.window() && (lacks <= self.window() || lacks < beyond)
             })
         };
-        let was_in_sync = || self.record(x).is_some_and(|record| record.in_sync);
+        // The log may not know yet of one that has just been attached.
+        let was_in_sync = || self.record(x).is_none_or(|record| record.in_sync);
         let hides_more = || {
             self.has_more_keys_than(x, other)
                 || self.has_more_of_before(x, other)
@@ -201,6 +202,11 @@ impl Room<'_> {
             .excess(own, place, false)
             .filter(|_| is_written)
             .map(|excess| excess.bytes)
+    }
+
+    /// Whether a server does not show all that another one does, whatever that one says of its link to it.
+    pub(crate) fn is_behind(&self, x: &HostPort, y: &HostPort) -> bool {
+        self.server(y).position().is_some() && !self.contains(x, y)
     }
 
     /// Whether a server has all that another one has.

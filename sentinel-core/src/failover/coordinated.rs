@@ -11,7 +11,8 @@
 //!                     Resume --CLIENT UNPAUSE--> Undone -> Close
 //! ```
 //!
-//! A master that answers again before the replica was promoted is looked at once more, and stays the master.
+//! A master that answers again before the replica was promoted is looked at once more, and stays the master. One that has handed over is
+//! made the master again if its successor comes back as a replica with less.
 //!
 //! Invariants:
 //! * once the order may have reached the master, the plan is only given up when that master says that it is one and
@@ -24,6 +25,7 @@
 //! Deviations: there is no election besides the log; a chosen replica that is subjectively down is not waited for until
 //! failover-timeout.
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
 
@@ -96,6 +98,8 @@ struct Sight {
     master_reachable: bool,
     /// The old master is subjectively down here.
     master_down: bool,
+    /// It does not answer, and will do so again or be subjectively down: what it has acknowledged is not given up before.
+    master_undecided: bool,
     /// A replica has received from it since: it is this node that is cut off.
     is_witnessed: bool,
     /// It answers as what it was: a master, in the same process, or one that lost nothing.
@@ -104,6 +108,8 @@ struct Sight {
     replica_down: bool,
     /// The old master has been a replica for long, and the chosen one answers and still says that it is one, too.
     is_nobody: bool,
+    /// The old master answers, and has writes that the chosen one lacks.
+    master_has_more: bool,
     /// What is left of failover-timeout.
     left_ms: u64,
 }
@@ -127,7 +133,8 @@ enum Next {
 
 fn next(handover: Handover, sight: Sight) -> Next {
     let out_of_time = sight.left_ms == 0;
-    let lost = !sight.master_reachable && (sight.master_down && !sight.is_witnessed || out_of_time);
+    let is_given_up = out_of_time && !sight.master_undecided;
+    let lost = !sight.master_reachable && (sight.master_down && !sight.is_witnessed || is_given_up);
     match handover {
         Handover::Idle if sight.master_down || sight.left_ms < LEAST_MS => {
             Next::Close(PlanOutcome::RevokeTimeout)
@@ -145,7 +152,10 @@ fn next(handover: Handover, sight: Sight) -> Next {
         // The master steps down only once the other one has taken over. If that hangs since, it is to be replaced in its turn.
         Handover::Handed { .. } if sight.replica_down && sight.master_reachable => Next::Believe,
         // It was started again since it took over, and follows whom its file names.
-        Handover::Handed { .. } if out_of_time || sight.is_nobody => Next::GoOn,
+        Handover::Handed { .. } if out_of_time || sight.is_nobody => match sight.master_has_more {
+            true => Next::Close(PlanOutcome::ReplicaTimeout),
+            false => Next::GoOn,
+        },
         Handover::Handed { .. } => Next::Poll,
         // The pause ends by itself, and whoever is master then is another plan's question.
         Handover::Resume if lost => Next::Close(PlanOutcome::ReplicaTimeout),
@@ -230,7 +240,8 @@ impl GroupsCore {
         true
     }
 
-    /// Closes the plan; where this node has told the replica to be a master, only once it says that it is none.
+    /// Closes the plan; where this node has told the replica to be a master, only once it says that it is none. A master that
+    /// has handed over is made one again first.
     fn end_hand_over(
         &mut self,
         scene: &Scene<'_>,
@@ -242,7 +253,10 @@ impl GroupsCore {
         let Some(attempt) = self.promoting_mut(scene.name) else {
             return;
         };
-        if attempt.tenure.recut.contains(replica) {
+        if matches!(attempt.handover, Handover::Handed { .. }) {
+            (attempt.handover, attempt.old.may_have_stepped) = (Handover::Over, true);
+        }
+        if attempt.old.may_have_stepped || attempt.tenure.recut.contains(replica) {
             attempt.way_back = Some(outcome.clone());
             return self.go_back(scene, plan, replica, &outcome, effects);
         }
@@ -391,15 +405,23 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
             ..
         }
     );
+    // These two are this node's own trouble, and may last.
+    let is_judged = |f: &InstanceFacts| !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault);
+    let is_nobody = is_late && chosen.is_some_and(still_follows);
     let sight = Sight {
         master_reachable,
         master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),
+        master_undecided: !master_reachable
+            && master.is_some_and(|f| f.sdown_since.is_none() && is_judged(f)),
         is_witnessed: witness(scene.group, soft, scene.now).is_some(),
         master_serves: master_reachable
             && master.and_then(InstanceFacts::role) == Some(ReportedRole::Master)
             && stays(scene, soft, plan),
         replica_down: is_down || is_other,
-        is_nobody: is_late && chosen.is_some_and(still_follows),
+        is_nobody,
+        master_has_more: is_nobody
+            && master_reachable
+            && scene.room(soft).is_behind(replica, &plan.old_address),
         left_ms: scene.group.options.failover_timeout_ms.saturating_sub(spent),
     };
     Some((attempt.handover, sight))

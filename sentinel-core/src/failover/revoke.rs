@@ -275,10 +275,14 @@ impl GroupsCore {
             return wake_at(soft, not_before);
         }
         attempt.backoff.not_before = Some(scene.now.plus(OFFSET_POLL_MS));
-        let attempt_stepped = attempt.old.stepped_down;
+        let has_turned = promoted || attempt.old.stepped_down;
         wake_at(soft, scene.now.plus(OFFSET_POLL_MS));
-        // ROLE is shorter, but says nothing of a replica whose master is one.
-        let question = match promoted || attempt_stepped {
+        // ROLE is shorter, but says nothing of a replica whose master is one, nor of which stream its offset is.
+        let follows = soft
+            .instances
+            .get(replica)
+            .and_then(|f| f.report.as_ref()?.follows.as_ref());
+        let question = match has_turned || follows != Some(&scene.group.address) {
             true => Operation::ReadReplication,
             false => Operation::ReadRole,
         };
