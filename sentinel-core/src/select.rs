@@ -184,7 +184,7 @@ fn is_successor(replica: &InstanceFacts, context: &SelectContext<'_>) -> bool {
 /// Lower is better.
 type Rank<'a> = (
     bool,
-    u64,
+    (u64, u64),
     bool,
     u32,
     std::cmp::Reverse<u64>,
@@ -198,11 +198,20 @@ fn rank<'a>(replica: &'a InstanceFacts, candidates: &[&HostPort], context: &Sele
     let offset = replica.report.as_ref().map_or(0, |r| r.offset);
     let run_id = replica.run_id.to_ascii_lowercase();
     let (is_near, lacks) = context.room.rank(&replica.address, candidates);
+    // What all of them lack of one that went its own way hides what they lack of each other.
+    let lacks_in_all = || {
+        let lacks_of = |other| context.room.rank(&replica.address, &[other]).1;
+        candidates
+            .iter()
+            .copied()
+            .map(lacks_of)
+            .fold(0, u64::saturating_add)
+    };
     // One that a failover replaced, and that is back as the master that it was, is none that anybody wants now.
     let by_hand = replica.role() == Some(ReportedRole::Master) && !context.room.is_deposed(&replica.address);
     (
         !is_successor(replica, context),
-        if is_near { 0 } else { lacks },
+        if is_near { (0, 0) } else { (lacks, lacks_in_all()) },
         !(by_hand && is_near),
         replica.priority,
         std::cmp::Reverse(offset),

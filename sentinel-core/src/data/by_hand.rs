@@ -26,8 +26,13 @@ impl<'a> Room<'a> {
     /// Whether a process that followed the present master is a master itself by now, and no failover told it to. The log may not know
     /// that it followed.
     pub(super) fn was_turned(&self, y: &HostPort) -> bool {
-        let shown = self.shown(y).filter(|s| s.role == ReportedRole::Master);
-        let in_sync = shown.and_then(|shown| shown.memory.in_sync.as_ref());
+        let is_master = self.shown(y).is_some_and(|s| s.role == ReportedRole::Master);
+        is_master && self.was_seen_following(y)
+    }
+
+    /// Whether this node saw the process in sync with the present master since a failover last replaced it, or told it to be the master.
+    pub(super) fn was_seen_following(&self, y: &HostPort) -> bool {
+        let in_sync = self.shown(y).and_then(|shown| shown.memory.in_sync.as_ref());
         let Some((_, at)) = in_sync.filter(|(of, _)| *of == self.group.address) else {
             return false;
         };

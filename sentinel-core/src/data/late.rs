@@ -27,7 +27,9 @@ impl Room<'_> {
         match (place, server.position()) {
             (Some(place), Some(own)) => {
                 let beyond = self.line.excess(&place, own, server.owns_its_id());
-                beyond.is_some_and(|excess| excess.bytes > self.window())
+                // Who was ahead while it still received has got more since.
+                let went_on = told.is_some_and(|s| s.is_linked && self.now.ms_since(s.at) >= UNTOLD_MS);
+                beyond.is_some_and(|excess| excess.bytes > if went_on { 0 } else { self.window() })
             }
             // The candidate may just have copied a master that came back with less.
             (Some(_), None) => told.and_then(|shown| shown.keys) > Some(self.keys_of_kin(candidate)),

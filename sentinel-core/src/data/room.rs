@@ -427,7 +427,7 @@ impl<'a> Room<'a> {
         self.depositions(y).next().is_some()
             && is_recorded()
             && !self.was_by_hand(y)
-            && !self.was_turned(y)
+            && !self.was_seen_following(y)
             && !self.has_followed_since(y)
             && !self.has_stepped_up(y)
     }

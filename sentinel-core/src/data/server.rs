@@ -20,7 +20,6 @@ use smol_str::SmolStr;
 
 use super::line::{Branch, Fork, Line, Position};
 use super::record::Record;
-use super::relation::{are_pings, hello_bytes};
 use crate::time::MonoTime;
 
 /// Key counts that differ by no more than this are alike, as are those within a factor of two: replicas count keys that have
@@ -29,9 +28,6 @@ const LIKE_KEYS: u64 = 10_000;
 
 /// When the recorded process was seen is said by another host's clock: the two may be this far apart, milliseconds.
 pub(super) const CLOCKS_APART_MS: u64 = 120_000;
-
-/// A server is looked at this soon after it has a new id.
-const FIRST_LOOK_S: u64 = 60;
 
 /// `rdb_changes_since_last_save` with the time of that save: together they move with each write, and only then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -228,33 +224,6 @@ impl Shown {
             Some((_, None)) if !self.memory.is_written => self.look_at_fork(before),
             Some(_) => {}
         }
-    }
-
-    /// The first look at a new id with the change mark: what is beyond the fork by now are PINGs and a hello, or may be expiry, or writes.
-    fn look_at_fork(&mut self, before: Option<&Self>) {
-        let mark = self.mark_now(before);
-        let since_s = before.map_or(FIRST_LOOK_S, |b| self.at.ms_since(b.at).div_ceil(1_000));
-        let start = self.former.as_ref().map(|former| former.offset);
-        let beyond = self
-            .offset
-            .zip(start)
-            .map_or(0, |(offset, start)| offset.saturating_sub(start));
-        let are_pings = |bytes| are_pings(bytes, since_s.min(FIRST_LOOK_S));
-        // A sentinel that had not seen its new role yet took it for a replica.
-        let but_hello = hello_bytes(self.memory.hello_length).and_then(|bytes| beyond.checked_sub(bytes));
-        let is_unchanged = self.role == ReportedRole::Master && before.is_some_and(|b| b.change == mark);
-        let is_clean = are_pings(beyond)
-            || but_hello.is_some_and(are_pings)
-            || is_unchanged
-            || self.expired_keys > Some(0);
-        self.memory.is_written = mark.is_some() && !is_clean;
-        self.memory.forked = Some((self.id.clone(), mark.filter(|_| is_clean)));
-    }
-
-    /// The mark, if it was reported together with the replication state.
-    fn mark_now(&self, before: Option<&Self>) -> Option<ChangeMark> {
-        let is_new = before.is_none_or(|b| b.all_at < self.all_at);
-        self.change.filter(|_| is_new)
     }
 
     pub(super) fn place(&self) -> Option<Position> {

@@ -12,7 +12,7 @@ use super::work::{Scene, wake_at};
 use crate::data::Return;
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::quorum::{is_just_back, is_outvoted, witness};
+use crate::quorum::{is_just_back, is_seen_serving, witness};
 use crate::replicated::{Phase, Plan, PlanCause, PlanOutcome};
 
 /// How often to look again while it is not known whether somebody was promoted, in milliseconds.
@@ -73,8 +73,12 @@ impl GroupsCore {
             return true;
         }
         let is_other = |class| matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole);
-        let are_cut_off =
-            is_outvoted(scene.group, soft, scene.now) && !plan.evidence.iter().any(|e| is_other(e.class));
+        // Their opinions may not have reached this node: the plan says what they saw.
+        let is_doubted =
+            soft.opinions.values().any(|(o, _)| o.down) || plan.evidence.iter().any(|e| is_down(e.class));
+        let are_cut_off = is_doubted
+            && is_seen_serving(scene.group, soft, scene.now)
+            && !plan.evidence.iter().any(|e| is_other(e.class));
         if !are_cut_off && !self.is_heard_again(soft, plan) {
             return false;
         }
@@ -92,7 +96,6 @@ impl GroupsCore {
 
     /// Whether this node did not hear the master when the plan was opened, or all who did not hear it do so now.
     fn is_heard_again(&self, soft: &GroupSoft, plan: &Plan) -> bool {
-        let is_down = |class| !matches!(class, EvidenceClass::Alive | EvidenceClass::Loading);
         let missed_it = |node: &NodeId| {
             let myid = self.state.members.get(node).map(|member| &member.myid);
             let mut evidence = plan.evidence.iter();
@@ -119,6 +122,10 @@ pub(super) fn stays(scene: &Scene<'_>, soft: &GroupSoft, plan: &Plan) -> bool {
         Some((verdict, _)) => verdict == Return::Keep,
         None => room.is_recorded_process(&plan.old_address),
     }
+}
+
+fn is_down(class: EvidenceClass) -> bool {
+    !matches!(class, EvidenceClass::Alive | EvidenceClass::Loading)
 }
 
 fn is_suspicion(plan: &Plan) -> bool {

@@ -65,6 +65,12 @@ fn who_heard_it_all_the_time_was_outvoted() {
     assert_eq!(world.group().address, at(6380), "{}", world.transcript);
 }
 
+#[test]
+fn who_has_no_opinion_of_the_others_heeds_the_replicas_too() {
+    let world = opened_by(World::new(), OTHER, EvidenceClass::Silent);
+    assert_eq!(world.group().address, at(6379), "{}", world.transcript);
+}
+
 /// Unless the replicas are heeded, which are linked to it: then the others are cut off.
 #[test]
 fn who_heard_it_all_the_time_goes_by_the_word_of_those_that_did_not() {

@@ -36,7 +36,7 @@ pub(crate) use discovery::next_to_forget;
 pub use hold::Hold;
 pub(crate) use holding::HeldClock;
 pub(crate) use lineage::has_stranger;
-pub(crate) use open::{is_just_back, is_outvoted, witness};
+pub(crate) use open::{is_just_back, is_seen_serving, witness};
 pub(crate) use opinion::{gist, show};
 pub use remark::Remark;
 pub use why::{Explanation, Forecast, Obstacle, Stage};

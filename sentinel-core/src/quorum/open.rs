@@ -189,15 +189,18 @@ fn is_attaching(replica: &InstanceFacts, master: &HostPort, after: Option<MonoTi
 
 /// Whether this node hears a master that others call down, and a replica is linked to it: who cannot reach them has no reason to have
 /// this node promote somebody.
-pub(crate) fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
-    let is_doubted = || soft.opinions.values().any(|(o, _)| o.down);
+fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+    soft.opinions.values().any(|(o, _)| o.down) && is_seen_serving(group, soft, now)
+}
+
+/// Whether this node hears the master, and a replica is linked to it.
+pub(crate) fn is_seen_serving(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
     let hears = |m: &InstanceFacts| {
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
     };
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
     group.options.replica_witness
         && soft.instances.get(&group.address).is_some_and(hears)
-        && is_doubted()
         && linked_replica(&soft.replicas(group), &group.address, true, recent).is_some()
 }
 

@@ -415,8 +415,12 @@ impl World {
             if let Some(process) = self.servers.process_mut(server) {
                 // When it ended still counts.
                 process.hung_until = process.hung_until.min(now);
-                process.busy_until = process.busy_until.min(now);
-                process.disk_full = false;
+                let was_full = std::mem::take(&mut process.disk_full);
+                process.busy_until = if was_full {
+                    now
+                } else {
+                    process.busy_until.min(now)
+                };
             } else {
                 let late = self.rng.range(0, LAST_START_MS);
                 let late = if late < 1_000 { 0 } else { late };

@@ -384,7 +384,11 @@ impl World {
             let later = deposed.iter().skip(at + 1);
             let is_of_later = later
                 .into_iter()
-                .flat_map(|d| [d.data, self.data_of(d.server)])
+                .flat_map(|d| {
+                    [d.data, self.data_of(d.server)]
+                        .into_iter()
+                        .chain(d.died_with.clone())
+                })
                 .any(|had| self.has_all_writes(had, old));
             if is_of_later {
                 self.coverage.note("writes of the next master discarded");

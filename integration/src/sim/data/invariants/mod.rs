@@ -16,11 +16,12 @@ mod unawaited;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_core::failover::{Guard, Operation};
+use sentinel_core::failover::{Expected, Guard, Operation};
 use sentinel_core::replicated::State;
 use sentinel_proto::types::HostPort;
 
 use super::orders::Came;
+use super::redis::shown;
 use super::world::World;
 
 /// Names of the invariants.
@@ -182,7 +183,14 @@ impl World {
         if !changes_state(what) {
             return;
         }
-        if matches!(what, Operation::Promote { expected, .. } if !expected.is_named) {
+        let run_id = self.servers.process(server).map(|p| shown(p.run));
+        let is_obeyed = |expected: &Expected| {
+            expected
+                .run_id
+                .as_deref()
+                .is_none_or(|id| Some(id) == run_id.as_deref())
+        };
+        if matches!(what, Operation::Promote { expected, .. } if !expected.is_named && is_obeyed(expected)) {
             self.note_who_is_away(server);
         }
         let result = self.invariants.executors.ordered(node, guard);

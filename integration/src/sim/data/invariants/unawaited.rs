@@ -22,9 +22,22 @@ impl World {
     /// A server is about to be promoted.
     pub(super) fn note_who_is_away(&mut self, promoted: usize) {
         let never_linked = |p: &Process| !p.is_linked() && p.upstream.is_some_and(|u| u.down_since.is_none());
-        let Some(process) = self.servers.process(promoted).filter(|p| never_linked(p)) else {
+        let is_from_disk = |p: &&Process| never_linked(p) && !self.is_recorded(promoted, p);
+        let Some(process) = self.servers.process(promoted).filter(is_from_disk) else {
             return;
         };
+        // To have all that a witness has is as good as being one.
+        let is_lesser_witness = |server: usize| {
+            self.servers.process(server).is_some_and(|p| {
+                let saw_the_end = p.upstream.is_some_and(|u| u.down_since.is_some());
+                saw_the_end
+                    && self.is_recorded(server, p)
+                    && self.servers.history.excess(p.data, process.data).0 == 0
+            })
+        };
+        if (0..self.servers.list.len()).any(is_lesser_witness) {
+            return;
+        }
         let group = self.log.last().groups.get(&self.master);
         let is_awaited = |server: &usize| {
             let record = group.and_then(|g| g.lineage.servers.get(&self.servers.list[*server].address));
