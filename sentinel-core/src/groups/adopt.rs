@@ -26,6 +26,7 @@ impl GroupsCore {
             return;
         }
         self.me = me;
+        self.refresh.forget_hashes();
         self.presence = Presence::default();
         self.proposed_epoch = self.state.current_epoch;
         for soft in self.groups.values_mut() {
@@ -54,6 +55,7 @@ impl GroupsCore {
             };
             let before = self.state.groups.get(name);
             let soft = self.groups.entry(name.clone()).or_default();
+            let opinions = soft.opinions.len();
             match before {
                 Some(before) if other_gid => soft.go_over(group, before.address == group.address, now),
                 _ if soft.incarnation != group.incarnation => soft.begin(group, now),
@@ -61,10 +63,14 @@ impl GroupsCore {
             }
             soft.looked_at = None;
             soft.follow(group, now);
+            if soft.opinions.len() < opinions {
+                self.refresh.forget_hashes();
+            }
         }
         // All that the state has are here now: whoever is too many is gone from it.
         if self.groups.len() > state.groups.len() {
             self.groups.retain(|name, _| state.groups.contains_key(name));
+            self.refresh.forget_hashes();
             self.attended.keep(|name| state.groups.contains_key(name));
         }
         touched.extend(self.see_applied(state.last_applied));

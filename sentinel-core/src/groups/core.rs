@@ -43,7 +43,7 @@ pub struct GroupsCore {
     pub(crate) next_operation: u64,
     /// Groups whose proposals were applied at an index that this core has not seen yet.
     pub(super) awaited: BTreeMap<u64, Vec<MasterName>>,
-    pub(super) refresh: Refresh,
+    pub(crate) refresh: Refresh,
     agenda: Agenda,
     away: Away,
 }

@@ -23,12 +23,28 @@ const FEW: usize = 4;
 
 /// See the module's description.
 #[derive(Debug, Default)]
-pub(super) struct Refresh {
+pub(crate) struct Refresh {
     pub(super) due: MonoTime,
     is_odd_turn: bool,
     /// What each sentinel last said that it has of this one's opinions, and when.
     echoes: BTreeMap<NodeId, (u64, MonoTime)>,
     was_echoed: bool,
+    /// Of each sentinel's opinions, as long as none of them says anything else.
+    hashes: BTreeMap<NodeId, u64>,
+}
+
+impl Refresh {
+    /// An opinion of that sentinel takes the place of `before`.
+    pub(crate) fn replaces(&mut self, node: NodeId, opinion: &Opinion, before: Option<&Opinion>) {
+        if before.is_none_or(|before| hashed(before) != hashed(opinion)) {
+            self.hashes.remove(&node);
+        }
+    }
+
+    /// Opinions are gone.
+    pub(crate) fn forget_hashes(&mut self) {
+        self.hashes.clear();
+    }
 }
 
 impl GroupsCore {
@@ -65,8 +81,10 @@ impl GroupsCore {
     /// Returns whether all who are connected have this node's opinions as they are.
     fn say_digest(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
         let own = self.hash_of(self.me);
-        let others = self.connected.iter().map(|node| (*node, self.hash_of(*node)));
-        effects.push(GroupsEffect::Digest(others.chain([(self.me, own)]).collect()));
+        let all = self.connected.clone().into_iter().chain([self.me]);
+        effects.push(GroupsEffect::Digest(
+            all.map(|node| (node, self.hash_of(node))).collect(),
+        ));
         effects.push(GroupsEffect::Confirmed(self.me, now));
         let echoes = &mut self.refresh.echoes;
         echoes.retain(|_, (_, at)| now.ms_since(*at) < 2 * OPINION_REFRESH_MS);
@@ -96,13 +114,22 @@ impl GroupsCore {
         effects.push(GroupsEffect::Confirmed(from, now));
     }
 
-    fn hash_of(&self, node: NodeId) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        for (opinion, _) in self.groups.values().filter_map(|soft| soft.opinions.get(&node)) {
-            (&opinion.master, gist(opinion), opinion.is_calm()).hash(&mut hasher);
-        }
-        hasher.finish()
+    fn hash_of(&mut self, node: NodeId) -> u64 {
+        let anew = || {
+            let mut hasher = DefaultHasher::new();
+            for (opinion, _) in self.groups.values().filter_map(|soft| soft.opinions.get(&node)) {
+                (&opinion.master, hashed(opinion)).hash(&mut hasher);
+            }
+            hasher.finish()
+        };
+        let hash = *self.refresh.hashes.entry(node).or_insert_with(anew);
+        debug_assert_eq!(hash, anew(), "an opinion has changed unnoticed");
+        hash
     }
+}
+
+fn hashed(opinion: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
+    (gist(opinion), opinion.is_calm())
 }
 
 fn age(opinion: &mut Opinion, by_ms: u64) {

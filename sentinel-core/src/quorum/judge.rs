@@ -37,6 +37,8 @@ impl GroupsCore {
             let had_it_down = before.is_some_and(|(before, _)| before.down);
             let same = before.filter(|(before, _)| !differs(before, &opinion));
             let repeats = same.is_some_and(|(_, at)| now.ms_since(*at) <= OPINION_TTL_MS);
+            self.refresh
+                .replaces(from, &opinion, before.map(|(before, _)| before));
             group.is_asked |= opinion.down && !had_it_down;
             if !repeats || group.is_attended() {
                 touched.push(name);
@@ -60,16 +62,22 @@ impl GroupsCore {
             return;
         };
         let (me, watches) = (self.me, watches_here(&self.state, self.me, name));
+        let count = soft.opinions.len();
         soft.opinions.retain(|node, (_, at)| {
             let fresh = *node == me || now.ms_since(*at) <= OPINION_TTL_MS;
             fresh && counts(&self.state, me, *node, name)
         });
+        if soft.opinions.len() < count {
+            self.refresh.forget_hashes();
+        }
         let opinion = soft
             .is_to_look(me, now)
             .then(|| own_opinion(group, soft, tilt, now, wall));
         if let Some(opinion) = opinion.flatten().filter(|_| watches) {
             soft.looked_at = Some(now);
             let before = soft.opinions.insert(self.me, (opinion.clone(), now));
+            self.refresh
+                .replaces(me, &opinion, before.as_ref().map(|(before, _)| before));
             let contradicts = std::mem::take(&mut soft.is_asked) && !opinion.down;
             if contradicts || before.is_none_or(|(before, _)| differs(&before, &opinion)) {
                 changed.push(opinion);
