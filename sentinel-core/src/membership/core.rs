@@ -94,6 +94,8 @@ pub struct MembershipCore {
     pub(super) reasons: BTreeMap<Option<MasterName>, Reason>,
     pub(super) closing: BTreeMap<PublicKey, MonoTime>,
     pub(super) is_stirred: bool,
+    /// Ticks that may be left out while nothing happens.
+    pub(super) spare_ticks: u8,
 }
 
 impl MembershipCore {
@@ -148,6 +150,7 @@ impl MembershipCore {
             reasons: BTreeMap::new(),
             closing: BTreeMap::new(),
             is_stirred: true,
+            spare_ticks: 0,
         }
     }
 

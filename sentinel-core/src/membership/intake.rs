@@ -61,6 +61,9 @@ impl MembershipCore {
     /// What the next tick is soon enough for.
     fn note(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) {
         match input {
+            // Nobody else says any about settled names.
+            Input::Hellos if !self.raft.leads || self.copied.is_some() => {}
+            Input::Hellos => self.say_hellos(now, effects),
             Input::Address(address) => self.address = address,
             Input::Names(names) => {
                 self.names = names;

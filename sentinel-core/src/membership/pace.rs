@@ -12,6 +12,8 @@ const LONGEST_REST_MS: u64 = 1_000;
 const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
 /// While nothing happens to the members of a group that acts on all names, a tick has nothing to do but hellos.
 const LONGEST_QUIET_REST_MS: u64 = HELLO_SETTLED_MS / 2;
+/// ... and where ticks are further apart for that, so many in a row do nothing else.
+const SPARE_TICKS: u8 = 3;
 
 /// Milliseconds from the end of a tick to the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,13 +37,19 @@ impl MembershipCore {
         self.is_stirred
     }
 
+    /// Whether [`Input::Hellos`] will do for the next tick.
+    #[must_use]
+    pub fn is_resting(&self) -> bool {
+        !self.is_stirred && self.spare_ticks > 0
+    }
+
     pub(super) fn stirs(&self, input: &Input) -> bool {
         match input {
             Input::Raft(raft) => outline(raft) != outline(&self.raft),
             Input::Heard(_, hello) => hello.gid != self.raft.gid,
             other => !matches!(
                 other,
-                Input::Tick | Input::Masters(_) | Input::Published(_, Published::Sent)
+                Input::Tick | Input::Hellos | Input::Masters(_) | Input::Published(_, Published::Sent)
             ),
         }
     }
@@ -65,6 +73,10 @@ impl MembershipCore {
         let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_settled && is_whole {
             true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(stirred_ms),
             false => stirred_ms,
+        };
+        self.spare_ticks = match quiet_ms > stirred_ms {
+            true => self.spare_ticks.checked_sub(1).unwrap_or(SPARE_TICKS),
+            false => 0,
         };
         Rest { stirred_ms, quiet_ms }
     }

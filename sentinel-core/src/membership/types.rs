@@ -158,6 +158,8 @@ pub enum Published {
 pub enum Input {
     /// Time passed; to be given every [`super::TICK_MS`].
     Tick,
+    /// In place of a tick, while [`super::MembershipCore::is_resting`].
+    Hellos,
     /// Raft's view.
     Raft(Box<RaftFacts>),
     /// Where this node is reached.

@@ -257,10 +257,14 @@ impl Task {
             self.names = Arc::clone(&names);
             self.step(Input::Names(names));
         }
-        self.step(Input::Masters(facts::masters(&self.parts.view)));
         self.look_at_address();
-        self.look_at_raft();
-        self.step(Input::Tick);
+        if self.core.is_resting() {
+            self.step(Input::Hellos);
+        } else {
+            self.step(Input::Masters(facts::masters(&self.parts.view)));
+            self.look_at_raft();
+            self.step(Input::Tick);
+        }
         self.show();
         self.say_reasons();
     }

@@ -92,6 +92,16 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
     for master in state.groups.keys().cloned().collect::<Vec<_>>() {
         Arc::make_mut(&mut state.membership).settled.insert(master);
     }
+    node.core.reasons.clear();
+    let rests = [(); 6].map(|()| {
+        node.core.rest(0);
+        node.core.is_resting()
+    });
+    assert_eq!(rests, [false, true, true, true, false, true]);
+    spoken_of(&mut node);
+    node.now = node.now.plus(HELLO_SETTLED_MS);
+    node.tell(Input::Hellos);
+    assert!(spoken_of(&mut node).len() > NAMES / 2);
     let mut led_by_nobody = node.core.raft.clone();
     led_by_nobody.raft_leader = None;
     for (input, stirs) in [
