@@ -129,20 +129,7 @@ impl InstanceReport {
     pub fn parse(text: impl AsRef<[u8]>) -> Self {
         let (text, mut report) = (text.as_ref(), Self::default());
         match std::str::from_utf8(text) {
-            Ok(text) => {
-                let (mut start, mut is_passed_over) = (0, false);
-                for end in memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]) {
-                    let line = text.get(start..end).unwrap_or_default();
-                    if line.starts_with('#') {
-                        // A third of all lines, and none that is read.
-                        is_passed_over = matches!(line.trim_end(), "# Clients" | "# Memory" | "# CPU");
-                    }
-                    if !is_passed_over {
-                        report.take_line(line);
-                    }
-                    start = end.saturating_add(1);
-                }
-            }
+            Ok(text) => sections(text).for_each(|section| report.take_section(section)),
             // Whatever is wrong with one line, the others count.
             Err(_) => {
                 let lines = text.split(|byte| *byte == b'\n');
@@ -151,6 +138,19 @@ impl InstanceReport {
             }
         }
         report
+    }
+
+    fn take_section(&mut self, section: &str) {
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
+            let line = section.get(start..end).unwrap_or_default();
+            // A third of all lines, and none that is read.
+            if start == 0 && matches!(line.trim_end(), "# Clients" | "# Memory" | "# CPU") {
+                return;
+            }
+            self.take_line(line);
+            start = end.saturating_add(1);
+        }
     }
 
     fn take_line(&mut self, line: &str) {
@@ -258,6 +258,15 @@ impl InstanceReport {
             self.attached.push(replica);
         }
     }
+}
+
+/// The text, cut before each line that begins with `#`.
+fn sections(text: &str) -> impl Iterator<Item = &str> {
+    let begins_a_line = |at: &usize| text.get(..*at).is_some_and(|before| before.ends_with('\n'));
+    let ends = memchr::memchr_iter(b'#', text.as_bytes()).filter(begins_a_line);
+    let mut start = 0;
+    ends.chain([text.len()])
+        .filter_map(move |end| text.get(std::mem::replace(&mut start, end)..end))
 }
 
 fn text<'a, T: From<&'a str>>(value: &'a str) -> Option<T> {

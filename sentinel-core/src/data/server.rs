@@ -102,7 +102,7 @@ pub struct Memory {
     pub forked: Option<(SmolStr, Option<ChangeMark>)>,
     /// It had been written to with its present id before the first look at it.
     pub is_written: bool,
-    /// Length of the last hello that was heard on it; 0 = none. On a master that is part of the stream.
+    /// Length of the last hello that was heard in its group; 0 = none. On a master that is part of the stream.
     pub(crate) hello_length: u16,
     /// The id that it showed before the present one in the same process, where INFO does not say so.
     pub former: Option<Box<Position>>,

@@ -180,7 +180,7 @@ pub enum MonitorInput {
     Info(Box<InstanceReport>),
     /// INFO with all sections arrived.
     FullInfo(Box<InstanceReport>),
-    /// The last hello that was heard on it had so many bytes. Needed only before the INFO of a replica that has become a master.
+    /// The last hello that was heard in its group had so many bytes. Needed only before the INFO of a replica that has become a master.
     HelloHeard(u16),
     /// What host names resolve to changed.
     Names(Arc<Names>),

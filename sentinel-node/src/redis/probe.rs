@@ -168,7 +168,7 @@ impl Probe {
         self.info.as_ref()
     }
 
-    /// Bytes of the last hello that was heard on its server; 0 = none.
+    /// Bytes of the last hello that was heard on a server of its group; 0 = none.
     #[must_use]
     pub fn last_hello_length(&self) -> u16 {
         self.hellos.last_length.load(Ordering::Relaxed)
