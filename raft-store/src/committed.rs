@@ -13,7 +13,6 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use crate::checksum::crc32;
 use crate::error::OpenError;
 use crate::types::LogId;
 
@@ -56,7 +55,7 @@ fn encode(id: &LogId) -> [u8; RECORD_BYTES] {
     bytes[..8].copy_from_slice(&id.leader_id.term.to_le_bytes());
     bytes[8..16].copy_from_slice(&id.leader_id.node_id.to_le_bytes());
     bytes[16..24].copy_from_slice(&id.index.to_le_bytes());
-    let crc = crc32(&bytes[..24]);
+    let crc = crc32fast::hash(&bytes[..24]);
     bytes[24..].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
@@ -64,7 +63,7 @@ fn encode(id: &LogId) -> [u8; RECORD_BYTES] {
 fn decode(bytes: &[u8]) -> Option<LogId> {
     let record: &[u8; RECORD_BYTES] = bytes.try_into().ok()?;
     let (content, crc) = record.split_at(24);
-    if crc32(content).to_le_bytes() != *crc {
+    if crc32fast::hash(content).to_le_bytes() != *crc {
         return None;
     }
     let number = |at: usize| content[at..at + 8].try_into().ok().map(u64::from_le_bytes);

@@ -18,7 +18,6 @@
 #![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
 
-mod checksum;
 mod clock;
 pub mod codec;
 mod committed;

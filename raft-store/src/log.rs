@@ -20,7 +20,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{RwLock, watch};
 
-use crate::checksum::crc32;
 use crate::codec::{self, CODEC_VERSION, OLD_VERSION};
 use crate::committed::CommittedFile;
 use crate::error::OpenError;
@@ -271,7 +270,7 @@ fn open_record<T: DeserializeOwned>(
 fn record_crc(key: &[u8], encoded: &[u8]) -> u32 {
     let mut bytes = key.to_vec();
     bytes.extend_from_slice(encoded);
-    crc32(&bytes)
+    crc32fast::hash(&bytes)
 }
 
 fn corrupt(path: &Path, reason: &str) -> OpenError {

@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::checksum::crc32;
 use crate::codec;
 use crate::error::OpenError;
 
@@ -70,7 +69,7 @@ pub(crate) fn seal(kind: Kind, payload: &[u8]) -> io::Result<Vec<u8>> {
     bytes.extend_from_slice(&kind.tag());
     bytes.extend_from_slice(&length.to_le_bytes());
     bytes.extend_from_slice(payload);
-    bytes.extend_from_slice(&crc32(&bytes).to_le_bytes());
+    bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
     Ok(bytes)
 }
 
@@ -90,7 +89,7 @@ pub(crate) fn unseal(kind: Kind, bytes: &[u8]) -> Result<&[u8], String> {
     if header[8..12] != (payload.len() as u64).to_le_bytes()[..4] {
         return Err("cut off or extended".to_owned());
     }
-    if crc32(content).to_le_bytes() != *crc {
+    if crc32fast::hash(content).to_le_bytes() != *crc {
         return Err("checksum does not match, damaged".to_owned());
     }
     Ok(payload)

@@ -21,6 +21,7 @@ use crate::types::{LogId, Snapshot, SnapshotBytes, SnapshotMeta};
 #[derive(Serialize, Deserialize)]
 struct Stored {
     meta: SnapshotMeta,
+    #[serde(with = "serde_bytes")]
     state: SnapshotBytes,
 }
 
@@ -71,6 +72,7 @@ impl SnapshotStore {
         let path = Arc::clone(&self.path);
         blocking(move || {
             let bytes = codec::encode(&file).map_err(io::Error::other)?;
+            drop(file);
             sealed::write(&path, Kind::Snapshot, &bytes).map_err(io::Error::other)
         })
         .await?;
