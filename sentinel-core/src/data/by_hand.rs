@@ -7,6 +7,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::attach::{AttachRow, Attachment};
 use super::line::Position;
 use super::room::Room;
+use super::server::Shown;
 use crate::replicated::{Plan, Step};
 use crate::time::MonoTime;
 
@@ -28,6 +29,13 @@ impl<'a> Room<'a> {
     pub(super) fn was_turned(&self, y: &HostPort) -> bool {
         let is_master = self.shown(y).is_some_and(|s| s.role == ReportedRole::Master);
         is_master && self.was_seen_following(y)
+    }
+
+    /// Whether a later process than the recorded one followed somebody, in sync or not, and is a master by now that clients write to. No
+    /// failover made it one: that would have recorded it.
+    pub(super) fn was_turned_after_restart(&self, y: &HostPort) -> bool {
+        let is_turned = self.shown(y).is_some_and(Shown::was_made_master);
+        is_turned && !self.is_recorded_process(y) && !self.was_ordered(y)
     }
 
     /// Whether this node saw the process in sync with the present master since a failover last replaced it, or told it to be the master.

@@ -51,7 +51,8 @@ impl Shown {
         let is_master = |s: &Self| s.role == ReportedRole::Master;
         let goes_on = is_master(self) && self.former.is_none();
         let was_another = |b: &&Self| goes_on && is_master(b) && !b.id.is_empty() && b.id != self.id;
-        let earlier = before.filter(was_another);
+        // No process goes back in its stream: that is the `INFO replication` of another one, which does not say who it is.
+        let earlier = before.filter(was_another).filter(|b| b.offset <= self.offset);
         // Its stream went on until then, and nobody has got more of it.
         let until = self.offset.unwrap_or(0);
         let former = earlier.and_then(Self::place).map(|place| Position {
@@ -124,6 +125,12 @@ impl Shown {
     /// Whether somebody made it a master in this process, and clients wrote to it.
     pub(super) fn was_made_master(&self) -> bool {
         self.role == ReportedRole::Master && self.memory.followed.is_some() && !self.is_unwritten()
+    }
+
+    /// Whether somebody is known to have written to it since its id was first seen.
+    pub(super) fn has_writes(&self) -> bool {
+        let forked = self.memory.forked.as_ref().and_then(|(_, mark)| *mark);
+        self.memory.is_written || forked.is_some_and(|mark| Some(mark) != self.change)
     }
 
     /// Whether nobody wrote to it since its id was first seen: what moved its offset is expiry. What came after the last count may be

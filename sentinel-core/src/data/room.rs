@@ -430,6 +430,7 @@ impl<'a> Room<'a> {
             && !self.was_seen_following(y)
             && !self.has_followed_since(y)
             && !self.has_stepped_up(y)
+            && !self.was_turned_after_restart(y)
     }
 
     /// Whether it answers as the process that the log remembers, or the log remembers none.

@@ -218,8 +218,10 @@ impl Shown {
         match known {
             None => {
                 self.take_new_id(before);
-                self.memory.is_written = false;
                 self.look_at_fork(before);
+                // A master without replicas gets another id after a while, and has what it had.
+                let goes_on = |b: &&Self| self.memory.former.is_some() && b.has_writes();
+                self.memory.is_written |= before.filter(goes_on).is_some();
             }
             Some((_, None)) if !self.memory.is_written => self.look_at_fork(before),
             Some(_) => {}
