@@ -10,7 +10,7 @@
 use sentinel_proto::types::{HostPort, MasterName};
 
 use super::command::{Command, Conclusion, Rejection};
-use super::options::{GroupOptions, OptionChange};
+use super::options::{GroupOptions, OPTIONS, OptionChange};
 use super::state::{Group, HISTORY_LENGTH, State};
 use crate::data::{Branch, Record};
 
@@ -201,30 +201,18 @@ fn change_bytes(change: &OptionChange) -> usize {
     }
 }
 
-fn texts(options: &GroupOptions) -> impl Iterator<Item = (&'static str, &String)> {
-    [
-        ("auth-user", &options.auth_user),
-        ("auth-pass", &options.auth_pass),
-        ("notification-script", &options.notification_script),
-        ("client-reconfig-script", &options.client_reconfig_script),
-    ]
-    .into_iter()
-    .filter_map(|(what, value)| Some((what, value.as_ref()?)))
+fn texts(options: &GroupOptions) -> impl Iterator<Item = (&'static str, String)> {
+    let rows = OPTIONS.iter().filter(|row| row.is_text());
+    rows.map(|row| (row.name, row.of(options).value()))
 }
 
-fn text_of(change: &OptionChange) -> Option<(&'static str, &String)> {
-    let (what, value) = match change {
-        OptionChange::AuthUser(value) => ("auth-user", value),
-        OptionChange::AuthPass(value) => ("auth-pass", value),
-        OptionChange::NotificationScript(value) => ("notification-script", value),
-        OptionChange::ClientReconfigScript(value) => ("client-reconfig-script", value),
-        _ => return None,
-    };
-    Some((what, value.as_ref()?))
+fn text_of(change: &OptionChange) -> Option<(&'static str, String)> {
+    let row = change.row().filter(|row| row.is_text())?;
+    Some((row.name, change.value()))
 }
 
 fn values(options: &GroupOptions) -> Result<(), Rejection> {
-    texts(options).try_for_each(|(what, text)| bytes(what, text, MAX_VALUE_BYTES))?;
+    texts(options).try_for_each(|(what, text)| bytes(what, &text, MAX_VALUE_BYTES))?;
     renamed_count(options.rename_commands.len())?;
     let renamed = options.rename_commands.iter().flat_map(|(old, new)| [old, new]);
     renamed.into_iter().try_for_each(|text| command_name(text))
@@ -239,7 +227,7 @@ fn change(change: &OptionChange) -> Result<(), Rejection> {
     match change {
         OptionChange::RenameCommand(old, new) => command_name(old).and(command_name(new)),
         other => match text_of(other) {
-            Some((what, text)) => bytes(what, text, MAX_VALUE_BYTES),
+            Some((what, text)) => bytes(what, &text, MAX_VALUE_BYTES),
             None => Ok(()),
         },
     }

@@ -251,6 +251,15 @@ pub fn option_named(name: &str) -> Option<&'static OptionRow> {
 }
 
 impl OptionRow {
+    /// Its value may be of any length, so there is a limit on it.
+    #[must_use]
+    pub fn is_text(&self) -> bool {
+        match self.takes {
+            Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => true,
+            Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) => false,
+        }
+    }
+
     /// The change that gives others the value that it has in `options`.
     #[must_use]
     pub fn of(&self, options: &GroupOptions) -> OptionChange {
@@ -285,9 +294,9 @@ impl OptionChange {
     /// A password is hidden; that there is one is not.
     #[must_use]
     pub fn without_secret(&self) -> Self {
-        match self {
-            Self::AuthPass(Some(_)) => Self::AuthPass(Some(HIDDEN.to_owned())),
-            other => other.clone(),
+        match self.row().map(|row| row.takes) {
+            Some(Takes::Secret(change)) if *self != change(None) => change(Some(HIDDEN.to_owned())),
+            _ => self.clone(),
         }
     }
 
