@@ -1,7 +1,8 @@
 //! The process: configuration file, actors, links to Redis, RESP server, admin server, CLI.
 //!
 //! ```text
-//! thread "main"    multi-thread tokio runtime: raft, peers, membership, admin server
+//! thread "main"    raft, peers, membership
+//! thread "admin"   the admin server
 //! thread "clients" all client connections
 //! thread "actors"  one actix System: monitors, quorum, peers, gateway, supervisor
 //! ```

@@ -1,20 +1,14 @@
-//! `GET /v1/openapi.json`: this API for programs, as OpenAPI 3.1. One table, beside the types of the answers.
+//! `GET /v1/openapi.json`: this API for programs, as OpenAPI 3.1. It is made of the table in `routes.rs`.
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Json, Response};
+use axum::routing::MethodRouter;
 use sentinel_core::replicated::Group;
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
-use super::audit::Audited;
-use super::check::Finding;
-use super::model::{
-    Applied, Event, Health, Master, MasterSummary, Members, Prediction, Problem, Removal, Status,
-};
-use super::routes::Admin;
-use super::servers::{Boot, Drain};
-use super::sight::Observer;
-use super::why::Why;
+use super::model::{Health, Problem};
+use super::routes::{Admin, ROUTES};
 
 /// Who may ask.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,7 +23,7 @@ enum Needs {
 
 /// What a parameter takes.
 #[derive(Clone, Copy)]
-enum Takes {
+pub(super) enum Kind {
     Text,
     /// host:port.
     Server,
@@ -38,25 +32,38 @@ enum Takes {
 }
 
 /// A parameter of the query: name, what it takes, what it means.
-type Parameter = (&'static str, Takes, &'static str);
+pub(super) type Parameter = (&'static str, Kind, &'static str);
+
+pub(super) const SERVER: Parameter = ("server", Kind::Server, "the data server");
 
 /// The type of an answer, and what else it refers to.
 type Answer = fn(&mut Schemas) -> Value;
-type Schemas = Vec<(String, utoipa::openapi::RefOr<utoipa::openapi::Schema>)>;
+pub(super) type Schemas = Vec<(String, utoipa::openapi::RefOr<utoipa::openapi::Schema>)>;
 
-struct Route {
+type Handler = fn() -> MethodRouter<Admin>;
+
+/// A request that is served.
+pub(super) struct Route {
     is_change: bool,
-    path: &'static str,
+    pub(super) path: &'static str,
+    pub(super) handler: Handler,
     does: &'static str,
     query: &'static [Parameter],
     answer: Answer,
     needs: Needs,
 }
 
-const fn read(path: &'static str, does: &'static str, query: &'static [Parameter], answer: Answer) -> Route {
+pub(super) const fn read(
+    path: &'static str,
+    handler: Handler,
+    does: &'static str,
+    query: &'static [Parameter],
+    answer: Answer,
+) -> Route {
     Route {
         is_change: false,
         path,
+        handler,
         does,
         query,
         answer,
@@ -64,9 +71,10 @@ const fn read(path: &'static str, does: &'static str, query: &'static [Parameter
     }
 }
 
-const fn change(
+pub(super) const fn change(
     role: &'static str,
     path: &'static str,
+    handler: Handler,
     does: &'static str,
     query: &'static [Parameter],
     answer: Answer,
@@ -74,6 +82,7 @@ const fn change(
     Route {
         is_change: true,
         path,
+        handler,
         does,
         query,
         answer,
@@ -81,251 +90,32 @@ const fn change(
     }
 }
 
-const fn probe(path: &'static str, does: &'static str) -> Route {
+pub(super) const fn probe(path: &'static str, handler: Handler, does: &'static str) -> Route {
     Route {
         needs: Needs::Nothing,
-        ..read(path, does, &[], one::<Health>)
+        ..read(path, handler, does, &[], one::<Health>)
     }
 }
 
-const OPERATOR: &str = "operator";
-const ADMIN: &str = "admin";
-const DRY_RUN: Parameter = ("dry_run", Takes::Flag, "only say what would happen");
-const SERVER: Parameter = ("server", Takes::Server, "the data server");
-const LAG: Parameter = ("lag", Takes::Count, "at most so many bytes behind the master");
-const LIMITS: &[Parameter] = &[
-    ("limit", Takes::Count, "at most so many"),
-    ("after", Takes::Count, "only those with a higher index"),
-];
-
-/// Everything but the page of the console and its files.
-const ROUTES: &[Route] = &[
-    read(
-        "/v1/status",
-        "This sentinel, its group, and a line for each master",
-        &[],
-        one::<Status>,
-    ),
-    read(
-        "/v1/masters",
-        "A line for each master",
-        &[],
-        list::<MasterSummary>,
-    ),
-    read(
-        "/v1/masters/{name}",
-        "A master with its servers, its failovers, and who sees what",
-        &[],
-        one::<Master>,
-    ),
-    read(
-        "/v1/why",
-        "Why masters are not failed over, and what would happen if they died now",
-        &[],
-        list::<Why>,
-    ),
-    read(
-        "/v1/masters/{name}/why",
-        "The same of one master",
-        &[],
-        one::<Why>,
-    ),
-    read(
-        "/v1/masters/{name}/sight",
-        "Each of its servers as each sentinel sees it",
-        &[],
-        list::<Observer>,
-    ),
-    read("/v1/check", "What would spoil a failover", &[], list::<Finding>),
-    read(
-        "/v1/masters/{name}/check",
-        "The same of one master",
-        &[],
-        list::<Finding>,
-    ),
-    read("/v1/members", "The group of sentinels", &[], one::<Members>),
-    read(
-        "/v1/audit",
-        "Who changed what, oldest first",
-        LIMITS,
-        list::<Audited>,
-    ),
-    read(
-        "/v1/masters/{name}/history",
-        "The same, only changes of a master's options",
-        LIMITS,
-        list::<Audited>,
-    ),
-    read("/v1/raft", "The Raft status of this sentinel", &[], any),
-    read("/v1/events", "Events, oldest first", LIMITS, list::<Event>),
-    read(
-        "/v1/boot-role",
-        "What a data server that starts is to be",
-        &[
-            SERVER,
-            ("data", Takes::Flag, "there is data on its disk"),
-            (
-                "waited",
-                Takes::Count,
-                "for how many milliseconds it has been asking",
-            ),
-            ("master", Takes::Text, "whom a new server is to copy"),
-        ],
-        one::<Boot>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/failover",
-        "Replaces a master. With dry_run the answer is a prediction",
-        &[
-            DRY_RUN,
-            ("to", Takes::Server, "by this replica"),
-            (
-                "accept_loss",
-                Takes::Flag,
-                "even if that lacks data that others hold",
-            ),
-            ("coordinated", Takes::Flag, "the master hands over by itself"),
-        ],
-        done_or::<Prediction>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/accept-loss",
-        "What a server holds is the truth",
-        &[("server", Takes::Server, "that server; without it, the master")],
-        one::<Health>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/reset",
-        "Forgets replicas that are gone",
-        &[],
-        one::<Health>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/options",
-        "Sets the options named as parameters, as SENTINEL SET: all of them, or none",
-        &[(
-            "quorum",
-            Takes::Count,
-            "one of many: GET /v1/masters/{name} shows all in options.all",
-        )],
-        one::<Health>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/rollback",
-        "Its options as they were before an entry of the audit",
-        &[("before", Takes::Count, "the index of that entry"), DRY_RUN],
-        one::<Applied>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/pause",
-        "No sentinel does anything about it",
-        &[],
-        one::<Health>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/masters/{name}/resume",
-        "Ends a pause, or a suspension",
-        &[],
-        one::<Health>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/drain",
-        "A data server is to be stopped: hands its role over, and says when it is safe",
-        &[SERVER, DRY_RUN],
-        one::<Drain>,
-    ),
-    change(
-        OPERATOR,
-        "/v1/downtime",
-        "Somebody works on a data server: it is not promoted, or as the master not replaced by itself",
-        &[
-            SERVER,
-            ("seconds", Takes::Count, "for so long; 0 = that is over"),
-            ("reason", Takes::Text, "what is done"),
-        ],
-        one::<Health>,
-    ),
-    change(
-        ADMIN,
-        "/v1/apply",
-        "Masters and options are to be as the text in the body says: lines of sentinel.conf",
-        &[DRY_RUN],
-        one::<Applied>,
-    ),
-    change(
-        ADMIN,
-        "/v1/members/found",
-        "Founds a group with this sentinel alone",
-        &[],
-        one::<Health>,
-    ),
-    change(
-        ADMIN,
-        "/v1/members/{myid}/remove",
-        "Removes a sentinel from the group",
-        &[DRY_RUN],
-        one::<Removal>,
-    ),
-    read(
-        "/primary/{master}/{server}",
-        "200 = it is the master, 503 = it is not",
-        &[],
-        one::<Health>,
-    ),
-    read(
-        "/replica/{master}/{server}",
-        "200 = it is a replica in reach",
-        &[LAG],
-        one::<Health>,
-    ),
-    read(
-        "/read-only/{master}/{server}",
-        "200 = it is one of both",
-        &[LAG],
-        one::<Health>,
-    ),
-    read(
-        "/health/{master}/{server}",
-        "200 = it answers",
-        &[],
-        one::<Health>,
-    ),
-    probe("/healthz", "The process answers"),
-    probe("/liveness", "The same"),
-    probe(
-        "/readyz",
-        "200 = this sentinel can do its work, 503 = it cannot, and why",
-    ),
-    probe("/readiness", "The same"),
-];
-
-fn one<T: ToSchema>(all: &mut Schemas) -> Value {
+pub(super) fn one<T: ToSchema>(all: &mut Schemas) -> Value {
     T::schemas(all);
     all.push((T::name().into_owned(), T::schema()));
     json!({"$ref": format!("#/components/schemas/{}", T::name())})
 }
 
-fn list<T: ToSchema>(all: &mut Schemas) -> Value {
+pub(super) fn list<T: ToSchema>(all: &mut Schemas) -> Value {
     json!({"type": "array", "items": one::<T>(all)})
 }
 
-fn done_or<T: ToSchema>(all: &mut Schemas) -> Value {
+pub(super) fn done_or<T: ToSchema>(all: &mut Schemas) -> Value {
     json!({"anyOf": [one::<Health>(all), one::<T>(all)]})
 }
 
-fn any(_: &mut Schemas) -> Value {
+pub(super) fn any(_: &mut Schemas) -> Value {
     json!({"type": "object"})
 }
 
-impl Takes {
+impl Kind {
     fn schema(self) -> Value {
         match self {
             Self::Text => json!({"type": "string"}),
@@ -337,14 +127,19 @@ impl Takes {
 }
 
 impl Route {
+    /// Anybody may ask.
+    pub(super) fn is_open(&self) -> bool {
+        self.needs == Needs::Nothing
+    }
+
     /// With a master and its address as examples, so that what tries the document out gets somewhere.
     fn parameters(&self, example: Option<&Group>) -> Vec<Value> {
         let names = self.path.split('/').filter_map(|part| {
             let name = part.strip_prefix('{')?.strip_suffix('}')?;
             let takes = if name == "server" {
-                Takes::Server
+                Kind::Server
             } else {
-                Takes::Text
+                Kind::Text
             };
             let mut parameter =
                 json!({"name": name, "in": "path", "required": true, "schema": takes.schema()});
@@ -424,30 +219,7 @@ pub(super) async fn answer(State(admin): State<Admin>) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
-
-    /// Each route that the router has is in the table, and the other way round.
-    #[test]
-    fn all_routes_are_documented() {
-        let source = include_str!("routes.rs");
-        let routed = source.split(".route(\"").skip(1);
-        let routed = routed
-            .filter_map(|rest| rest.split_once('"'))
-            .map(|(path, _)| path);
-        let others = [
-            "/",
-            "/console",
-            "/console/{file}",
-            "/metrics",
-            "/v1/openapi.json",
-            "/v1/events/stream",
-        ];
-        let routed: BTreeSet<&str> = routed.filter(|path| !others.contains(path)).collect();
-        let known: BTreeSet<&str> = ROUTES.iter().map(|route| route.path).collect();
-        assert_eq!(routed, known);
-    }
 
     #[test]
     fn every_reference_leads_somewhere() {

@@ -23,9 +23,14 @@ use crate::peers::SightPort;
 use crate::write::control::{ControlError, MembersWrite, Write};
 
 use super::access::Access;
-use super::check::{self, Surveyor};
+use super::audit::Audited;
+use super::check::{self, Finding, Surveyor};
 use super::failure::Failure;
-use super::model::Removal;
+use super::model::{Applied, Event, Health, Master, MasterSummary, Members, Prediction, Removal, Status};
+use super::openapi::{Kind, Parameter, Route, SERVER, any, change, done_or, list, one, probe, read};
+use super::servers::{Boot, Drain};
+use super::sight::Observer;
+use super::why::Why;
 use super::{
     apply, audit, console, events, health, members, metrics, openapi, orders, roles, rollback, servers,
     sight, snapshot, why,
@@ -51,51 +56,293 @@ pub struct Admin {
     pub recorded: Option<PrometheusHandle>,
 }
 
+const OPERATOR: &str = "operator";
+const ADMIN: &str = "admin";
+const DRY_RUN: Parameter = ("dry_run", Kind::Flag, "only say what would happen");
+const LAG: Parameter = ("lag", Kind::Count, "at most so many bytes behind the master");
+const LIMITS: &[Parameter] = &[
+    ("limit", Kind::Count, "at most so many"),
+    ("after", Kind::Count, "only those with a higher index"),
+];
+
+/// The API: the router is made of it, and its description. Not here: what is no JSON, or only says this again.
+pub(super) const ROUTES: &[Route] = &[
+    read(
+        "/v1/status",
+        || get(status),
+        "This sentinel, its group, and a line for each master",
+        &[],
+        one::<Status>,
+    ),
+    read(
+        "/v1/masters",
+        || get(masters),
+        "A line for each master",
+        &[],
+        list::<MasterSummary>,
+    ),
+    read(
+        "/v1/masters/{name}",
+        || get(master),
+        "A master with its servers, its failovers, and who sees what",
+        &[],
+        one::<Master>,
+    ),
+    read(
+        "/v1/why",
+        || get(why::all),
+        "Why masters are not failed over, and what would happen if they died now",
+        &[],
+        list::<Why>,
+    ),
+    read(
+        "/v1/masters/{name}/why",
+        || get(why::one),
+        "The same of one master",
+        &[],
+        one::<Why>,
+    ),
+    read(
+        "/v1/masters/{name}/sight",
+        || get(sight::matrix),
+        "Each of its servers as each sentinel sees it",
+        &[],
+        list::<Observer>,
+    ),
+    read(
+        "/v1/check",
+        || get(check::all),
+        "What would spoil a failover",
+        &[],
+        list::<Finding>,
+    ),
+    read(
+        "/v1/masters/{name}/check",
+        || get(check::one),
+        "The same of one master",
+        &[],
+        list::<Finding>,
+    ),
+    read(
+        "/v1/members",
+        || get(group),
+        "The group of sentinels",
+        &[],
+        one::<Members>,
+    ),
+    read(
+        "/v1/audit",
+        || get(audit::list),
+        "Who changed what, oldest first",
+        LIMITS,
+        list::<Audited>,
+    ),
+    read(
+        "/v1/masters/{name}/history",
+        || get(audit::history),
+        "The same, only changes of a master's options",
+        LIMITS,
+        list::<Audited>,
+    ),
+    read(
+        "/v1/raft",
+        || get(raft),
+        "The Raft status of this sentinel",
+        &[],
+        any,
+    ),
+    read(
+        "/v1/events",
+        || get(events::list),
+        "Events, oldest first",
+        LIMITS,
+        list::<Event>,
+    ),
+    read(
+        "/v1/boot-role",
+        || get(servers::boot_role),
+        "What a data server that starts is to be",
+        &[
+            SERVER,
+            ("data", Kind::Flag, "there is data on its disk"),
+            (
+                "waited",
+                Kind::Count,
+                "for how many milliseconds it has been asking",
+            ),
+            ("master", Kind::Text, "whom a new server is to copy"),
+        ],
+        one::<Boot>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/failover",
+        || post(orders::failover),
+        "Replaces a master. With dry_run the answer is a prediction",
+        &[
+            DRY_RUN,
+            ("to", Kind::Server, "by this replica"),
+            (
+                "accept_loss",
+                Kind::Flag,
+                "even if that lacks data that others hold",
+            ),
+            ("coordinated", Kind::Flag, "the master hands over by itself"),
+        ],
+        done_or::<Prediction>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/accept-loss",
+        || post(orders::give_up),
+        "What a server holds is the truth",
+        &[("server", Kind::Server, "that server; without it, the master")],
+        one::<Health>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/reset",
+        || post(reset),
+        "Forgets replicas that are gone",
+        &[],
+        one::<Health>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/options",
+        || post(orders::set),
+        "Sets the options named as parameters, as SENTINEL SET: all of them, or none",
+        &[(
+            "quorum",
+            Kind::Count,
+            "one of many: GET /v1/masters/{name} shows all in options.all",
+        )],
+        one::<Health>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/rollback",
+        || post(rollback::rollback),
+        "Its options as they were before an entry of the audit",
+        &[("before", Kind::Count, "the index of that entry"), DRY_RUN],
+        one::<Applied>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/pause",
+        || post(orders::pause),
+        "No sentinel does anything about it",
+        &[],
+        one::<Health>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/masters/{name}/resume",
+        || post(resume),
+        "Ends a pause, or a suspension",
+        &[],
+        one::<Health>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/drain",
+        || post(servers::drain),
+        "A data server is to be stopped: hands its role over, and says when it is safe",
+        &[SERVER, DRY_RUN],
+        one::<Drain>,
+    ),
+    change(
+        OPERATOR,
+        "/v1/downtime",
+        || post(servers::downtime),
+        "Somebody works on a data server: it is not promoted, or as the master not replaced by itself",
+        &[
+            SERVER,
+            ("seconds", Kind::Count, "for so long; 0 = that is over"),
+            ("reason", Kind::Text, "what is done"),
+        ],
+        one::<Health>,
+    ),
+    change(
+        ADMIN,
+        "/v1/apply",
+        || post(apply::apply),
+        "Masters and options are to be as the text in the body says: lines of sentinel.conf",
+        &[DRY_RUN],
+        one::<Applied>,
+    ),
+    change(
+        ADMIN,
+        "/v1/members/found",
+        || post(found),
+        "Founds a group with this sentinel alone",
+        &[],
+        one::<Health>,
+    ),
+    change(
+        ADMIN,
+        "/v1/members/{myid}/remove",
+        || post(remove),
+        "Removes a sentinel from the group",
+        &[DRY_RUN],
+        one::<Removal>,
+    ),
+    read(
+        "/primary/{master}/{server}",
+        || get(roles::primary),
+        "200 = it is the master, 503 = it is not",
+        &[],
+        one::<Health>,
+    ),
+    read(
+        "/replica/{master}/{server}",
+        || get(roles::replica),
+        "200 = it is a replica in reach",
+        &[LAG],
+        one::<Health>,
+    ),
+    read(
+        "/read-only/{master}/{server}",
+        || get(roles::read_only),
+        "200 = it is one of both",
+        &[LAG],
+        one::<Health>,
+    ),
+    read(
+        "/health/{master}/{server}",
+        || get(roles::alive),
+        "200 = it answers",
+        &[],
+        one::<Health>,
+    ),
+    probe("/healthz", || get(healthz), "The process answers"),
+    probe("/liveness", || get(healthz), "The same"),
+    probe(
+        "/readyz",
+        || get(readyz),
+        "200 = this sentinel can do its work, 503 = it cannot, and why",
+    ),
+    probe("/readiness", || get(readyz), "The same"),
+];
+
 /// All routes.
 pub(super) fn router(admin: Admin) -> Router {
-    Router::new()
-        .route("/v1/status", get(status))
-        .route("/v1/masters", get(masters))
-        .route("/v1/masters/{name}", get(master))
-        .route("/v1/masters/{name}/why", get(why::one))
-        .route("/v1/masters/{name}/sight", get(sight::matrix))
-        .route("/v1/masters/{name}/failover", post(orders::failover))
-        .route("/v1/masters/{name}/accept-loss", post(orders::give_up))
-        .route("/v1/masters/{name}/reset", post(reset))
-        .route("/v1/masters/{name}/options", post(orders::set))
-        .route("/v1/masters/{name}/rollback", post(rollback::rollback))
-        .route("/v1/masters/{name}/pause", post(orders::pause))
-        .route("/v1/masters/{name}/resume", post(resume))
-        .route("/v1/apply", post(apply::apply))
-        .route("/v1/audit", get(audit::list))
-        .route("/v1/masters/{name}/history", get(audit::history))
-        .route("/v1/why", get(why::all))
-        .route("/v1/check", get(check::all))
-        .route("/v1/masters/{name}/check", get(check::one))
-        .route("/v1/boot-role", get(servers::boot_role))
-        .route("/v1/drain", post(servers::drain))
-        .route("/v1/downtime", post(servers::downtime))
-        .route("/v1/members", get(group))
-        .route("/v1/members/found", post(found))
-        .route("/v1/members/{myid}/remove", post(remove))
-        .route("/v1/raft", get(raft))
-        .route("/v1/events", get(events::list))
+    let served = |is_open: bool| {
+        let routes = ROUTES.iter().filter(|route| route.is_open() == is_open);
+        routes.fold(Router::new(), |all, route| {
+            all.route(route.path, (route.handler)())
+        })
+    };
+    served(false)
         .route("/v1/events/stream", get(events::follow))
         .route("/v1/openapi.json", get(openapi::answer))
         .route("/metrics", get(prometheus))
-        .route("/primary/{master}/{server}", get(roles::primary))
-        .route("/replica/{master}/{server}", get(roles::replica))
-        .route("/read-only/{master}/{server}", get(roles::read_only))
-        .route("/health/{master}/{server}", get(roles::alive))
         // Not for what comes below: probes have no token, the console holds no data, and an unknown path is no secret.
         .route_layer(middleware::from_fn_with_state(admin.clone(), guard))
+        .merge(served(true))
         .route("/", get(console::page))
         .route("/console", get(console::page))
         .route("/console/{file}", get(console::file))
-        .route("/healthz", get(healthz))
-        .route("/readyz", get(readyz))
-        .route("/liveness", get(healthz))
-        .route("/readiness", get(readyz))
         .fallback(unknown)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))

@@ -48,69 +48,79 @@ fn known<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, Error
 }
 
 fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
+    use SentinelRequest as R;
     let frame = match request {
-        SentinelRequest::GetMasterAddr(name) => {
-            let version = Version::of(&context.view);
-            let address = master_address(
-                &context.view,
-                context.clock.mono(),
-                context.settings.stale_reads,
-                &name,
-            );
-            let frame = replies::master_address(address.as_ref());
-            return Ok(Action::Address(frame, version));
-        }
-        SentinelRequest::Masters => {
+        R::GetMasterAddr(name) => return Ok(address_of(context, &name)),
+        R::Masters => {
             let reader = reader(context);
             let groups = reader.listed();
             Frame::Array(groups.map(|group| Frame::from(&reader.master(group))).collect())
         }
-        SentinelRequest::Master(name) => {
+        R::Master(name) => {
             let reader = reader(context);
             Frame::from(&reader.master(known(&reader, &name)?))
         }
-        SentinelRequest::Replicas(name) => {
+        R::Replicas(name) => {
             let reader = reader(context);
             let replicas = reader.replicas(known(&reader, &name)?);
             Frame::Array(replicas.iter().map(Frame::from).collect())
         }
-        SentinelRequest::Sentinels(name) => {
+        R::Sentinels(name) => {
             let reader = reader(context);
             let sentinels = reader.sentinels(known(&reader, &name)?);
             Frame::Array(sentinels.iter().map(Frame::from).collect())
         }
-        SentinelRequest::MyId => replies::myid(&context.view.myid),
-        SentinelRequest::IsMasterDown { address, .. } => is_master_down(&reader(context), &address),
-        SentinelRequest::CkQuorum(name) => {
+        R::MyId => replies::myid(&context.view.myid),
+        R::IsMasterDown { address, .. } => is_master_down(&reader(context), &address),
+        R::CkQuorum(name) => {
             let reader = reader(context);
             ck_quorum(&reader, known(&reader, &name)?)
         }
-        SentinelRequest::InfoCache(names) => info_cache(&reader(context), &names),
-        SentinelRequest::PendingScripts => pending_scripts(context),
-        SentinelRequest::FlushConfig => return Ok(Action::Control(Deferred::Save { force: true })),
-        SentinelRequest::ConfigGet(patterns) => config_get(context, &patterns),
-        SentinelRequest::ConfigSet(pairs, malformed) => {
+        R::InfoCache(names) => info_cache(&reader(context), &names),
+        R::PendingScripts => pending_scripts(context),
+        R::FlushConfig => return Ok(Action::Control(Deferred::Save { force: true })),
+        R::ConfigGet(patterns) => config_get(context, &patterns),
+        R::ConfigSet(pairs, malformed) => {
             config_set(context, &pairs, malformed)?;
             return Ok(Action::Control(Deferred::Save { force: false }));
         }
-        SentinelRequest::Debug(pairs, incomplete) => {
+        R::Debug(pairs, incomplete) => {
             let frame = debug(context, &pairs)?;
             incomplete.map_or(frame, Frame::from)
         }
-        SentinelRequest::SimulateFailure(failures, reply) => simulate(context, &failures, reply),
-        SentinelRequest::Help => help::lines(help::SENTINEL),
-        SentinelRequest::BootRole {
+        R::SimulateFailure(failures, reply) => simulate(context, &failures, reply),
+        R::Help => help::lines(help::SENTINEL),
+        R::BootRole {
             server,
             has_data,
             waited_ms,
         } => told_role(context, &server, has_data, waited_ms)?,
-        SentinelRequest::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
-        SentinelRequest::RaftStatus => replies::text_map(context.control.raft_status()),
-        SentinelRequest::RaftAudit(count) => audit::latest(&context.view.state.load(), count),
-        SentinelRequest::RaftMembers => Frame::from(&members::description(&context.view)),
-        write => return self::write(context, write),
+        R::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
+        R::RaftStatus => replies::text_map(context.control.raft_status()),
+        R::RaftAudit(count) => audit::latest(&context.view.state.load(), count),
+        R::RaftMembers => Frame::from(&members::description(&context.view)),
+        R::Monitor(_)
+        | R::Remove(_)
+        | R::Failover { .. }
+        | R::AcceptLoss { .. }
+        | R::Set { .. }
+        | R::Reset(_)
+        | R::Pause(_)
+        | R::Resume(_)
+        | R::Downtime { .. }
+        | R::Drain(_)
+        | R::RaftFound
+        | R::RaftRemove { .. }
+        | R::RaftResume(_)
+        | R::Peer { .. } => return write(context, request),
     };
     Ok(Action::Reply(frame))
+}
+
+fn address_of(context: &Context, name: &str) -> Action {
+    let (view, version) = (&context.view, Version::of(&context.view));
+    let address = master_address(view, context.clock.mono(), context.settings.stale_reads, name);
+    Action::Address(replies::master_address(address.as_ref()), version)
 }
 
 fn told_role(
