@@ -1,7 +1,7 @@
 //! `make bench-scale`: hundreds of masters with two replicas each (model servers) under three sentinels, ours and the
 //! system's `redis-sentinel`, one after the other with the same settings.
 //!
-//! Options: `--masters N,...` (default 10,100,500,1000,2000), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
+//! Options: `--masters N,...` (default 10,100,500,1000,2000; a size may be named again), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
 //! they are watched at rest, default 10), `--deaths one,tenth,all|none` (default: all three), `--patience S` (default 120),
 //! `--json FILE`, `--known yes|no` (the files of stock sentinels name all replicas and sentinels from the start; default yes,
 //! for else they need minutes to find hundreds), `--alone-from N` (default 2000: from so many masters on three stock sentinels and their
@@ -14,6 +14,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use integration::bench::scale::{Figures, Plan, measure, serve};
 use integration::harness::sentinel::Program;
+
+const OURS: &str = "sentinel-node";
 
 struct Arguments {
     masters: Vec<usize>,
@@ -49,7 +51,7 @@ fn run() -> Result<bool> {
     let mut sides = Vec::new();
     let wanted = |name: &str| arguments.only.as_deref().is_none_or(|only| only == name);
     if wanted("ours") {
-        sides.push(("sentinel-node", Program::built_here()?));
+        sides.push((OURS, Program::built_here()?));
     }
     if wanted("stock") {
         sides.push(("redis-sentinel", Program::Stock));
@@ -174,11 +176,11 @@ fn print(all: &[Figures]) {
 
 /// Ours as a part of what the stock sentinel takes, for each size that both were measured at.
 fn print_ratios(all: &[Figures]) {
-    let pairs = all.iter().zip(all.iter().skip(1));
-    for (at, (ours, stock)) in pairs
-        .filter(|(one, next)| one.masters == next.masters)
-        .enumerate()
-    {
+    let is_pair = |(one, next): &(&Figures, &Figures)| {
+        one.masters == next.masters && one.program == OURS && next.program != OURS
+    };
+    let pairs = all.iter().zip(all.iter().skip(1)).filter(is_pair);
+    for (at, (ours, stock)) in pairs.enumerate() {
         if at == 0 {
             println!(
                 "\n{:<15} {:>7} {:>7} {:>7} {:>8}",
@@ -186,7 +188,7 @@ fn print_ratios(all: &[Figures]) {
             );
         }
         println!(
-            "{:<15} {:>7} {:>7.2} {:>7.2} {:>8.2}",
+            "{:<15} {:>7} {:>7.3} {:>7.3} {:>8.3}",
             "",
             ours.masters,
             ours.rest.cpu_percent / stock.rest.cpu_percent,
