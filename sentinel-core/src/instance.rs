@@ -47,8 +47,8 @@ pub struct Report {
     /// When that offset was reported; 0 = not since the link to the master went down. ROLE does not tell the offset of
     /// a replica whose link is down (it says -1), INFO does.
     pub offset_at: MonoTime,
-    /// Replica: it certainly received data after this time: a later report has a higher offset, its link up in both; or that came
-    /// up since.
+    /// Replica: it certainly received data after this time, at which a report was asked for: a later one has a higher offset, its link
+    /// up in both; or that came up since.
     pub received_after: Option<MonoTime>,
     /// When role and link were last reported.
     pub at: MonoTime,
@@ -87,10 +87,10 @@ impl Progress {
         self.last_ok = now;
     }
 
-    /// ROLE says what it said before, and this offset. `receives`: it is a replica whose link is up.
-    pub(crate) fn reported(&mut self, offset: u64, receives: bool, now: MonoTime) {
-        if receives && offset > self.offset {
-            self.received_after = Some(self.reported_at);
+    /// ROLE says what it said before, and this offset. `asked`: of a replica whose link is up, when the report before was asked for.
+    pub(crate) fn reported(&mut self, offset: u64, asked: Option<MonoTime>, now: MonoTime) {
+        if offset > self.offset {
+            self.received_after = asked.or(self.received_after);
         }
         (self.offset, self.offset_at, self.reported_at) = (offset, now, now);
     }

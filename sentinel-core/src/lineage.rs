@@ -16,8 +16,6 @@
 //! Redis keeps the replication id over a restart only in a snapshot (RDB), so the last row is common: see
 //! [`crate::data::standing`]. That a configuration file has the same path proves nothing: it is every host's path.
 
-use std::collections::BTreeSet;
-
 use litemap::LiteMap;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
@@ -193,7 +191,7 @@ pub struct Evidence<'a> {
     /// What the log remembers of the server at this address.
     pub record: Option<&'a Record>,
     /// Addresses of the group.
-    pub group: &'a BTreeSet<HostPort>,
+    pub group: &'a [HostPort],
     /// Which other addresses are the same.
     pub names: &'a Names,
     /// What is known of the group.
@@ -348,7 +346,7 @@ mod tests {
             is_member,
             was_foreign: false,
             record,
-            group: &BTreeSet::from([at(6379), at(6380)]),
+            group: &[at(6379), at(6380)],
             names: &Names::default(),
             lineage: &lineage,
         })

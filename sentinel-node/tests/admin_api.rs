@@ -197,7 +197,7 @@ async fn instances_carry_the_flags_of_sentinel_replicas() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     let now = server.context.clock.mono();
-    let mut down = healthy(6380, ReportedRole::Replica, now);
+    let mut down = healthy(ReportedRole::Replica, now);
     down.sdown_since = Some(now);
     server.view.instances.load()[&(name("m"), at(6380))].store(Arc::new(down));
     let master = json(address, "/v1/masters/m").await;

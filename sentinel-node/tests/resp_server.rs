@@ -128,7 +128,7 @@ async fn flags_follow_the_snapshots() {
     server.view.groups.store(Arc::new(
         [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(soft)))].into(),
     ));
-    let mut down = healthy(6379, ReportedRole::Master, now);
+    let mut down = healthy(ReportedRole::Master, now);
     down.sdown_since = Some(now);
     down.connected = false;
     server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(down));
@@ -181,7 +181,7 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
         assert!(server.writes.try_recv().is_err(), "{request}");
     }
     let now = server.context.clock.mono();
-    let mut able = healthy(6379, ReportedRole::Master, now);
+    let mut able = healthy(ReportedRole::Master, now);
     able.info_text = Some(InfoText::new(
         b"role:master\r\nmaster_failover_state:no-failover\r\n",
     ));
@@ -223,7 +223,7 @@ async fn without_a_majority_only_what_was_verified_is_answered() {
         server.view.freshness.end();
         if !verified {
             let now = server.context.clock.mono();
-            let demoted = healthy(6379, ReportedRole::Replica, now);
+            let demoted = healthy(ReportedRole::Replica, now);
             server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(demoted));
         }
         let case = format!("{setting:?}, verified: {verified}");
@@ -244,7 +244,7 @@ async fn who_wakes_does_not_take_an_answer_of_before_for_a_verification() {
     assert!(!client.ask(ADDR).await.is_null(), "verified");
     for asked in [None, Some(MonoTime(server.context.clock.mono().0 - 2_001))] {
         let now = server.context.clock.mono();
-        let mut seen = healthy(6379, ReportedRole::Master, now);
+        let mut seen = healthy(ReportedRole::Master, now);
         seen.answered_probe = asked;
         server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(seen));
         assert!(client.ask(ADDR).await.is_null(), "{asked:?}");

@@ -152,6 +152,8 @@ impl Line {
         if branch.id.is_empty() || self.knows(&branch.id) {
             return false;
         }
+        // Most lines have one, and there are thousands.
+        self.branches.reserve_exact(1);
         self.branches.push(branch);
         let surplus = self.branches.len().saturating_sub(MAX_IDS);
         self.branches.drain(..surplus);

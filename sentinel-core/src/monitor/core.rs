@@ -49,6 +49,8 @@ pub struct MonitorCore {
     pub(super) unanswered: Unanswered,
     /// When the last probe that was answered acceptably was sent.
     pub(super) answered_probe: Option<MonoTime>,
+    /// The server made its last report after this time, however much later that was read.
+    pub(super) report_asked: MonoTime,
     /// When the probe that is on its way on the present link was sent.
     pub(super) in_flight: Option<MonoTime>,
     pub(super) role_refused: bool,
@@ -104,6 +106,7 @@ impl MonitorCore {
             pending_since: None,
             unanswered: Unanswered::default(),
             answered_probe: None,
+            report_asked: now,
             in_flight: None,
             role_refused: false,
             blind_since: None,

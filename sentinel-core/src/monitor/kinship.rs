@@ -6,7 +6,7 @@ use sentinel_proto::event::Event;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 
 use super::core::MonitorCore;
-use super::types::MonitorEffect;
+use super::types::{MonitorEffect, MonitorInput};
 use crate::data::Shown;
 use crate::instance::ReplicationLink;
 use crate::lineage::{Evidence, Kinship, Origin, judge};
@@ -67,6 +67,15 @@ impl MonitorCore {
             newer.update(info, follows, now);
             self.facts.shown = Some(Arc::new(newer));
         }
+    }
+
+    /// Whether [`MonitorInput::HelloHeard`] is to come before this input: a replica says that it is a master, and its stream may
+    /// have a hello in it.
+    #[must_use]
+    pub fn needs_hello_for(&self, input: &MonitorInput) -> bool {
+        let says_master =
+            matches!(input, MonitorInput::FullInfo(info) if info.role == Some(ReportedRole::Master));
+        says_master && self.assignment.role == ReportedRole::Replica
     }
 
     pub(super) fn note_hello(&mut self, length: u16) {

@@ -67,14 +67,21 @@ impl MonitorCore {
             RoleAnswer::Role(role) if may_be_news => self.role_seen(role, now, effects),
             RoleAnswer::Role(role) => {
                 if let Some(offset) = self.offset_if_the_same(&role) {
-                    let mut progress = self.facts.progress();
-                    progress.reported(offset, matches!(role, RoleReport::Replica { .. }), now);
+                    let (mut progress, asked) = (self.facts.progress(), self.next_report());
+                    let receives = matches!(role, RoleReport::Replica { .. });
+                    progress.reported(offset, receives.then_some(asked), now);
                     self.facts.go_on(progress);
                 }
             }
             RoleAnswer::Refused => self.role_refused = true,
             RoleAnswer::NotAsked | RoleAnswer::Unusable => {}
         }
+    }
+
+    /// A report has come: the server made it after it had the last probe that it answered. Returns that time of the one before.
+    fn next_report(&mut self) -> MonoTime {
+        let asked = self.answered_probe.unwrap_or(self.report_asked);
+        std::mem::replace(&mut self.report_asked, asked)
     }
 
     /// ROLE.
@@ -189,6 +196,7 @@ impl MonitorCore {
         now: MonoTime,
     ) {
         self.reports_a_host = false;
+        let asked = self.next_report();
         let follows = self.followed(follows);
         let offset = u64::try_from(offset).ok();
         self.facts.is_blank &= link != ReplicationLink::Up;
@@ -215,7 +223,7 @@ impl MonitorCore {
         }
         let received_after = moved
             .or(same.filter(up))
-            .map(|r| r.at)
+            .map(|_| asked)
             .or_else(|| same.filter(streams).and_then(|r| r.received_after));
         let offset_at = match (offset, same) {
             (Some(_), _) => now,

@@ -13,19 +13,20 @@ use super::core::{Link, MonitorCore};
 use super::periods::Slots;
 use super::silence::STALL_MS;
 use super::told::{Change, Told};
-use super::types::Schedule;
+use super::types::{Schedule, probe_period_ms};
 use crate::instance::Progress;
 use crate::time::MonoTime;
 
-/// Nobody is woken for an answer: it is looked for so many milliseconds after the probe. Without one after the last, the routine is over.
-/// The first is after the probes of a slot are out and answered: at 4 ms a quarter of the looks found nothing.
-const LOOKS_MS: [u64; 4] = [16, 36, 64, 100];
+/// Nobody is woken for an answer: it is looked for so many milliseconds after the probe, then after twice as many, and so on for as long as
+/// its absence means nothing. By then the probes of a slot are out and answered: at 4 ms a quarter of the looks found nothing.
+const FIRST_LOOK_MS: u64 = 16;
 /// ... at multiples of this, for those of a slot to be read together.
 const LOOK_GRID_MS: u64 = 4;
-/// A routine is for an instance of which a missing answer means nothing for so long: well beyond the last look.
+/// Where probes follow each other within this, and six times in down-after, an answer lies until the next one: the socket is fetched from
+/// memory once, not twice. The last answer that is known is still to a probe of the last second, and of the last third of down-after.
+const DEFERRING_PERIOD_MS: u64 = 500;
+/// A routine is for an instance of which a missing answer means nothing for so long: well beyond the first look.
 const LEAST_PATIENCE_MS: u64 = 150;
-/// Who took longer for its last answer would be handed back and forth.
-const QUICK_MS: u64 = 80;
 /// A shorter routine is not worth handing out.
 const LEAST_MS: u64 = 2_000;
 
@@ -34,6 +35,8 @@ const LEAST_MS: u64 = 2_000;
 pub struct Routine {
     role: RoleGist,
     is_replica: bool,
+    /// An answer without INFO is read right before the next probe.
+    defers: bool,
     slots: Slots,
     repeat_ms: u64,
     /// Who is late by so much may have been stopped.
@@ -43,6 +46,7 @@ pub struct Routine {
     schedule: Schedule,
     in_flight: Option<Sent>,
     answered_probe: MonoTime,
+    report_asked: MonoTime,
     progress: Progress,
     told: Told,
     last_step: MonoTime,
@@ -54,8 +58,15 @@ struct Sent {
     /// After it was due. It matters only if no answer comes.
     late_ms: u32,
     with_role: bool,
-    /// Looks that found no answer.
-    looks: u8,
+    /// When to look for it, after `at`; `None` = the last look found none.
+    look_ms: Option<u32>,
+}
+
+impl Sent {
+    fn on_grid(self, after_ms: u64) -> MonoTime {
+        let at = self.at.plus(after_ms);
+        at.0.checked_next_multiple_of(LOOK_GRID_MS).map_or(at, MonoTime)
+    }
 }
 
 /// What is to be done when a routine is due.
@@ -82,9 +93,13 @@ impl Routine {
         let Some(sent) = self.in_flight else {
             return self.next_question();
         };
-        let look = LOOKS_MS.get(usize::from(sent.looks)).map(|ms| sent.at.plus(*ms));
-        let on_grid = look.and_then(|at| at.0.checked_next_multiple_of(LOOK_GRID_MS));
-        on_grid.map_or(sent.at, MonoTime).min(self.next_question())
+        let look = sent.look_ms.map_or(sent.at, |ms| sent.on_grid(ms.into()));
+        look.min(self.last_look(sent))
+    }
+
+    /// From then on the monitor would make something of the silence.
+    fn last_look(&self, sent: Sent) -> MonoTime {
+        self.next_question().min(sent.at.plus(self.stopped_ms))
     }
 
     fn next_question(&self) -> MonoTime {
@@ -93,18 +108,13 @@ impl Routine {
 
     /// What is to be done now, at or after [`Self::due`].
     pub fn turn(&mut self, now: MonoTime) -> Turn {
-        // After a late probe the next slot may come before the last look.
-        let is_last = now >= self.next_question();
-        if let Some(sent) = &mut self.in_flight {
-            if usize::from(sent.looks) >= LOOKS_MS.len() {
+        if let Some(sent) = self.in_flight {
+            let Some(ms) = sent.look_ms else {
                 return Turn::Over;
-            }
-            sent.looks = if is_last {
-                u8::MAX
-            } else {
-                sent.looks.saturating_add(1)
             };
-            return Turn::Look(sent.with_role.then_some(self.role));
+            let look_ms = (now < self.last_look(sent)).then(|| ms.saturating_mul(2));
+            self.in_flight = Some(Sent { look_ms, ..sent });
+            return self.look(sent);
         }
         // What follows from a stop is for the monitor to say. Were that so for any lateness, a late node would have more to do.
         let late_ms = now.ms_since(self.due());
@@ -119,15 +129,29 @@ impl Routine {
             self.schedule.next_info = self.slots.with_a_probe(info_ms.get(), now);
         }
         let with_role = now.ms_since(self.progress.reported_at()) >= self.repeat_ms;
+        let look_ms = match self.defers && !with_info {
+            true => self.slots.period_ms,
+            false => FIRST_LOOK_MS,
+        };
         self.in_flight = Some(Sent {
             at: now,
             late_ms: u32::try_from(late_ms).unwrap_or(u32::MAX),
             with_role,
-            looks: 0,
+            look_ms: u32::try_from(look_ms).ok(),
         });
         self.schedule.next_probe = self.slots.next_probe(now);
         self.last_step = now;
         Turn::Ask { with_role, with_info }
+    }
+
+    fn look(&self, sent: Sent) -> Turn {
+        Turn::Look(sent.with_role.then_some(self.role))
+    }
+
+    /// The look that is to be done before the monitor goes on, due or not: that would take an answer that has lain for a new one.
+    #[must_use]
+    pub fn closing_look(&self) -> Option<Turn> {
+        self.in_flight.map(|sent| self.look(sent))
     }
 
     /// The expected answer is there, with the offset of its ROLE. Returns whether the progress is to be told.
@@ -135,12 +159,17 @@ impl Routine {
         let Some(sent) = self.in_flight.take() else {
             return false;
         };
-        (self.answered_probe, self.last_step) = (sent.at, now);
-        self.progress.answered(now);
-        if let Some(offset) = offset {
-            self.progress.reported(offset, self.is_replica, now);
-        }
-        self.told.after(Change::Progress, true, self.repeat_ms, now) != Change::None
+        // One that has lain does not say that the server lives now, nor how far it is now.
+        let at = now.min(sent.on_grid(FIRST_LOOK_MS));
+        (self.answered_probe, self.last_step) = (sent.at, at);
+        self.progress.answered(at);
+        let Some(offset) = offset else {
+            return false;
+        };
+        let asked = std::mem::replace(&mut self.report_asked, sent.at);
+        self.progress
+            .reported(offset, self.is_replica.then_some(asked), at);
+        self.told.after(Change::Progress, true, 0, at) != Change::None
     }
 
     /// All that it has changed of the facts.
@@ -163,8 +192,7 @@ impl MonitorCore {
         if !self.has_a_slot() || !self.is_idle() {
             return None;
         }
-        let is_quick = |sent: &MonoTime| self.facts.last_ok.ms_since(*sent) <= QUICK_MS;
-        let answered_probe = self.answered_probe.filter(is_quick)?;
+        let answered_probe = self.answered_probe?;
         let report = self.report_in_place()?;
         let role = match report.role {
             ReportedRole::Master => RoleGist::of_master(&self.listed_raw),
@@ -173,6 +201,8 @@ impl MonitorCore {
         Some(Routine {
             role,
             is_replica: report.role == ReportedRole::Replica,
+            defers: self.period_ms()
+                <= DEFERRING_PERIOD_MS.min(probe_period_ms(self.assignment.down_after_ms)),
             slots: self.slots(),
             repeat_ms: self.repeat_ms(),
             stopped_ms: self.stopped_ms().min(LEAST_MS),
@@ -180,6 +210,7 @@ impl MonitorCore {
             schedule: self.schedule,
             in_flight: None,
             answered_probe,
+            report_asked: self.report_asked,
             progress: self.facts.progress(),
             told: self.told,
             last_step: self.last_step,
@@ -203,7 +234,7 @@ impl MonitorCore {
     pub fn resume(&mut self, routine: &Routine) {
         self.facts.go_on(routine.progress);
         self.last_reply = self.last_reply.max(routine.progress.last_ok());
-        self.answered_probe = Some(routine.answered_probe);
+        (self.answered_probe, self.report_asked) = (Some(routine.answered_probe), routine.report_asked);
         (self.schedule, self.told) = (routine.schedule, routine.told);
         if let Some(sent) = routine.in_flight {
             self.forgive_gap(sent.late_ms.into(), sent.at);

@@ -1,4 +1,5 @@
-//! A monitor that hands out its routine does and says what one does that keeps it, at the same milliseconds.
+//! A monitor that hands out its routine does and says what one does that keeps it, at the same milliseconds. Only an unexpected answer
+//! that lay until the next probe is noticed later.
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role_gist::RoleGist;
@@ -16,6 +17,15 @@ enum Fault {
     Stall(u64),
 }
 
+/// What the server makes of a probe, at the moment when that is sent.
+#[derive(Debug, Clone, Copy)]
+struct Answer {
+    comes: MonoTime,
+    with_role: bool,
+    with_info: bool,
+    fault: Fault,
+}
+
 /// A monitor in a crowd, and a server whose answers are there when a routine first looks for them.
 struct Watch {
     core: MonitorCore,
@@ -23,8 +33,7 @@ struct Watch {
     routine: Option<Routine>,
     now: MonoTime,
     fault: Fault,
-    /// When the answer comes; whether ROLE and INFO were asked for.
-    asked: Option<(MonoTime, bool, bool)>,
+    asked: Option<Answer>,
     done: Vec<String>,
     /// When the owner of the groups heard of it. A monitor also does so when it asks; a routine waits for the answer.
     told: Vec<MonoTime>,
@@ -55,16 +64,19 @@ impl Watch {
         watch
     }
 
-    fn is_master(&self) -> bool {
-        (self.core.assignment().role == ReportedRole::Master) != (self.fault == Fault::Turns)
+    fn is_master(&self, answer: Answer) -> bool {
+        (self.core.assignment().role == ReportedRole::Master) != (answer.fault == Fault::Turns)
     }
 
-    fn info(&self) -> MonitorInput {
-        let role = match self.is_master() {
+    fn info(&self, answer: Answer) -> MonitorInput {
+        let role = match self.is_master(answer) {
             true => "role:master",
             false => "role:slave\nmaster_host:127.0.0.1\nmaster_port:6380\nmaster_link_status:up",
         };
-        let text = format!("run_id:a\nloading:0\n{role}\nmaster_repl_offset:{}\n", self.now.0);
+        let text = format!(
+            "run_id:a\nloading:0\n{role}\nmaster_repl_offset:{}\n",
+            answer.comes.0
+        );
         MonitorInput::FullInfo(Box::new(InstanceReport::parse(text)))
     }
 
@@ -74,14 +86,18 @@ impl Watch {
 
     fn ask(&mut self, with_role: bool, with_info: bool) {
         self.note(&format!("PING, ROLE {with_role}, INFO {with_info}"));
-        self.asked = Some((
-            MonoTime((self.now.0 + 16).next_multiple_of(4)),
+        self.asked = Some(Answer {
+            comes: MonoTime((self.now.0 + 16).next_multiple_of(4)),
             with_role,
             with_info,
-        ));
+            fault: self.fault,
+        });
     }
 
     fn give(&mut self, input: MonitorInput) {
+        if let Some(Turn::Look(expected)) = self.routine.as_ref().and_then(Routine::closing_look) {
+            self.look(expected);
+        }
         if let Some(routine) = self.routine.take() {
             self.core.resume(&routine);
         }
@@ -101,21 +117,21 @@ impl Watch {
     }
 
     /// The answer, if it has come.
-    fn answer(&mut self) -> Option<(bool, bool)> {
-        let answers = !matches!(self.fault, Fault::Hangs | Fault::Stall(_));
-        let (_, role, info) = self.asked.take_if(|(at, ..)| answers && *at <= self.now)?;
-        Some((role, info))
+    fn answer(&mut self) -> Option<Answer> {
+        let comes = |answer: &Answer| !matches!(answer.fault, Fault::Hangs | Fault::Stall(_));
+        self.asked
+            .take_if(|answer| comes(answer) && answer.comes <= self.now)
     }
 
-    fn read(&mut self, (with_role, with_info): (bool, bool)) {
-        let (offset, replicas) = (self.now.0.try_into().unwrap(), Vec::new());
+    fn read(&mut self, answer: Answer) {
+        let (offset, replicas) = (answer.comes.0.try_into().unwrap(), Vec::new());
         let (master, link) = (at(6380), ReplicaLink::Connected);
-        let role = match (with_role, self.is_master()) {
+        let role = match (answer.with_role, self.is_master(answer)) {
             (false, _) => RoleAnswer::NotAsked,
             (true, true) => RoleAnswer::Role(RoleReport::Master { offset, replicas }),
             (true, false) => RoleAnswer::Role(RoleReport::Replica { master, link, offset }),
         };
-        let ping = match self.fault {
+        let ping = match answer.fault {
             Fault::IsBusy => Err("BUSY".to_owned()),
             _ => Ok("PONG".into()),
         };
@@ -124,27 +140,27 @@ impl Watch {
             ping,
             role,
         });
-        if with_info {
-            self.give(self.info());
+        if answer.with_info {
+            self.give(self.info(answer));
         }
     }
 
     fn look(&mut self, expected: Option<RoleGist>) {
         let Some(answer) = self.answer() else { return };
-        let said = match self.is_master() {
+        let said = match self.is_master(answer) {
             true => RoleGist::of_master(&[]),
             false => RoleGist::of_replica(&at(6380)),
         };
-        if self.fault == Fault::IsBusy || expected.is_some_and(|gist| gist != said) {
+        if answer.fault == Fault::IsBusy || expected.is_some_and(|gist| gist != said) {
             return self.read(answer);
         }
         self.by_routine += 1;
-        let offset = expected.map(|_| self.now.0);
+        let offset = expected.map(|_| answer.comes.0);
         if self.routine.as_mut().unwrap().answered(offset, self.now) {
             self.told.push(self.now);
         }
-        if answer.1 {
-            self.give(self.info());
+        if answer.with_info {
+            self.give(self.info(answer));
         }
     }
 
@@ -170,6 +186,25 @@ impl Watch {
     }
 }
 
+/// Both say the same; the first one up to so many milliseconds later.
+fn assert_same_but_later(with: &Watch, without: &Watch, ms: u64, told: &str) {
+    let said = |watch: &Watch| {
+        let lines = watch.done.iter().filter_map(|line| line.split_once(' '));
+        let events = lines.filter(|(_, what)| what.starts_with("Event"));
+        let timed = events.map(|(at, what)| (at.parse::<u64>().unwrap(), what.to_owned()));
+        timed.collect::<Vec<_>>()
+    };
+    let (with, without) = (said(with), said(without));
+    assert_eq!(with.len(), without.len(), "{told}");
+    for ((at, what), (first, expected)) in with.iter().zip(&without) {
+        assert_eq!(what, expected, "{told}");
+        assert!(
+            (*first..=first + ms).contains(at),
+            "{told}: {what} at {at}, not {first}"
+        );
+    }
+}
+
 #[test]
 fn whatever_happens_and_whenever_it_is_noticed_as_without_a_routine() {
     use Fault::{Hangs, IsBusy, Stall, Turns};
@@ -177,6 +212,10 @@ fn whatever_happens_and_whenever_it_is_noticed_as_without_a_routine() {
         .into_iter()
         .flat_map(|role| [(role, 1_000), (role, 6_000)])
     {
+        let lies_ms = match (role, down_after_ms) {
+            (ReportedRole::Master, 1_000) => 166,
+            _ => 0,
+        };
         for fault in [
             Fault::None,
             Hangs,
@@ -191,7 +230,12 @@ fn whatever_happens_and_whenever_it_is_noticed_as_without_a_routine() {
                 let [with, without] = [true, false].map(|hands_out| {
                     let mut watch = Watch::new(role, down_after_ms, hands_out);
                     watch.run(at_ms);
-                    assert!(watch.told.windows(2).all(|two| two[1].ms_since(two[0]) <= 1_100));
+                    assert!(
+                        watch
+                            .told
+                            .windows(2)
+                            .all(|two| two[1].ms_since(two[0]) <= 1_100 + lies_ms)
+                    );
                     watch.fault = fault;
                     if let Stall(ms) = fault {
                         watch.now = watch.now.plus(ms);
@@ -202,6 +246,10 @@ fn whatever_happens_and_whenever_it_is_noticed_as_without_a_routine() {
                 });
                 let told = format!("{role:?}, down-after {down_after_ms}, {fault:?} at {at_ms}");
                 assert!(with.by_routine >= 15, "{told}: {:?}", with.done);
+                if lies_ms > 0 && matches!(fault, IsBusy | Turns) {
+                    assert_same_but_later(&with, &without, lies_ms, &told);
+                    continue;
+                }
                 for (with, without) in with.done.iter().zip(&without.done) {
                     assert_eq!(with, without, "{told}");
                 }
@@ -238,12 +286,37 @@ fn a_late_process_keeps_its_routines() {
     let mut watch = Watch::new(ReportedRole::Master, 2_000, true);
     watch.run(5_000);
     for _ in 0..5 {
-        while watch.asked.is_some() {
-            watch.run(1);
-        }
         watch.now = watch.routine.as_ref().unwrap().due().plus(200);
         let before = watch.by_routine;
-        watch.run(50);
-        assert_eq!(watch.by_routine, before + 1);
+        watch.run(1);
+        assert!(watch.routine.is_some() && watch.by_routine == before + 1);
     }
+}
+
+/// A node without a majority names a master only while a probe of the last half of down-after is known to be answered.
+#[test]
+fn a_node_that_probes_less_often_lets_no_answer_lie() {
+    for is_sparing in [false, true] {
+        let mut watch = Watch::new(ReportedRole::Master, 1_200, true);
+        let mut assignment = watch.core.assignment().clone();
+        assignment.conditions.is_sparing = is_sparing;
+        watch.give(MonitorInput::Assigned(assignment));
+        watch.run(5_000);
+        for _ in 0..2_000 {
+            watch.run(1);
+            let answered = watch.routine.as_ref().unwrap().answered_probe();
+            assert!(watch.now.ms_since(answered) <= 420, "{is_sparing}");
+        }
+    }
+}
+
+#[test]
+fn an_answer_that_has_lain_is_no_later_sign_of_life() {
+    let mut watch = Watch::new(ReportedRole::Master, 2_000, true);
+    watch.run(5_000);
+    let answer = watch.asked.unwrap();
+    watch.now = watch.routine.as_ref().unwrap().due();
+    assert!(watch.now.ms_since(answer.comes) > 300);
+    watch.give(MonitorInput::Assigned(watch.core.assignment().clone()));
+    assert_eq!(watch.core.facts().last_ok, answer.comes);
 }

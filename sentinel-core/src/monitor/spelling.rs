@@ -123,8 +123,6 @@ impl MonitorCore {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use sentinel_proto::info::InstanceReport;
     use sentinel_proto::types::MasterName;
 
@@ -144,7 +142,7 @@ mod tests {
             master: MasterName::new("m").unwrap(),
             number: 0,
             master_address: at(spellings[0]),
-            group: Arc::new(spellings.iter().map(|text| at(text)).collect::<BTreeSet<_>>()),
+            group: Arc::new(spellings.iter().map(|text| at(text)).collect()),
             role,
             config_epoch: 0,
             down_after_ms: 1_000,

@@ -74,6 +74,21 @@ fn of_a_stream_that_goes_on_only_the_progress_is_told_and_nothing_is_missing() {
     }
 }
 
+/// Else it would be a witness of a master that hung in between, for as long as its link stays up.
+#[test]
+fn an_answer_that_is_read_late_does_not_say_that_the_replica_received_after_that() {
+    for port in [6380, 6381] {
+        let mut replica = Listener::at_rest();
+        replica.now = replica.now.plus(1_000);
+        replica.give(MonitorInput::Timer);
+        let asked = replica.now;
+        replica.now = asked.plus(40);
+        replica.answer(port, ReplicaLink::Connected, 9);
+        replica.a_second_later(port, ReplicaLink::Connected, 30);
+        assert_eq!(replica.known.report.unwrap().received_after, Some(asked));
+    }
+}
+
 #[test]
 fn another_master_or_a_link_that_is_down_is_told_whole() {
     for (port, link) in [(6381, ReplicaLink::Connected), (6380, ReplicaLink::Connect)] {

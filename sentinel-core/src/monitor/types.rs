@@ -1,7 +1,6 @@
 //! Inputs and effects of a monitor.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sentinel_proto::EvidenceClass;
@@ -61,7 +60,7 @@ pub struct Assignment {
     /// `master-reboot-down-after-period`; 0 = off.
     pub reboot_down_after_ms: u64,
     /// All addresses of the group as the log spells them, the master's among them.
-    pub group: Arc<BTreeSet<HostPort>>,
+    pub group: Arc<Vec<HostPort>>,
     /// How its servers are told from foreign ones.
     pub lineage: Arc<Lineage>,
     /// The name is settled: nobody waits for the next hello about it.

@@ -215,6 +215,15 @@ pub struct KnownReplica {
 }
 
 impl Group {
+    /// Of its master and its replicas, in their order.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<HostPort> {
+        let mut all: Vec<HostPort> = self.replicas.keys().chain([&self.address]).cloned().collect();
+        all.sort();
+        all.dedup();
+        all
+    }
+
     /// Whether the master or a replica has this address.
     #[must_use]
     pub fn has_server(&self, address: &HostPort) -> bool {

@@ -6,6 +6,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context as TaskContext, Poll};
 
 use actix::fut::ActorFuture;
@@ -114,14 +115,15 @@ impl Monitor {
         if !Arc::ptr_eq(&names, self.core.names()) {
             self.core.step(now, MonitorInput::Names(names), &mut effects);
         }
-        let is_master =
-            matches!(&input, MonitorInput::FullInfo(info) if info.role == Some(ReportedRole::Master));
-        if is_master && self.core.assignment().role == ReportedRole::Replica {
+        if self.core.needs_hello_for(&input) {
             let hello = MonitorInput::HelloHeard(self.probe.last_hello_length());
             self.core.step(now, hello, &mut effects);
         }
         // What a healthy instance answers to a probe is no news, or the core says so.
         self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
+        if matches!(input, MonitorInput::Probed { .. }) {
+            self.last_answer.has_lain.store(false, Ordering::Relaxed);
+        }
         self.core.step(now, input, &mut effects);
         effects
     }
@@ -178,10 +180,11 @@ impl Monitor {
     /// Takes in what became of an errand, and then `input`. One that is not over is left again, if the core has a routine still.
     fn go_on_from(&mut self, mut errand: Errand, input: Option<MonitorInput>, ctx: &mut Context<Self>) {
         let now = self.clock.mono();
+        let mut effects = Vec::from_iter(errand.catch_up(now).then_some(MonitorEffect::WentOn));
         self.core.resume(&errand.routine);
         let info = errand.info.take().map(|info| self.probe.take_info(info));
         let inputs = info.into_iter().chain(input);
-        let mut effects: Vec<_> = inputs.flat_map(|input| self.step(input, now)).collect();
+        effects.extend(inputs.flat_map(|input| self.step(input, now)));
         if !errand.is_over && !effects.iter().any(MonitorEffect::needs_link) {
             self.conclude(std::mem::take(&mut effects), ctx);
             if let Some(routine) = self.routine() {
@@ -452,7 +455,6 @@ pub fn instance_view(
     let link_up = report.is_some_and(|r| r.link == sentinel_core::instance::ReplicationLink::Up);
     InstanceView {
         last_answer: Arc::clone(last_answer),
-        address: facts.address.clone(),
         connected: facts.connected,
         pending: core.unanswered_count(),
         ping_pending_since: core.ping_sent_at(),
@@ -495,6 +497,7 @@ mod tests {
         let actor = size_of::<ContextFut<Monitor, Context<Monitor>>>();
         assert!(actor + task <= 1_792, "{actor}");
         assert!(size_of::<Shown>() + counts <= 640);
+        assert!(size_of::<InstanceView>() + counts <= 320);
         assert!(size_of::<Group>() + counts <= 384);
     }
 }

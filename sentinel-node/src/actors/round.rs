@@ -1,7 +1,7 @@
 //! One loop that does the routines of all monitors of a crowd ([`Routine`]).
 //!
 //! A monitor leaves its routine and its connection at its seat, and sleeps. The loop sends the probes of a slot, reads their answers a moment
-//! later, and tells the quorum actor of dozens in one message. Nobody is woken for an answer; but for a connection that ends, at once.
+//! later or with the next ones, and tells the quorum actor of dozens in one message. Nobody is woken for an answer; but for a connection that ends, at once.
 //!
 //! The loop decides nothing. It wakes a monitor whose routine is over, and that takes both back: as it does before any other input. Where
 //! it only stopped for an INFO or an assignment, and the core has a routine still, that begins at once.
@@ -17,7 +17,6 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::instance::Progress;
 use sentinel_core::monitor::{Routine, Turn};
 use sentinel_core::names::Names;
 use sentinel_core::time::MonoTime;
@@ -51,8 +50,6 @@ pub(super) struct Errand {
     pub(super) is_over: bool,
 }
 
-type WentOn = Vec<(MasterName, HostPort, Progress)>;
-
 impl Errand {
     fn goes_on(&self) -> bool {
         !self.is_over && self.info.is_none()
@@ -63,30 +60,36 @@ impl Errand {
         self.monitor.wake_by_ref();
     }
 
-    /// Does what is due.
-    fn turn(&mut self, now: MonoTime, went_on: &mut WentOn) {
-        match self.routine.turn(now) {
+    /// Reads an answer that has come, before the monitor goes on. Returns whether the progress is to be told.
+    pub(super) fn catch_up(&mut self, now: MonoTime) -> bool {
+        let look = self.routine.closing_look();
+        look.is_some_and(|look| self.take(look, now))
+    }
+
+    /// Returns whether the progress is to be told.
+    fn take(&mut self, turn: Turn, now: MonoTime) -> bool {
+        match turn {
             Turn::Ask { with_role, with_info } => self.is_over = !self.connection.ask(with_role, with_info),
             Turn::Look(role) => match self.connection.look(role) {
                 Found::Nothing => {}
                 Found::Expected(offset, info) => {
                     self.info = info;
-                    self.answered(offset, now, went_on);
+                    return self.answered(offset, now);
                 }
                 Found::Other => self.is_over = true,
             },
             Turn::Over => self.is_over = true,
         }
+        false
     }
 
-    fn answered(&mut self, offset: Option<u64>, now: MonoTime, went_on: &mut WentOn) {
+    fn answered(&mut self, offset: Option<u64>, now: MonoTime) -> bool {
         let is_to_be_told = self.routine.answered(offset, now);
         let progress = self.routine.progress();
         let times = (self.routine.answered_probe(), progress.last_ok());
         self.last_answer.set(Some(times), progress.offset());
-        if is_to_be_told {
-            went_on.push((self.master.clone(), self.address.clone(), progress));
-        }
+        self.last_answer.has_lain.store(true, Ordering::Relaxed);
+        is_to_be_told
     }
 }
 
@@ -170,7 +173,7 @@ impl Seats {
     }
 
     fn visit(&mut self, at: MonoTime, seats: &[usize]) {
-        let (names, mut went_on) = (self.ports.names.names(), Vec::with_capacity(seats.len()));
+        let (names, mut went_on) = (self.ports.names.names(), Vec::new());
         let mut next = Vec::with_capacity(seats.len());
         for &seat in seats {
             // Read for each: this process may be stopped between any two.
@@ -179,9 +182,17 @@ impl Seats {
             let Some(errand) = self.errand(seat).filter(is_due) else {
                 continue;
             };
-            match Arc::ptr_eq(&errand.names, &names) {
-                true => errand.turn(now, &mut went_on),
-                false => errand.is_over = true,
+            errand.is_over = !Arc::ptr_eq(&errand.names, &names);
+            while errand.goes_on() && errand.routine.due() <= at {
+                let turn = errand.routine.turn(now);
+                if errand.take(turn, now) {
+                    went_on.reserve_exact(seats.len().saturating_sub(went_on.len()));
+                    went_on.push((
+                        errand.master.clone(),
+                        errand.address.clone(),
+                        errand.routine.progress(),
+                    ));
+                }
             }
             if errand.goes_on() {
                 next.push((errand.routine.due(), seat));

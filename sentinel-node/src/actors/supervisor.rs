@@ -6,7 +6,7 @@
 //! Mailbox 8192 (applied states are never dropped: the gateway awaits delivery). A panic anywhere aborts the process
 //! (see `main.rs`), so there is nothing to restart.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -211,8 +211,7 @@ impl Supervisor {
         if !watches_here(&self.state, self.parts.view.node(), &group.name) {
             return false;
         }
-        let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
-        let members: Arc<BTreeSet<HostPort>> = Arc::new(addresses.cloned().collect());
+        let members = Arc::new(group.addresses());
         let number = self.number_of(&group.name);
         for address in members.iter() {
             let key = (group.name.clone(), address.clone());
@@ -358,7 +357,7 @@ impl Supervisor {
     fn assignment(
         &self,
         (group, number): (&Group, u32),
-        members: &Arc<BTreeSet<HostPort>>,
+        members: &Arc<Vec<HostPort>>,
         address: &HostPort,
     ) -> Assignment {
         let role = if *address == group.address {

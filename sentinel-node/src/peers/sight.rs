@@ -74,10 +74,10 @@ fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
     let (state, now) = (shared.view.state.load(), shared.clock.mono());
     let group = state.groups.get(master).into_iter();
     let addresses = group.flat_map(|group| std::iter::once(&group.address).chain(group.replicas.keys()));
-    let views = addresses.filter_map(|address| shared.view.instance(master, address));
+    let views = addresses.filter_map(|address| Some((address, shared.view.instance(master, address)?)));
     views
-        .map(|view| Seen {
-            address: view.address.clone(),
+        .map(|(address, view)| Seen {
+            address: address.clone(),
             class: view.class,
             sdown_ms: view.sdown_since.map(|since| now.ms_since(since)),
         })

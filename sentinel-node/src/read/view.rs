@@ -164,6 +164,8 @@ impl NodeView {
 pub struct LastAnswer {
     times: AtomicU64,
     offset: AtomicU64,
+    /// A routine reads the answers.
+    pub has_lain: AtomicBool,
 }
 
 impl LastAnswer {
@@ -195,8 +197,6 @@ impl LastAnswer {
 pub struct InstanceView {
     /// Written in place.
     pub last_answer: Arc<LastAnswer>,
-    /// Address probed.
-    pub address: HostPort,
     /// All needed links are up.
     pub connected: bool,
     /// See [`Self::unanswered`].
@@ -269,6 +269,14 @@ impl InstanceView {
             .get()
             .map(|(sent, _)| sent)
             .or(self.answered_probe)
+    }
+
+    /// How long its last answer took, in milliseconds; `None` = nobody waited for it: a routine looks for it later.
+    #[must_use]
+    pub fn round_trip_ms(&self) -> Option<u64> {
+        let sent = self.answered_probe()?;
+        let is_timed = !self.last_answer.has_lain.load(Ordering::Relaxed);
+        is_timed.then(|| self.last_ok().ms_since(sent))
     }
 
     /// Replication offset (a replica's `slave_repl_offset`, a master's `master_repl_offset`).

@@ -90,6 +90,9 @@ impl Lent {
 
     /// Looks for the answer; `role`: what ROLE is expected to say, if it was asked for.
     pub fn look(&mut self, role: Option<RoleGist>) -> Found {
+        if !self.unread.is_empty() {
+            return Found::Other;
+        }
         READ.with_borrow_mut(|room| match self.socket.read(room) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => Found::Nothing,
             // The probe finds it closed, too.

@@ -163,6 +163,10 @@ async fn any_other_answer_is_for_the_probe() {
         let mut lent = world.asked().await;
         let found = world.found(&mut lent, &format!("{ping}{role}{INFO}")).await;
         assert!(matches!(found, Found::Other), "{ping}{role}");
+        assert!(
+            matches!(lent.look(None), Found::Other),
+            "a second look takes nothing more"
+        );
         world.probe.take_back(lent);
         let MonitorInput::Probed { ping: answer, .. } = next(&mut world.probe).await else {
             panic!("{ping}{role}");

@@ -119,10 +119,9 @@ pub fn members() -> MembersShown {
 }
 
 /// A healthy instance.
-pub fn healthy(port: u16, role: ReportedRole, now: MonoTime) -> InstanceView {
+pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
     InstanceView {
         last_answer: Arc::default(),
-        address: at(port),
         connected: true,
         pending: 0,
         ping_pending_since: None,
@@ -170,7 +169,7 @@ pub fn start(change: impl FnOnce(&mut Config)) -> Server {
         (6381, ReportedRole::Replica),
     ];
     let instances = instances.map(|(port, role)| {
-        let cell = ArcSwap::from_pointee(healthy(port, role, now));
+        let cell = ArcSwap::from_pointee(healthy(role, now));
         ((name("m"), at(port)), Arc::new(cell))
     });
     view.instances.store(Arc::new(BTreeMap::from(instances)));

@@ -581,11 +581,7 @@ impl World {
             return;
         };
         let now = self.nodes[node].mono(self.now);
-        let addresses: BTreeSet<HostPort> = std::iter::once(&group.address)
-            .chain(group.replicas.keys())
-            .cloned()
-            .collect();
-        let members = Arc::new(addresses);
+        let members = Arc::new(group.addresses());
         for address in members.iter() {
             let Some(server) = self.servers.number_of(address) else {
                 continue;

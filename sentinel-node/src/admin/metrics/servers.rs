@@ -20,21 +20,21 @@ struct Server<'a> {
 fn servers<'a>(reader: &Reader<'_>, group: &'a Group) -> Vec<Server<'a>> {
     let master = reader.instance(group, &group.address);
     let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
-    let views = addresses.filter_map(|address| reader.instance(group, address));
-    let server = |view: Arc<InstanceView>| {
+    let server = |address| {
+        let view = reader.instance(group, address)?;
         let follows = view
             .follows
             .as_ref()
             .is_some_and(|of| reader.view.names.same(of, &group.address));
         let master = master.as_ref().filter(|_| follows && is_up(&view));
-        Server {
+        Some(Server {
             group,
-            address: view.address.to_string(),
+            address: address.to_string(),
             lag: master.map(|master| master.offset().saturating_sub(view.offset())),
             view,
-        }
+        })
     };
-    views.map(server).collect()
+    addresses.filter_map(server).collect()
 }
 
 pub(super) fn is_up(view: &InstanceView) -> bool {
@@ -81,10 +81,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         "Its replication offset.",
         offset,
     );
-    let trip = |s: &Server<'_>| {
-        let sent = s.view.answered_probe().filter(|_| is_up(&s.view))?;
-        Some(seconds(s.view.last_ok().ms_since(sent)))
-    };
+    let trip = |s: &Server<'_>| s.view.round_trip_ms().filter(|_| is_up(&s.view)).map(seconds);
     each(
         page,
         &all,
