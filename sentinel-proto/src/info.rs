@@ -141,6 +141,12 @@ impl InstanceReport {
     }
 
     fn take_section(&mut self, section: &str) {
+        // The longest one, of which one line is read.
+        if section.starts_with("# Stats\r\n") {
+            let at = memchr::memmem::find(section.as_bytes(), b"\nexpired_keys:");
+            let line = at.and_then(|at| section.get(at..)?.lines().nth(1));
+            return line.into_iter().for_each(|line| self.take_line(line));
+        }
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
             let line = section.get(start..end).unwrap_or_default();

@@ -18,10 +18,10 @@ use crate::instance::Progress;
 use crate::time::MonoTime;
 
 /// Nobody is woken for an answer: it is looked for so many milliseconds after the probe, then after twice as many, and so on for as long as
-/// its absence means nothing. By then the probes of a slot are out and answered: at 4 ms a quarter of the looks found nothing.
-const FIRST_LOOK_MS: u64 = 16;
+/// its absence means nothing. By then the probes of a slot are out and answered: at 16 ms a fifth of the looks found nothing.
+const FIRST_LOOK_MS: u64 = 40;
 /// ... at multiples of this, for those of a slot to be read together.
-const LOOK_GRID_MS: u64 = 4;
+const LOOK_GRID_MS: u64 = 8;
 /// Where probes follow each other within this, and six times in down-after, an answer lies until the next one: the socket is fetched from
 /// memory once, not twice. The last answer that is known is still to a probe of the last second, and of the last third of down-after.
 const DEFERRING_PERIOD_MS: u64 = 500;

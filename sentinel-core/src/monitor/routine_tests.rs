@@ -87,7 +87,7 @@ impl Watch {
     fn ask(&mut self, with_role: bool, with_info: bool) {
         self.note(&format!("PING, ROLE {with_role}, INFO {with_info}"));
         self.asked = Some(Answer {
-            comes: MonoTime((self.now.0 + 16).next_multiple_of(4)),
+            comes: MonoTime((self.now.0 + 40).next_multiple_of(8)),
             with_role,
             with_info,
             fault: self.fault,
@@ -305,7 +305,7 @@ fn a_node_that_probes_less_often_lets_no_answer_lie() {
         for _ in 0..2_000 {
             watch.run(1);
             let answered = watch.routine.as_ref().unwrap().answered_probe();
-            assert!(watch.now.ms_since(answered) <= 420, "{is_sparing}");
+            assert!(watch.now.ms_since(answered) <= 450, "{is_sparing}");
         }
     }
 }
@@ -316,7 +316,7 @@ fn an_answer_that_has_lain_is_no_later_sign_of_life() {
     watch.run(5_000);
     let answer = watch.asked.unwrap();
     watch.now = watch.routine.as_ref().unwrap().due();
-    assert!(watch.now.ms_since(answer.comes) > 300);
+    assert!(watch.now.ms_since(answer.comes) > 250);
     watch.give(MonitorInput::Assigned(watch.core.assignment().clone()));
     assert_eq!(watch.core.facts().last_ok, answer.comes);
 }

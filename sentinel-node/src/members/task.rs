@@ -30,6 +30,9 @@ use crate::peers::{OwnAddress, Peers, Roll, own_address, own_address_change};
 use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 
+/// The hellos of a crowd are read in bursts. While nothing else happens, the rest of one is not woken for one by one.
+const GATHER: Duration = Duration::from_millis(10);
+
 /// Deadline of a change of the membership: a newcomer may have a slow disk.
 const CHANGE_WITHIN: Duration = Duration::from_secs(4);
 /// ... and of the status to show it.
@@ -181,7 +184,12 @@ impl Task {
             };
             tokio::select! {
                 news = received.queue.recv() => match news {
-                    Some(news) => self.on_news(news),
+                    Some(news) => {
+                        self.on_news(news);
+                        if received.queue.is_empty() && self.core.is_resting() {
+                            tokio::time::sleep(GATHER).await;
+                        }
+                    }
                     None => return,
                 },
                 changed = changed => {
