@@ -207,6 +207,13 @@ pub(crate) fn create_dir(path: &Path) -> Result<(), OpenError> {
 mod tests {
     use super::*;
 
+    /// Files of earlier builds have that one: CRC-32 of IEEE 802.3.
+    #[test]
+    fn the_checksum_stays_what_it_was() {
+        let file = b"SoRfsnap\x03\0\0\0abc\xaa\x7b\xec\x88";
+        assert_eq!(seal(Kind::Snapshot, b"abc").unwrap(), file);
+    }
+
     #[test]
     fn a_written_file_is_read_back_and_leaves_nothing_aside() {
         let dir = tempfile::tempdir().unwrap();

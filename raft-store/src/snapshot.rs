@@ -138,3 +138,16 @@ pub(crate) fn write_old(path: &Path, meta: SnapshotMeta, state: SnapshotBytes) {
     encoded[0] = codec::OLD_VERSION;
     sealed::write(path, Kind::Snapshot, &encoded).unwrap();
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_encoded_as_when_its_state_was_a_list_of_numbers() {
+        let (meta, state) = (SnapshotMeta::default(), Vec::from_iter(0..=u8::MAX));
+        let before = codec::encode(&(&meta, &state)).unwrap();
+        assert_eq!(codec::decode::<Stored>(&before).unwrap().state, state);
+        assert_eq!(codec::encode(&Stored { meta, state }).unwrap(), before);
+    }
+}

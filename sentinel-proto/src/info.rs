@@ -348,6 +348,24 @@ mod tests {
         master_link_down_since_seconds:5\nslave_priority:0\nslave_read_only:1\nreplica_announced:0\n";
 
     #[test]
+    fn of_the_statistics_the_expired_keys_are_read_and_what_follows_is_not_lost() {
+        for (lines, expected) in [
+            ("expired_keys:7\r\n", Some(7)),
+            (
+                "hash_expired_keys:1\r\nexpired_keys:7\r\nevicted_keys:2\r\n",
+                Some(7),
+            ),
+            ("evicted_keys:2\r\n", None),
+        ] {
+            let report = InstanceReport::parse(format!("# Stats\r\n{lines}# Replication\r\nrole:master\r\n"));
+            assert_eq!(
+                (report.expired_keys, report.role),
+                (expected, Some(ReportedRole::Master))
+            );
+        }
+    }
+
+    #[test]
     fn a_master_is_read() {
         let report = InstanceReport::parse(MASTER);
         assert_eq!(report.role, Some(ReportedRole::Master));

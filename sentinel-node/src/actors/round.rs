@@ -186,6 +186,7 @@ impl Seats {
             while errand.goes_on() && errand.routine.due() <= at {
                 let turn = errand.routine.turn(now);
                 if errand.take(turn, now) {
+                    // Not before: a visit that only asks has nothing to tell.
                     went_on.reserve_exact(seats.len().saturating_sub(went_on.len()));
                     went_on.push((
                         errand.master.clone(),
