@@ -77,15 +77,21 @@ fn of_a_stream_that_goes_on_only_the_progress_is_told_and_nothing_is_missing() {
 /// Else it would be a witness of a master that hung in between, for as long as its link stays up.
 #[test]
 fn an_answer_that_is_read_late_does_not_say_that_the_replica_received_after_that() {
-    for port in [6380, 6381] {
+    for by_info in [false, true] {
         let mut replica = Listener::at_rest();
         replica.now = replica.now.plus(1_000);
         replica.give(MonitorInput::Timer);
         let asked = replica.now;
         replica.now = asked.plus(40);
-        replica.answer(port, ReplicaLink::Connected, 9);
-        replica.a_second_later(port, ReplicaLink::Connected, 30);
-        assert_eq!(replica.known.report.unwrap().received_after, Some(asked));
+        replica.answer(6380, ReplicaLink::Connected, 9);
+        if by_info {
+            let info = "role:slave\nmaster_host:127.0.0.1\nmaster_port:6380\nmaster_link_status:up\nslave_repl_offset:30\n";
+            replica.give(MonitorInput::Info(Box::new(InstanceReport::parse(info))));
+        } else {
+            replica.a_second_later(6380, ReplicaLink::Connected, 30);
+        }
+        let report = replica.core.facts().report.as_ref().unwrap();
+        assert_eq!(report.received_after, Some(asked), "by INFO: {by_info}");
     }
 }
 
