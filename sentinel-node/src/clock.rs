@@ -51,6 +51,14 @@ impl Clock for SystemClock {
     }
 }
 
+/// By the clock of the system that goes on while the machine is suspended.
+pub(crate) fn since_boot() -> Duration {
+    let boot = clock_gettime(ClockId::Boottime);
+    let seconds = u64::try_from(boot.tv_sec).unwrap_or_default();
+    let nanos = u32::try_from(boot.tv_nsec).unwrap_or_default();
+    Duration::new(seconds, nanos)
+}
+
 /// A moment by two clocks, for what must not be relied on after it: tokio's, which tests move, and the one of the system that
 /// goes on while the machine is suspended.
 #[derive(Debug, Clone, Copy)]
@@ -64,12 +72,9 @@ impl Moment {
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the clock")]
     pub fn now() -> Self {
-        let boot = clock_gettime(ClockId::Boottime);
-        let seconds = u64::try_from(boot.tv_sec).unwrap_or_default();
-        let nanos = u32::try_from(boot.tv_nsec).unwrap_or_default();
         Self {
             mono: tokio::time::Instant::now(),
-            boot: Duration::new(seconds, nanos),
+            boot: since_boot(),
         }
     }
 

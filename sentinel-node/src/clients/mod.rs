@@ -32,6 +32,7 @@ pub(crate) mod info;
 mod listen;
 mod members;
 mod memo;
+mod moderation;
 mod open_files;
 mod pause;
 mod pool;

@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use crate::clients::context::Context;
 use crate::clients::memo::Memo;
-use crate::clients::pool;
 use crate::clients::session::Session;
+use crate::clients::{moderation, pool};
 use crate::connected::ClientInfo;
 use crate::net::stream::Stream;
 
@@ -88,6 +88,7 @@ impl Shortcut<'_> {
         }
         add(&counters.input_bytes, bytes.len());
         add(&counters.reads, 1);
+        moderation::count_read(self.info.id);
         add(&counters.writes, 1);
         let now = self.context.clock.mono();
         self.info.last_request.store(now.0, Ordering::Relaxed);
