@@ -14,6 +14,8 @@ const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
 const LONGEST_QUIET_REST_MS: u64 = HELLO_SETTLED_MS / 2;
 /// ... and where ticks are further apart for that, so many in a row do nothing else.
 const SPARE_TICKS: u8 = 3;
+/// The hellos of a crowd are read in bursts that take about so long.
+const BURST_MS: u64 = 10;
 
 /// Milliseconds from the end of a tick to the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +43,12 @@ impl MembershipCore {
     #[must_use]
     pub fn is_resting(&self) -> bool {
         !self.is_stirred && self.spare_ticks > 0
+    }
+
+    /// For how many milliseconds further news waits. While nothing else happens, the rest of a burst is not woken for one by one.
+    #[must_use]
+    pub fn rest_after_news_ms(&self) -> Option<u64> {
+        self.is_resting().then_some(BURST_MS)
     }
 
     pub(super) fn stirs(&self, input: &Input) -> bool {

@@ -30,9 +30,6 @@ use crate::peers::{OwnAddress, Peers, Roll, own_address, own_address_change};
 use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 
-/// The hellos of a crowd are read in bursts. While nothing else happens, the rest of one is not woken for one by one.
-const GATHER: Duration = Duration::from_millis(10);
-
 /// Deadline of a change of the membership: a newcomer may have a slow disk.
 const CHANGE_WITHIN: Duration = Duration::from_secs(4);
 /// ... and of the status to show it.
@@ -186,8 +183,8 @@ impl Task {
                 news = received.queue.recv() => match news {
                     Some(news) => {
                         self.on_news(news);
-                        if received.queue.is_empty() && self.core.is_resting() {
-                            tokio::time::sleep(GATHER).await;
+                        if let Some(ms) = self.core.rest_after_news_ms().filter(|_| received.queue.is_empty()) {
+                            tokio::time::sleep(Duration::from_millis(ms)).await;
                         }
                     }
                     None => return,

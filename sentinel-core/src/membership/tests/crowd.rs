@@ -98,6 +98,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
         node.core.is_resting()
     });
     assert_eq!(rests, [false, true, true, true, false, true]);
+    assert_eq!(node.core.rest_after_news_ms(), Some(10));
     spoken_of(&mut node);
     node.now = node.now.plus(HELLO_SETTLED_MS);
     node.tell(Input::Hellos);
@@ -116,6 +117,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
         node.core.rest(0);
         node.tell(input);
         assert_eq!(node.core.is_stirred(), stirs);
+        assert!(!stirs || node.core.rest_after_news_ms().is_none());
         assert_eq!(node.core.rest(0).quiet_ms, if stirs { 1_000 } else { 2_500 });
     }
     assert_eq!(node.core.rest(0).quiet_ms, 1_000, "there is no raft_leader");
