@@ -66,7 +66,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
         number: 99,
         wish: other,
     });
-    assert_eq!(world.answers[&99], Err(NoChoice::NotWatched));
+    assert_eq!(world.answers[&99], Err(NoChoice::NoSuchMaster));
 }
 
 #[test]
@@ -104,7 +104,10 @@ fn who_does_not_answer_is_waited_for_only_for_a_moment() {
         .step(now.plus(200), WallTime(1), GroupsInput::Timer, &mut effects);
     let answer = GroupsEffect::Answer {
         number: 1,
-        answer: Ok(at(6380)),
+        answer: Ok(crate::failover::Prospect {
+            executor: ME,
+            target: Some(at(6380)),
+        }),
     };
     assert!(effects.contains(&answer), "{effects:?}");
 }

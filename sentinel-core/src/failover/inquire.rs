@@ -9,7 +9,7 @@ use std::sync::Arc;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 
-use super::types::{NoChoice, Operation, Wish};
+use super::types::{NoChoice, Operation, Prospect, Wish};
 use super::work::{Scene, wake_at};
 use crate::data::{Relation, Shown};
 use crate::groups::choice::FRESH_REPORT_MS;
@@ -79,17 +79,26 @@ impl GroupsCore {
         ready
     }
 
-    /// A client asks whether this node could promote somebody.
-    pub(crate) fn question(&mut self, number: u64, wish: Wish, effects: &mut Vec<GroupsEffect>) {
-        let Some(soft) = self.groups.get_mut(&wish.master) else {
-            let answer = Err(NoChoice::NotWatched);
-            return effects.push(GroupsEffect::Answer { number, answer });
+    /// A client asks for a failover. Returns whether it waits for the replicas; else it is answered.
+    pub(crate) fn question(&mut self, number: u64, wish: Wish, effects: &mut Vec<GroupsEffect>) -> bool {
+        let answer = match (self.executor_for(&wish.master), self.groups.get_mut(&wish.master)) {
+            (Err(why), _) => Err(why),
+            (Ok(executor), Some(soft)) if executor == self.me => {
+                if soft.work.questions.len() < MAX_QUESTIONS {
+                    soft.work.questions.push(Question { number, wish });
+                    return true;
+                }
+                Err(NoChoice::Busy)
+            }
+            (Ok(executor), _) if executor != self.me && wish.target.is_none() => Ok(Prospect {
+                executor,
+                target: None,
+            }),
+            // Whom it can promote only a sentinel knows that watches it.
+            (Ok(_), _) => Err(NoChoice::NotWatched),
         };
-        if soft.work.questions.len() >= MAX_QUESTIONS {
-            let answer = Err(NoChoice::Busy);
-            return effects.push(GroupsEffect::Answer { number, answer });
-        }
-        soft.work.questions.push(Question { number, wish });
+        effects.push(GroupsEffect::Answer { number, answer });
+        false
     }
 
     /// Answers the clients that wait, when the replicas have answered.
@@ -110,7 +119,10 @@ impl GroupsCore {
         for question in std::mem::take(&mut soft.work.questions) {
             let answer = match &scene.group.plan {
                 Some(_) => Err(NoChoice::PlanOpen),
-                None => choice(soft, scene, &question.wish),
+                None => choice(soft, scene, &question.wish).map(|replica| Prospect {
+                    executor: self.me,
+                    target: Some(replica),
+                }),
             };
             let number = question.number;
             effects.push(GroupsEffect::Answer { number, answer });

@@ -60,8 +60,8 @@ pub use follower::Judged;
 pub(crate) use held::left_alone;
 pub(crate) use revoke::MASTER_PATIENCE_MS;
 pub use types::{
-    Crash, Guard, NoChoice, Operation, OperationResult, PERMITS_LAST_MS, PlanMark, REHEARSAL_MS, Remembered,
-    Wish,
+    Crash, Guard, NoChoice, Operation, OperationResult, PERMITS_LAST_MS, PlanMark, Prospect, REHEARSAL_MS,
+    Remembered, Wish,
 };
 pub use work::Reconf;
 pub(crate) use work::Work;

@@ -6,44 +6,39 @@
 //! does not                       the raft_leader, if that watches it; else the watcher that sees most replicas
 //! ```
 
-use std::collections::BTreeSet;
-
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::types::{NoChoice, Wish};
-use crate::odown::Opinions;
+use crate::groups::GroupsCore;
 use crate::replicated::{Command, PlanCause, State};
 use crate::standstill::standstill;
 use crate::watching::{best_sighted, counts, watches_here};
 
-/// Who executes a failover that this node is asked for; `reached` are the sentinels that it is connected to.
-///
-/// # Errors
-/// Why none may be begun.
-pub fn executor(
-    state: &State,
-    me: NodeId,
-    raft_leader: Option<NodeId>,
-    (opinions, reached): (&Opinions, &BTreeSet<NodeId>),
-    master: &MasterName,
-) -> Result<NodeId, NoChoice> {
-    let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
-    if let Some(why) = standstill(state, master) {
-        return Err(NoChoice::Standstill(why));
+impl GroupsCore {
+    /// Who executes a failover that this node is asked for, or why none may be begun.
+    pub(super) fn executor_for(&self, master: &MasterName) -> Result<NodeId, NoChoice> {
+        let (state, me) = (&*self.state, self.me);
+        let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
+        if let Some(why) = standstill(state, master) {
+            return Err(NoChoice::Standstill(why));
+        }
+        if group.plan.is_some() {
+            return Err(NoChoice::PlanOpen);
+        }
+        let raft_leader = self.raft_leader.ok_or(NoChoice::NoRaftLeader)?;
+        if watches_here(state, me, master) {
+            return Ok(me);
+        }
+        if state.watches(raft_leader, master) {
+            return Ok(raft_leader);
+        }
+        let is_eligible = |node: NodeId| counts(state, me, node, master) && self.connected.contains(&node);
+        let best = self
+            .groups
+            .get(master)
+            .and_then(|soft| best_sighted(&soft.opinions, is_eligible));
+        best.map(|(node, _)| node).ok_or(NoChoice::NoGoodReplica)
     }
-    if group.plan.is_some() {
-        return Err(NoChoice::PlanOpen);
-    }
-    let raft_leader = raft_leader.ok_or(NoChoice::NoRaftLeader)?;
-    if watches_here(state, me, master) {
-        return Ok(me);
-    }
-    if state.watches(raft_leader, master) {
-        return Ok(raft_leader);
-    }
-    let is_eligible = |node: NodeId| counts(state, me, node, master) && reached.contains(&node);
-    let (node, _) = best_sighted(opinions, is_eligible).ok_or(NoChoice::NoGoodReplica)?;
-    Ok(node)
 }
 
 /// The failover to propose in this state. The executor chooses, unless the replica is named.
@@ -82,3 +77,7 @@ pub fn open(
         at,
     })
 }
+
+#[cfg(test)]
+#[path = "request_tests.rs"]
+mod tests;

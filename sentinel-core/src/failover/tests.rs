@@ -228,7 +228,8 @@ impl World {
                 | GroupsEffect::Changed(_)
                 | GroupsEffect::Tilt(_) => {}
                 GroupsEffect::Answer { number, answer } => {
-                    self.answers.insert(number, answer);
+                    self.answers
+                        .insert(number, answer.map(|prospect| prospect.target.unwrap()));
                 }
             }
         }

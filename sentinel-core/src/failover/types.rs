@@ -2,7 +2,7 @@
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
-use sentinel_proto::types::{HostPort, MasterName, SentinelId};
+use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 use smol_str::SmolStr;
 
 use super::fitness::{Expected, Unfit};
@@ -267,6 +267,15 @@ pub struct Wish {
     pub target: Option<HostPort>,
     /// It says so: loss does not matter.
     pub accept_loss: bool,
+}
+
+/// How a failover that a client wants would begin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Prospect {
+    /// Who would execute it.
+    pub executor: NodeId,
+    /// Whom it would promote at this moment; `None` = that is for another node to say.
+    pub target: Option<HostPort>,
 }
 
 /// Why nobody would be promoted.

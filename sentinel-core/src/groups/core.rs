@@ -201,8 +201,10 @@ impl GroupsCore {
             }
             GroupsInput::Ask { number, wish } => {
                 let name = wish.master.clone();
-                self.question(number, wish, effects);
-                Touched::One(name)
+                match self.question(number, wish, effects) {
+                    true => Touched::One(name),
+                    false => Touched::None,
+                }
             }
             GroupsInput::Arm(crashes) => {
                 self.armed = crashes;

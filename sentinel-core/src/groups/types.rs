@@ -12,7 +12,7 @@ use super::attention::Turn;
 use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
-use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Reconf, Wish, Work};
+use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Reconf, Wish, Work};
 use crate::instance::{InstanceFacts, Instances, Progress};
 use crate::monitor::{Attention, Listing};
 use crate::odown::Opinions;
@@ -132,8 +132,8 @@ pub enum GroupsEffect {
     Answer {
         /// Its number.
         number: u64,
-        /// The replica that would be promoted now.
-        answer: Result<HostPort, NoChoice>,
+        /// Who would promote whom now.
+        answer: Result<Prospect, NoChoice>,
     },
     /// Exit with status 99, before anything else is done.
     Crash(Crash),

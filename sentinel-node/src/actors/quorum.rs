@@ -12,7 +12,9 @@ use std::time::Duration;
 use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, REHEARSAL_MS, Wish};
+use sentinel_core::failover::{
+    Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
+};
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{Attention, Conditions, Periods};
 use sentinel_core::overload::Load;
@@ -58,9 +60,9 @@ pub struct QuorumPorts {
     pub crash: Arc<dyn Fn(Crash) + Send + Sync>,
 }
 
-/// A client wants a failover: whom would this node promote? Who does not wait any more need not be answered.
+/// A client wants a failover: who would promote whom? Who does not wait any more need not be answered.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<HostPort, NoChoice>")]
+#[rtype(result = "Result<Prospect, NoChoice>")]
 pub struct AskFailover(pub Wish);
 
 /// The actor.
@@ -79,7 +81,7 @@ pub struct Quorum {
     untold: BTreeMap<MasterName, Attention>,
     load: Load,
     /// Clients that wait for whether somebody could be promoted.
-    asked: BTreeMap<u64, oneshot::Sender<Result<HostPort, NoChoice>>>,
+    asked: BTreeMap<u64, oneshot::Sender<Result<Prospect, NoChoice>>>,
     questions: u64,
     /// Groups in the view.
     shown: usize,
@@ -344,7 +346,7 @@ impl Handler<AskWhy> for Quorum {
 }
 
 impl Handler<AskFailover> for Quorum {
-    type Result = ResponseFuture<Result<HostPort, NoChoice>>;
+    type Result = ResponseFuture<Result<Prospect, NoChoice>>;
 
     fn handle(&mut self, message: AskFailover, ctx: &mut Context<Self>) -> Self::Result {
         let (asker, answer) = oneshot::channel();

@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use actix::Recipient;
 use futures::FutureExt as _;
-use raft_store::RaftHandle;
-use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Wish, request};
+use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::odown::Opinions;
 use sentinel_core::standstill::standstill;
 use sentinel_proto::command::SimulatedFailure;
-use sentinel_proto::{HostPort, MasterName, NodeId};
+use sentinel_proto::{HostPort, MasterName};
 use tokio::runtime::Handle;
 
 use crate::actors::messages::{EventSink, ToQuorum};
@@ -27,7 +25,6 @@ use crate::read::view::NodeView;
 use crate::redis::hello::{HelloHeard, HelloNews, HelloSink};
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::write::backing::Backing;
-use crate::write::control::ControlError;
 use crate::write::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
 
 /// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
@@ -228,53 +225,24 @@ const CHOICE_WITHIN: Duration = Duration::from_millis(600);
 /// `SENTINEL FAILOVER`: refused at once when nothing may be done about the master, or nobody could be promoted. The sentinel
 /// that was asked executes it, and asks the replicas before it says OK; one that does not watch the master names another.
 #[must_use]
-pub(super) fn forced_choice(
-    view: Arc<NodeView>,
-    raft: RaftHandle,
-    quorum_actor: Recipient<AskFailover>,
-) -> ForcedChoicePort {
+pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFailover>) -> ForcedChoicePort {
     Arc::new(move |mut wish: Wish| {
-        let executor = executor(&view, raft.status().raft_leader, &wish.master);
-        let (me, quorum_actor) = (view.node(), quorum_actor.clone());
         wish.target = wish
             .target
             .map(|target| spelled_as_known(&view, &wish.master, target));
+        let asked = quorum_actor.send(AskFailover(wish.clone()));
         async move {
-            let executor = executor.map_err(ControlError::from)?;
-            if executor != me {
-                return match wish.target {
-                    // Whom it can promote only a sentinel knows that watches it.
-                    Some(_) => Err(ControlError::from(NoChoice::NotWatched)),
-                    None => Ok(ForcedChoice {
-                        executor,
-                        wish,
-                        target: None,
-                    }),
-                };
-            }
-            let asked = quorum_actor.send(AskFailover(wish.clone()));
-            match tokio::time::timeout(CHOICE_WITHIN, asked).await {
-                Ok(Ok(Ok(target))) => Ok(ForcedChoice {
-                    executor,
-                    wish,
-                    target: Some(target),
-                }),
-                Ok(Ok(Err(why))) => Err(ControlError::from(why)),
-                Ok(Err(_)) | Err(_) => Err(ControlError::from(NoChoice::Busy)),
-            }
+            let answer = tokio::time::timeout(CHOICE_WITHIN, asked).await;
+            let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
+            let Prospect { executor, target } = answer?;
+            Ok(ForcedChoice {
+                executor,
+                wish,
+                target,
+            })
         }
         .boxed()
     })
-}
-
-fn executor(view: &NodeView, raft_leader: Option<NodeId>, master: &MasterName) -> Result<NodeId, NoChoice> {
-    let (state, groups, peers) = (view.state.load(), view.groups.load(), view.peers.load());
-    let reached = peers.iter().filter(|(_, peer)| peer.connected);
-    let reached: BTreeSet<NodeId> = reached.map(|(node, _)| *node).chain([view.node()]).collect();
-    let group = groups.get(master).map(|group| group.load());
-    let nothing = Opinions::default();
-    let opinions = group.as_ref().map_or(&nothing, |group| &group.opinions);
-    request::executor(&state, view.node(), raft_leader, (opinions, &reached), master)
 }
 
 /// A replica may be named in any way that leads to it.
@@ -288,7 +256,3 @@ fn spelled_as_known(view: &NodeView, master: &MasterName, target: HostPort) -> H
     let known = replicas.find(|replica| view.names.same(replica, &target));
     known.cloned().unwrap_or(target)
 }
-
-#[cfg(test)]
-#[path = "ports_tests.rs"]
-mod tests;

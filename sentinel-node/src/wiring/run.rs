@@ -223,7 +223,7 @@ fn proposals(
         main: Handle::current(),
         clock: Arc::clone(clock),
         shown: view.shown(),
-        forced_choice: ports::forced_choice(Arc::clone(view), raft.clone(), actors.ask_failover.clone()),
+        forced_choice: ports::forced_choice(Arc::clone(view), actors.ask_failover.clone()),
         simulate: ports::simulate(actors.quorum_actor.clone()),
         heard: ports::heard(actors.quorum_actor.clone()),
         members,

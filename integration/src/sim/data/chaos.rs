@@ -1,12 +1,10 @@
 //! Faults, operators, and the end of both.
 
-use sentinel_core::failover::{NoChoice, Wish, request};
+use sentinel_core::failover::{NoChoice, Prospect, Wish, request};
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::odown::Opinions;
-use sentinel_proto::types::{HostPort, NodeId};
+use sentinel_proto::types::NodeId;
 
 use super::history::Kind;
-use super::log::node_id;
 use super::node::{Asking, Inbound};
 use super::operator::COMES_AFTER_MS;
 use super::redis::{By, Persistence, Process, Server, Settings};
@@ -324,30 +322,19 @@ impl World {
 
     /// `SENTINEL FAILOVER` at a node: refused at once, or put to whoever would choose.
     pub(crate) fn ask_failover(&mut self, node: usize, wish: Wish, coordinated: bool) {
-        let state = std::sync::Arc::clone(&self.log.states[self.nodes[node].applied]);
-        let me = node_id(node);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        let leader = memory.raft.and_then(|(leader, _)| leader);
-        let reached = memory.peers.iter().map(|peer| node_id(*peer)).chain([me]);
-        let (opinions, reached) = (Opinions::default(), reached.collect());
-        match request::executor(&state, me, leader, (&opinions, &reached), &self.master) {
-            Ok(executor) if executor == me => {
-                self.number += 1;
-                let (number, since) = (self.number, self.now);
-                let asking = Asking {
-                    wish: wish.clone(),
-                    coordinated,
-                    since,
-                };
-                memory.asked.insert(number, asking);
-                let input = GroupsInput::Ask { number, wish };
-                self.inbox.push_back((node, Inbound::Groups(input)));
-            }
-            Ok(executor) => self.open_by_hand(node, &wish, coordinated, executor),
-            Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
-        }
+        self.number += 1;
+        let (number, since) = (self.number, self.now);
+        let asking = Asking {
+            wish: wish.clone(),
+            coordinated,
+            since,
+        };
+        memory.asked.insert(number, asking);
+        let input = GroupsInput::Ask { number, wish };
+        self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
     /// Some operators name the replica, and some of these say that loss does not matter.
@@ -363,15 +350,17 @@ impl World {
     }
 
     /// The core says whom it would promote, to a client that may not wait any more.
-    pub(crate) fn failover_answered(&mut self, node: usize, number: u64, answer: Result<HostPort, NoChoice>) {
+    pub(crate) fn failover_answered(&mut self, node: usize, number: u64, answer: Result<Prospect, NoChoice>) {
         let memory = self.nodes[node].memory.as_mut();
         let Some(asking) = memory.and_then(|m| m.asked.remove(&number)) else {
             return;
         };
-        if answer.is_err() || self.now - asking.since > CHOICE_WITHIN_MS {
-            return self.coverage.note("SENTINEL FAILOVER refused");
+        match answer {
+            Ok(prospect) if self.now - asking.since <= CHOICE_WITHIN_MS => {
+                self.open_by_hand(node, &asking.wish, asking.coordinated, prospect.executor);
+            }
+            Ok(_) | Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
         }
-        self.open_by_hand(node, &asking.wish, asking.coordinated, node_id(node));
     }
 
     fn open_by_hand(&mut self, node: usize, wish: &Wish, coordinated: bool, executor: NodeId) {
