@@ -36,6 +36,7 @@ use super::well_again::stays;
 use super::work::{Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
+use crate::lineage::Kinship;
 use crate::quorum::witness;
 use crate::replicated::{Plan, PlanOutcome};
 use crate::time::MonoTime;
@@ -98,6 +99,8 @@ struct Sight {
     master_reachable: bool,
     /// The old master is subjectively down here.
     master_down: bool,
+    /// Who answers in its place has data of others: that is nobody's to hand over.
+    master_foreign: bool,
     /// It does not answer, and will do so again or be subjectively down: what it has acknowledged is not given up before.
     master_undecided: bool,
     /// A replica has received from it since: it is this node that is cut off.
@@ -136,7 +139,7 @@ fn next(handover: Handover, sight: Sight) -> Next {
     let is_given_up = out_of_time && !sight.master_undecided;
     let lost = !sight.master_reachable && (sight.master_down && !sight.is_witnessed || is_given_up);
     match handover {
-        Handover::Idle if sight.master_down || sight.left_ms < LEAST_MS => {
+        Handover::Idle if sight.master_down || sight.master_foreign || sight.left_ms < LEAST_MS => {
             Next::Close(PlanOutcome::RevokeTimeout)
         }
         Handover::Idle if sight.replica_down => Next::Close(PlanOutcome::ReplicaTimeout),
@@ -411,6 +414,7 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
     let sight = Sight {
         master_reachable,
         master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),
+        master_foreign: master.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_))),
         master_undecided: !master_reachable
             && master.is_some_and(|f| f.sdown_since.is_none() && is_judged(f)),
         is_witnessed: witness(scene.group, soft, scene.now).is_some(),
