@@ -117,7 +117,7 @@ impl MembershipCore {
 
     fn is_same_data(&self, group: &Group, said: &NameStatement) -> bool {
         let same = |a: &HostPort, b: &HostPort| self.names.same(a, b) == Some(true);
-        let mut ours = std::iter::once(&group.address).chain(group.replicas.keys());
+        let mut ours = group.servers();
         ours.any(|server| same(server, &said.address))
             || said.replicas.iter().any(|r| same(r, &group.address))
     }

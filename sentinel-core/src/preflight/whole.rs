@@ -153,7 +153,7 @@ fn watchers_beside_master(state: &State, group: &Group) -> Option<Finding> {
 }
 
 fn data_on_one_host(group: &Group) -> Option<Finding> {
-    let servers = std::iter::once(&group.address).chain(group.replicas.keys());
+    let servers = group.servers();
     let hosts = by_host(servers);
     let (host, on_it) = hosts.first_key_value()?;
     let all = group.replicas.len().saturating_add(1);
@@ -169,9 +169,7 @@ fn data_on_one_host(group: &Group) -> Option<Finding> {
 }
 
 fn address_of_this_machine(group: &Group) -> Option<Finding> {
-    let servers: Vec<&HostPort> = std::iter::once(&group.address)
-        .chain(group.replicas.keys())
-        .collect();
+    let servers: Vec<&HostPort> = group.servers().collect();
     let (here, elsewhere): (Vec<&HostPort>, Vec<&HostPort>) =
         servers.into_iter().partition(|address| is_loopback(address));
     let first = here.first().filter(|_| !elsewhere.is_empty())?;

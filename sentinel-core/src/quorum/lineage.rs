@@ -218,7 +218,7 @@ fn records(
     let in_place = |address: &HostPort, facts: &InstanceFacts| {
         *address == group.address || is_sound(facts) && streams(facts, group)
     };
-    for address in std::iter::once(&group.address).chain(group.replicas.keys()) {
+    for address in group.servers() {
         let facts = soft
             .instances
             .get(address)

@@ -215,10 +215,15 @@ pub struct KnownReplica {
 }
 
 impl Group {
+    /// Its master, then its replicas.
+    pub fn servers(&self) -> impl Iterator<Item = &HostPort> + Clone {
+        std::iter::once(&self.address).chain(self.replicas.keys())
+    }
+
     /// Of its master and its replicas, in their order.
     #[must_use]
     pub fn addresses(&self) -> Vec<HostPort> {
-        let mut all: Vec<HostPort> = self.replicas.keys().chain([&self.address]).cloned().collect();
+        let mut all: Vec<HostPort> = self.servers().cloned().collect();
         all.sort();
         all.dedup();
         all

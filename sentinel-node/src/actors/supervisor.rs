@@ -297,7 +297,7 @@ impl Supervisor {
 
     /// The servers of a group, the master first.
     fn places(&self, group: &Group) -> Vec<Place> {
-        let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
+        let addresses = group.servers();
         let now = self.parts.clock.mono();
         let was_tried = |replica: &HostPort| {
             let child = self.children.get(&(group.name.clone(), replica.clone()));

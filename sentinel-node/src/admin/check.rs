@@ -99,7 +99,7 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
     let mut findings = Vec::new();
     let reached = (admin.sight)(Targets::Sentinels).await;
     for group in groups {
-        let servers = std::iter::once(&group.address).chain(group.replicas.keys());
+        let servers = group.servers();
         let each = servers.map(|address| {
             let myid = &context.view.myid;
             let settings = LinkSettings::new(address.clone(), &group.options, myid, &turn.0.outgoing);

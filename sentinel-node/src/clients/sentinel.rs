@@ -300,7 +300,7 @@ fn info_cache(reader: &Reader<'_>, names: &[String]) -> Frame {
     };
     let groups = names.iter().filter_map(|name| reader.group(name));
     replies::info_cache(groups.map(|group| {
-        let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
+        let addresses = group.servers();
         let instances = addresses.map(|address| cached(group, address)).collect();
         (group.name.to_string(), instances)
     }))

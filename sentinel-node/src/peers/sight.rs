@@ -73,7 +73,7 @@ pub(super) async fn look(shared: &Shared, targets: &Targets) -> Sight {
 fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
     let (state, now) = (shared.view.state.load(), shared.clock.mono());
     let group = state.groups.get(master).into_iter();
-    let addresses = group.flat_map(|group| std::iter::once(&group.address).chain(group.replicas.keys()));
+    let addresses = group.flat_map(|group| group.servers());
     let views = addresses.filter_map(|address| Some((address, shared.view.instance(master, address)?)));
     views
         .map(|(address, view)| Seen {

@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
     /// The group that has this server, and its address as the log spells it.
     pub(crate) fn of_server(&self, server: &HostPort) -> Option<(&Arc<Group>, HostPort)> {
         self.state.groups.values().find_map(|group| {
-            let mut all = std::iter::once(&group.address).chain(group.replicas.keys());
+            let mut all = group.servers();
             let address = all.find(|address| self.view.names.same(address, server))?;
             Some((group, address.clone()))
         })

@@ -19,7 +19,7 @@ struct Server<'a> {
 
 fn servers<'a>(reader: &Reader<'_>, group: &'a Group) -> Vec<Server<'a>> {
     let master = reader.instance(group, &group.address);
-    let addresses = std::iter::once(&group.address).chain(group.replicas.keys());
+    let addresses = group.servers();
     let server = |address| {
         let view = reader.instance(group, address)?;
         let follows = view
