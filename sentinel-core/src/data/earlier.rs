@@ -21,6 +21,7 @@ impl Memory {
         };
         let mut memory = Self {
             earlier: before.memory.earlier.clone(),
+            left_at: before.memory.left_at.clone(),
             ..Self::default()
         };
         memory.keep_id_of(before);
@@ -46,6 +47,12 @@ impl Memory {
 }
 
 impl Shown {
+    /// Its connection has ended. `probed`: its offset at the last probe, if it received from its master then.
+    pub(crate) fn leave(&mut self, probed: Option<u64>) {
+        let place = self.place().filter(|_| self.is_linked).zip(probed);
+        self.memory.left_at = place.map(|(place, offset)| Box::new(Position { offset, ..place }));
+    }
+
     /// It shows another id than before. A replica does so because it copied somebody: only a master goes on with what it had.
     pub(super) fn take_new_id(&mut self, before: Option<&Self>) {
         let is_master = |s: &Self| s.role == ReportedRole::Master;

@@ -3,9 +3,12 @@
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
+use super::line::Position;
+use super::record::Record;
 use super::relation::are_more_keys;
 use super::room::Room;
-use super::server::{Server, Shown, Standing};
+use super::server::{Shown, Standing};
+use crate::lineage::Kinship;
 
 /// What lies between two replicas of one stream at any moment, however little is written.
 const LEAST_WINDOW_BYTES: u64 = 1_024;
@@ -22,8 +25,10 @@ impl Room<'_> {
         }
         let others = || candidates.iter().filter(|other| **other != candidate);
         let lack = |other: &&HostPort| match (
-            self.hides_more(other, candidate),
-            self.has_more_keys_than(candidate, other) || self.has_passed(candidate, other),
+            self.hides_more(other, candidate) || self.has_copied_less(candidate, other),
+            self.has_more_keys_than(candidate, other)
+                || self.has_passed(candidate, other)
+                || self.has_outgrown(candidate, other),
         ) {
             (true, _) => u64::MAX,
             (_, true) => 0,
@@ -42,6 +47,45 @@ impl Room<'_> {
             false => (self.mean_rate() / 2).max(LEAST_WINDOW_BYTES),
         };
         (lacks <= window, lacks)
+    }
+
+    /// Whether a replica has copied a master that came back with less than another server: it is no better than that master.
+    fn has_copied_less(&self, x: &HostPort, other: &HostPort) -> bool {
+        let master = &self.group.address;
+        let came_back =
+            |shown: &&Shown| shown.role == ReportedRole::Master && !self.is_recorded_process(master);
+        let ids = self.shown(x).zip(self.shown(master).filter(came_back));
+        let keys = self.shown(other).and_then(Shown::counted);
+        ids.is_some_and(|(own, master)| own.id == master.id && keys > master.keys)
+            && self.holds_more(self.server(master), master, other)
+    }
+
+    /// Whether a server goes on from an append-only file that had as many keys as another one, which stopped before that was loaded.
+    /// Where the file ended is not known, and was recorded too early; that keys were deleted since makes the older copy no better.
+    fn has_outgrown(&self, x: &HostPort, other: &HostPort) -> bool {
+        let (Standing::Sound(own), Standing::Sound(place)) =
+            (&self.server(x).standing, &self.server(other).standing)
+        else {
+            return false;
+        };
+        let keys = self
+            .shown(other)
+            .filter(|shown| !shown.has_grown())
+            .and_then(|shown| shown.keys);
+        let had_as_many = |record: &&Record| record.has_aof && keys.is_some_and(|keys| record.keys >= keys);
+        let lies_between = |recorded: &Position| {
+            let is_concluded = self
+                .line
+                .excess(recorded, place, false)
+                .is_some_and(|e| !e.is_exact);
+            is_concluded
+                && self.line.reach(recorded, &place.id).is_some()
+                && self.line.reach(own, &recorded.id) >= Some(recorded.offset)
+        };
+        let records = self.group.lineage.servers.values().filter(had_as_many);
+        records
+            .filter_map(|record| record.position.as_ref())
+            .any(lies_between)
     }
 
     /// Where nobody saw how one of them forked off, who has as many keys lacks less.
@@ -80,8 +124,8 @@ impl Room<'_> {
         was_in_sync(y) && is_smaller && !self.others(m).any(saw_the_end) && self.hides_more(y, m)
     }
 
-    /// Whether it is a master by hand that nobody wrote to, and the other one received for longer: it has no more than that one, whatever
-    /// was emptied there since.
+    /// Whether it is a master by hand that nobody wrote to, or a replica that was gone, and the other one received for longer: it has no
+    /// more than that one, whatever was emptied there since.
     fn is_left_behind(&self, x: &HostPort, other: &HostPort) -> bool {
         let is_idle = |shown: &Shown| shown.role == ReportedRole::Master && shown.is_unwritten();
         let in_sync = self.record(other).filter(|record| record.in_sync);
@@ -90,10 +134,17 @@ impl Room<'_> {
             .is_some_and(|(r, s)| r.run_id == s.run_id);
         // What an append-only file brought back may be of any time.
         let is_hidden = |shown: &Shown| shown.has_aof && !self.is_recorded_process(x);
+        // Its last probe may have been up to two seconds before its end.
+        let left_before = |shown: &Shown| {
+            let places = self.server(other).position().zip(shown.memory.left_at.as_deref());
+            let beyond = places.and_then(|(place, left_at)| self.line.excess(place, left_at, false));
+            shown.role == ReportedRole::Replica
+                && beyond.is_some_and(|beyond| beyond.bytes > self.window().saturating_mul(2))
+        };
         goes_on
             && self
                 .shown(x)
-                .is_some_and(|shown| is_idle(shown) && !is_hidden(shown))
+                .is_some_and(|shown| is_idle(shown) && !is_hidden(shown) || left_before(shown))
     }
 
     /// Whether a server went on where a master by hand stands still since: also where that has got another id for want of replicas.
@@ -124,14 +175,21 @@ impl Room<'_> {
         let keys = shown.counted().max(of_master);
         let is_other = own.filter(|own| !self.receives(own) && own.id != shown.id && !own.has_grown());
         let fewer = is_other.and_then(|own| own.keys);
-        // A copy of somebody else's data is none of the group's.
-        let is_strange = |(_, s): &(&HostPort, Server<'_>)| {
-            s.standing == Standing::Foreign && s.shown.is_some_and(|s| s.id == shown.id)
-        };
         keys.zip(fewer)
             .is_some_and(|(keys, fewer)| are_more_keys(keys, fewer))
             && !self.is_left_behind(x, other)
-            && !self.servers.iter().any(is_strange)
+            && !self.is_strange(&shown.id)
+    }
+
+    /// Whether somebody else's server shows this id, or did until it went away: a copy of its data is none of the group's.
+    fn is_strange(&self, id: &str) -> bool {
+        self.instances.iter().any(|(address, facts)| {
+            let is_foreign = match self.server(address).standing {
+                Standing::Unread => matches!(facts.kinship, Kinship::Foreign(_)),
+                ref standing => *standing == Standing::Foreign,
+            };
+            is_foreign && facts.shown.as_ref().is_some_and(|shown| shown.id == id)
+        })
     }
 
     /// Whether it still gets what the master is given. One that is linked to a master that hangs does not know that yet.

@@ -11,7 +11,7 @@ const PING_BYTES: u64 = 14;
 const PING_PERIOD_S: u64 = 10;
 
 /// Nobody looks at the keys of who has no more than a minute of them.
-const FEW_BYTES: u64 = 6 * PING_BYTES;
+pub(super) const FEW_BYTES: u64 = 6 * PING_BYTES;
 /// Counts of a few keys may differ by this, whatever was written.
 const FEW_KEYS: u64 = 8;
 

@@ -89,7 +89,7 @@ impl<'a> Room<'a> {
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &'a HostPort> + use<'a> {
-        std::iter::once(&self.group.address).chain(self.group.replicas.keys())
+        self.group.servers()
     }
 
     pub(super) fn others<'b>(
@@ -196,7 +196,8 @@ impl<'a> Room<'a> {
         let others_hold_keys = self.others(x).any(|other| {
             let eligible = self.priority(other) > 0 || *other == self.group.address;
             let counts = !self.is_given_up(other) || self.is_given_up(x);
-            eligible && counts && self.server(other).holds_keys()
+            let other = self.server(other);
+            eligible && counts && (other.holds_keys() || other.has_received_since_its_count())
         });
         PromoteCase {
             is_read: server.standing != Standing::Unread,
@@ -285,7 +286,7 @@ impl<'a> Room<'a> {
     }
 
     /// Whether `y` is to be master rather than `m`, which came back.
-    fn holds_more(&self, m_server: &Server<'_>, m: &HostPort, y: &HostPort) -> bool {
+    pub(super) fn holds_more(&self, m_server: &Server<'_>, m: &HostPort, y: &HostPort) -> bool {
         let other = self.server(y);
         let is_counted = || self.is_deposed(y) && !self.was_not_awaited(y) && !self.holds_what_was_lost(m, y);
         // Who shows no key has nothing more, wherever its stream stands.

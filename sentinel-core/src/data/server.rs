@@ -20,6 +20,7 @@ use smol_str::SmolStr;
 
 use super::line::{Branch, Fork, Line, Position};
 use super::record::Record;
+use super::relation::FEW_BYTES;
 use crate::time::MonoTime;
 
 /// Key counts that differ by no more than this are alike, as are those within a factor of two: replicas count keys that have
@@ -110,6 +111,8 @@ pub struct Memory {
     pub(super) in_sync: Option<(HostPort, MonoTime)>,
     /// Ids of earlier processes at this address, and where they forked off: the log may not know them yet.
     pub(super) earlier: Box<[Branch]>,
+    /// How far it, or the process before it, had got when its connection ended while it was in sync. Not once it is in sync again.
+    pub(super) left_at: Option<Box<Position>>,
     /// Whom it was last seen to follow, in sync or not.
     pub(super) followed: Option<HostPort>,
     /// The keys were counted with another id: it may have copied somebody since.
@@ -201,6 +204,7 @@ impl Shown {
         if self.is_linked && self.replica_offset != Some(1) {
             self.memory.is_hollow = false;
             self.memory.has_saved = true;
+            self.memory.left_at = None;
             self.memory.in_sync = self.follows.clone().map(|master| (master, self.at));
         } else if self.all_at == self.at && self.is_broken_off() {
             self.memory.is_hollow = true;
@@ -459,6 +463,18 @@ impl Server<'_> {
         let ours = matches!(self.standing, Standing::Sound(_) | Standing::Kin { .. });
         // A server that does not count its keys may have some.
         ours && self.shown.is_some_and(|shown| shown.keys != Some(0))
+    }
+
+    /// Whether more than PINGs came from the group's master since its keys were counted.
+    pub(super) fn has_received_since_its_count(&self) -> bool {
+        let has_grown = |shown: &Shown| {
+            let since = shown
+                .offset
+                .unwrap_or(0)
+                .saturating_sub(shown.all_offset.unwrap_or(0));
+            shown.is_linked && since > FEW_BYTES
+        };
+        matches!(self.standing, Standing::Sound(_)) && self.shown.is_some_and(has_grown)
     }
 
     /// Whether it writes the id that it shows: everybody else has that id from it.

@@ -19,6 +19,14 @@ const WARN_AFTER_MS: u64 = 1_000;
 impl MonitorCore {
     /// A new connection: it may lead to another process than the last.
     pub(super) fn forget_origin(&mut self) {
+        if let Some(shown) = self.facts.shown.as_mut().filter(|_| self.facts.is_shown) {
+            let report = self
+                .facts
+                .report
+                .as_ref()
+                .filter(|r| r.link == ReplicationLink::Up);
+            Arc::make_mut(shown).leave(report.map(|r| r.offset));
+        }
         self.facts.origin = None;
         self.facts.is_shown = false;
         self.facts.kinship = Kinship::Unknown;
