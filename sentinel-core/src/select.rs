@@ -158,13 +158,6 @@ fn release(verdicts: &mut [Verdict], room: &Room<'_>) {
     }
 }
 
-/// Whether somebody could be promoted at all, for the early answer to `SENTINEL FAILOVER`: a replica that is reachable, is
-/// one, and has a priority. The choice itself is made by [`select`], from fresh reports.
-#[must_use]
-pub fn is_candidate(connected: bool, sdown: bool, priority: u32, role: ReportedRole) -> bool {
-    connected && !sdown && priority > 0 && role == ReportedRole::Replica
-}
-
 /// How long a replica's link to its master may have been down, in milliseconds.
 #[must_use]
 pub fn tolerated_link_down_ms(master_down_ms: u64, down_after_ms: u64) -> u64 {

@@ -66,7 +66,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
         number: 99,
         wish: other,
     });
-    assert_eq!(world.answers[&99], Err(NoChoice::NoSuchMaster));
+    assert_eq!(world.answers[&99], Err(NoChoice::NotWatched));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, MasterName};
 
 use super::types::{NoChoice, Operation, Prospect, Wish};
 use super::work::{Scene, wake_at};
@@ -79,14 +79,20 @@ impl GroupsCore {
         ready
     }
 
-    /// A client asks for a failover. Returns whether it waits for the replicas; else it is answered.
-    pub(crate) fn question(&mut self, number: u64, wish: Wish, effects: &mut Vec<GroupsEffect>) -> bool {
+    /// A client asks for a failover. Returns the group whose replicas it waits for; else it is answered.
+    pub(crate) fn question(
+        &mut self,
+        number: u64,
+        wish: Wish,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Option<MasterName> {
         let answer = match (self.executor_for(&wish.master), self.groups.get_mut(&wish.master)) {
             (Err(why), _) => Err(why),
             (Ok(executor), Some(soft)) if executor == self.me => {
                 if soft.work.questions.len() < MAX_QUESTIONS {
+                    let name = wish.master.clone();
                     soft.work.questions.push(Question { number, wish });
-                    return true;
+                    return Some(name);
                 }
                 Err(NoChoice::Busy)
             }
@@ -98,7 +104,7 @@ impl GroupsCore {
             (Ok(_), _) => Err(NoChoice::NotWatched),
         };
         effects.push(GroupsEffect::Answer { number, answer });
-        false
+        None
     }
 
     /// Answers the clients that wait, when the replicas have answered.

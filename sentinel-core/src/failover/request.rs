@@ -14,17 +14,27 @@ use crate::replicated::{Command, PlanCause, State};
 use crate::standstill::standstill;
 use crate::watching::{best_sighted, counts, watches_here};
 
+/// What the log alone says against a failover. It is asked first: the answer then waits for no actor, however busy that is.
+///
+/// # Errors
+/// Why none may be begun.
+pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
+    let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
+    if let Some(why) = standstill(state, master) {
+        return Err(NoChoice::Standstill(why));
+    }
+    match group.plan {
+        Some(_) => Err(NoChoice::PlanOpen),
+        None => Ok(()),
+    }
+}
+
 impl GroupsCore {
-    /// Who executes a failover that this node is asked for, or why none may be begun.
+    /// Who executes a failover that this node is asked for.
     pub(super) fn executor_for(&self, master: &MasterName) -> Result<NodeId, NoChoice> {
         let (state, me) = (&*self.state, self.me);
-        let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
-        if let Some(why) = standstill(state, master) {
-            return Err(NoChoice::Standstill(why));
-        }
-        if group.plan.is_some() {
-            return Err(NoChoice::PlanOpen);
-        }
+        // The entry that made it may not have come here yet.
+        state.groups.get(master).ok_or(NoChoice::NotWatched)?;
         let raft_leader = self.raft_leader.ok_or(NoChoice::NoRaftLeader)?;
         if watches_here(state, me, master) {
             return Ok(me);

@@ -138,7 +138,7 @@ fn while_nothing_may_be_done_the_answer_is_the_reason() {
     for (change, text) in cases {
         let mut state = state(&[2]);
         change(Arc::make_mut(&mut state.membership));
-        match ask(core(state, Some(1), &[(2, 1)]), None) {
+        match check(&state, &name()) {
             Err(why @ NoChoice::Standstill(_)) => assert!(why.to_string().contains(text), "{why}"),
             other => panic!("{text}: {other:?}"),
         }

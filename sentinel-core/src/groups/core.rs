@@ -200,11 +200,8 @@ impl GroupsCore {
                 Touched::One(guard.master)
             }
             GroupsInput::Ask { number, wish } => {
-                let name = wish.master.clone();
-                match self.question(number, wish, effects) {
-                    true => Touched::One(name),
-                    false => Touched::None,
-                }
+                let waits_for = self.question(number, wish, effects);
+                waits_for.map_or(Touched::None, Touched::One)
             }
             GroupsInput::Arm(crashes) => {
                 self.armed = crashes;

@@ -322,9 +322,13 @@ impl World {
 
     /// `SENTINEL FAILOVER` at a node: refused at once, or put to whoever would choose.
     pub(crate) fn ask_failover(&mut self, node: usize, wish: Wish, coordinated: bool) {
+        let checked = request::check(&self.log.states[self.nodes[node].applied], &wish.master);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
+        if checked.is_err() {
+            return self.coverage.note("SENTINEL FAILOVER refused");
+        }
         self.number += 1;
         let (number, since) = (self.number, self.now);
         let asking = Asking {
