@@ -13,7 +13,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use actix::{Actor, Context, Handler, Message, Recipient};
+use actix::dev::SendError;
+use actix::{Actor, AsyncContext as _, Context, Handler, Message, Recipient};
+use futures::FutureExt as _;
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::replicated::Member;
 use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
@@ -145,7 +147,8 @@ impl PeersActor {
             .for_each(|event| (self.ports.events)(event));
     }
 
-    fn tell_connected(&self) {
+    /// It is said once, so it waits for room.
+    fn tell_connected(&self, ctx: &mut Context<Self>) {
         let peers = self.view.peers.load();
         let connected: BTreeSet<NodeId> = peers
             .values()
@@ -153,7 +156,11 @@ impl PeersActor {
             .map(|peer| peer.node)
             .collect();
         let connected = ToQuorum(GroupsInput::Peers(connected));
-        count_if_full(self.ports.quorum_actor.try_send(connected).is_err());
+        if let Err(SendError::Full(connected)) = self.ports.quorum_actor.try_send(connected) {
+            Mailbox::Quorum.was_full();
+            let told = self.ports.quorum_actor.send(connected).map(drop);
+            ctx.wait(actix::fut::wrap_future(told));
+        }
     }
 }
 
@@ -162,18 +169,18 @@ impl Actor for PeersActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(MAILBOX);
-        self.tell_connected();
+        self.tell_connected(ctx);
     }
 }
 
 impl Handler<News> for PeersActor {
     type Result = ();
 
-    fn handle(&mut self, news: News, _: &mut Self::Context) {
+    fn handle(&mut self, news: News, ctx: &mut Self::Context) {
         match news {
             News::Said(said) => count_if_full(self.ports.quorum_actor.try_send(ToQuorum(*said)).is_err()),
             News::Sdown(member, down) => self.publish_sdown(&member, down),
-            News::Changed => self.tell_connected(),
+            News::Changed => self.tell_connected(ctx),
         }
     }
 }

@@ -126,3 +126,28 @@ fn a_flood_of_opinions_is_dropped_and_counted_and_changes_are_not() {
     assert_eq!(queued, NEWS);
     assert!(ends.changes.has_changed().unwrap());
 }
+
+#[test]
+fn who_is_connected_arrives_through_a_full_mailbox() {
+    actix::System::new().block_on(async {
+        let (log, mut seen) = mpsc::unbounded_channel();
+        let view = Arc::new(NodeView::new(
+            NodeId(1),
+            SentinelId::from_bytes([1; 20]),
+            Arc::default(),
+        ));
+        view.peers.store(Arc::new([peer(2, true)].into()));
+        let not_running = Context::<Fake>::new();
+        let quorum_actor = not_running.address().recipient();
+        let ports = PeersPorts {
+            quorum_actor,
+            events: Arc::new(drop),
+        };
+        let opinions = || ToQuorum(GroupsInput::Opinions(NodeId(2), Vec::new()));
+        while ports.quorum_actor.try_send(opinions()).is_ok() {}
+        let (_bridge, news) = PeerBridge::new();
+        PeersActor::start_with(&runtime::Handle::current(), view, ports, news);
+        not_running.run(Fake(log));
+        expect(&mut seen, &Seen::Quorum(BTreeSet::from([NodeId(2)]))).await;
+    });
+}
