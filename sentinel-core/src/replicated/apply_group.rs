@@ -8,7 +8,7 @@ use super::apply::group_mut;
 use super::change::Change;
 use super::command::{Command, Rejection};
 use super::limits;
-use super::options::{GroupOptions, OptionChange};
+use super::options::{GroupOptions, OPTIONS, OptionChange};
 use super::state::{Group, KnownReplica, State};
 
 /// See [`super::apply`].
@@ -118,17 +118,11 @@ fn set_options(
 }
 
 pub(super) fn check_options(options: &GroupOptions) -> Result<(), Rejection> {
-    let checks = [
-        ("quorum", u64::from(options.odown_quorum)),
-        ("down-after-milliseconds", options.down_after_ms),
-        ("failover-timeout", options.failover_timeout_ms),
-        ("parallel-syncs", u64::from(options.parallel_syncs)),
-    ];
-    match checks.iter().find(|(_, value)| *value == 0) {
+    match OPTIONS.iter().find(|row| row.is_wrongly_zero(options)) {
         None => Ok(()),
-        Some((option, value)) => Err(Rejection::InvalidOption {
-            option: (*option).to_owned(),
-            value: value.to_string(),
+        Some(row) => Err(Rejection::InvalidOption {
+            option: row.name.to_owned(),
+            value: "0".to_owned(),
         }),
     }
 }

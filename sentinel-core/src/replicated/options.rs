@@ -265,6 +265,15 @@ impl OptionRow {
     pub fn of(&self, options: &GroupOptions) -> OptionChange {
         (self.of)(options)
     }
+
+    /// Whether it is 0 in these options, and may not be.
+    pub(super) fn is_wrongly_zero(&self, options: &GroupOptions) -> bool {
+        match self.takes {
+            Takes::Ms(least, change) => least > 0 && self.of(options) == change(0),
+            Takes::Count(change) => self.of(options) == change(0),
+            Takes::YesNo(_) | Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => false,
+        }
+    }
 }
 
 impl OptionChange {

@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use sentinel_core::replicated::options::option_named;
 use sentinel_proto::conf::tokenize;
 
 use crate::file::values::known;
@@ -60,8 +61,7 @@ pub(in crate::file) fn key_of(words: &[String]) -> Option<String> {
         let sub = words.get(1)?.to_ascii_lowercase();
         let sub = match sub.as_str() {
             "known-slave" => "known-replica",
-            "primary-reboot-down-after-period" => "master-reboot-down-after-period",
-            other => other,
+            other => option_named(other).map_or(other, |row| row.name),
         };
         return Some(format!("sentinel {sub}"));
     }
