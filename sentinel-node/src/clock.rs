@@ -51,6 +51,12 @@ impl Clock for SystemClock {
     }
 }
 
+/// Stops the whole thread: a terminal's, which waits for nothing else, or one that is to wait for less than tokio's millisecond.
+#[expect(clippy::disallowed_methods, reason = "this is the clock")]
+pub(crate) fn pause(time: Duration) {
+    std::thread::sleep(time);
+}
+
 /// By the clock of the system that goes on while the machine is suspended.
 pub(crate) fn since_boot() -> Duration {
     let boot = clock_gettime(ClockId::Boottime);

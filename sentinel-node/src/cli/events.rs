@@ -9,7 +9,8 @@ use super::args::{EventsArgs, HistoryArgs};
 use super::http;
 use super::members::failed;
 use super::render::finished;
-use super::status::{encoded, json, pause, print};
+use super::status::{encoded, json, print};
+use crate::clock::pause;
 
 const PERIOD: Duration = Duration::from_millis(500);
 

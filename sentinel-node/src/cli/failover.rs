@@ -11,7 +11,8 @@ use super::args::{AcceptLossArgs, FailoverArgs, PauseArgs};
 use super::members::{change, failed, look, said};
 use super::progress::waiting;
 use super::render::last_plan;
-use super::status::{encoded, json, pause, print};
+use super::status::{encoded, json, print};
+use crate::clock::pause;
 
 /// How often, and with which pauses, it is looked whether the failover has ended.
 const LOOKS: usize = 300;

@@ -13,7 +13,8 @@ use super::args::{ADMIN, ChangeArgs};
 use super::http;
 use super::members::{change, failed};
 use super::progress::waiting;
-use super::status::{encoded, json, pause, print};
+use super::status::{encoded, json, print};
+use crate::clock::pause;
 
 const PERIOD_MS: u64 = 200;
 const PERIOD: Duration = Duration::from_millis(PERIOD_MS);

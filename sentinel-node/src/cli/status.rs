@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::admin::model::{Master, Status};
+use crate::clock::pause;
 
 use super::args::StatusArgs;
 use super::{http, render};
@@ -40,11 +41,6 @@ pub fn run(args: &StatusArgs) -> ExitCode {
         }
         pause(PERIOD);
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "a terminal waits for nothing else")]
-pub(super) fn pause(period: Duration) {
-    std::thread::sleep(period);
 }
 
 /// False when nobody reads any more (a closed pipe).

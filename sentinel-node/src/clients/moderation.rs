@@ -1,13 +1,13 @@
 //! Fewer wake-ups in a storm of requests, as a network card moderates its interrupts.
 //!
-//! A thread that answers faster than it is asked falls asleep after every third request, and being woken costs it, and whoever
-//! wakes it, a third of what the answers do. So while many connections ask tens of thousands of times a second, it lets a few
+//! A thread that answers faster than it is asked falls asleep after every fourth request, and being woken costs it an eighth
+//! of its CPU. So while many connections ask tens of thousands of times a second, it lets a few
 //! requests come together before it looks. Few connections never wait: each has one request at a time, and would be slowed down.
 
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::clock::since_boot;
+use crate::clock::{self, since_boot};
 
 /// Reads that are judged together.
 const WINDOW: u32 = 64;
@@ -34,13 +34,12 @@ pub(super) fn count_read(client: u64) {
 }
 
 /// The thread has nothing to do, and is about to wait for its sockets.
-#[expect(clippy::disallowed_methods, reason = "tokio's timers count milliseconds")]
 pub(super) fn before_waiting() {
     let mut traffic = TRAFFIC.get();
     let pause = traffic.pause(since_boot);
     TRAFFIC.set(traffic);
     if let Some(pause) = pause {
-        std::thread::sleep(pause);
+        clock::pause(pause);
     }
 }
 

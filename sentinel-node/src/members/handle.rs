@@ -18,8 +18,6 @@ use crate::write::proposals::MembersPort;
 const WITHIN: Duration = Duration::from_millis(1_800);
 /// Until a group that was just founded takes signatures.
 const NOTE_WITHIN: Duration = Duration::from_millis(500);
-/// Between two looks whether the group is there.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// A question to the task.
 #[derive(Debug)]
@@ -79,25 +77,27 @@ impl MembersHandle {
             ));
         }
         self.inputs.tell(News::Ask(Ask::Found));
-        let founded = async {
-            while self.raft.identity().gid == 0 {
-                tokio::time::sleep(LOOK_EVERY).await;
-            }
-        };
+        let founded = self.until(|| self.raft.identity().gid != 0);
         let in_time = tokio::time::timeout(WITHIN, founded).await;
         in_time.map_err(|_| ControlError::Unknown("the group is not founded yet".to_owned()))?;
         self.note_founder(by).await;
         Ok(())
     }
 
+    /// Looks again whenever Raft's status changes; never ends once that is stopped.
+    async fn until(&self, holds: impl Fn() -> bool) {
+        let mut status = self.raft.watch();
+        while !holds() {
+            if status.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
     /// Who founded the group is the first entry of its audit. It is founded without that, too.
     async fn note_founder(&self, by: Signature) {
         let is_ready = |state: &State| !state.is_lone() && state.takes_signatures();
-        let ready = async {
-            while !is_ready(&self.raft.state()) {
-                tokio::time::sleep(LOOK_EVERY).await;
-            }
-        };
+        let ready = self.until(|| is_ready(&self.raft.state()));
         // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
         let _ = tokio::time::timeout(NOTE_WITHIN, ready).await;
         let understand = Command::Understand {
