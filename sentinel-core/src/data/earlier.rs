@@ -13,15 +13,33 @@ const FIRST_LOOK_S: u64 = 60;
 /// So many restarts without a majority are remembered.
 const MAX_EARLIER: usize = 4;
 
+/// What is remembered of an address, whichever process is there.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Past {
+    /// Ids of earlier processes, and where they forked off: the log may not know them yet.
+    earlier: Vec<Branch>,
+    /// How far it had got when its connection ended while it was in sync. Not once it is in sync again.
+    left_at: Option<Position>,
+}
+
 impl Memory {
+    pub(super) fn left_at(&self) -> Option<&Position> {
+        self.past.as_ref()?.left_at.as_ref()
+    }
+
+    pub(super) fn set_left_at(&mut self, place: Option<Position>) {
+        if place.as_ref() != self.left_at() {
+            self.past.get_or_insert_default().left_at = place;
+        }
+    }
+
     /// What is remembered of the processes before.
     pub(super) fn after(before: Option<&Shown>) -> Self {
         let Some(before) = before else {
             return Self::default();
         };
         let mut memory = Self {
-            earlier: before.memory.earlier.clone(),
-            left_at: before.memory.left_at.clone(),
+            past: before.memory.past.clone(),
             ..Self::default()
         };
         memory.keep_id_of(before);
@@ -31,18 +49,20 @@ impl Memory {
     /// Remembers where the id of a master forked off, which goes on without it.
     fn keep_id_of(&mut self, before: &Shown) {
         let parent = before.former.as_ref().or(before.memory.former.as_deref());
-        let parent = parent.filter(|_| before.role == ReportedRole::Master);
-        let mut earlier = self.earlier.to_vec();
-        earlier.extend(parent.map(|parent| Branch {
+        let Some(parent) = parent.filter(|_| before.role == ReportedRole::Master) else {
+            return;
+        };
+        let earlier = &mut self.past.get_or_insert_default().earlier;
+        earlier.push(Branch {
             id: before.id.clone(),
             fork: Some(Fork {
                 parent: parent.clone(),
                 start: parent.offset,
                 is_fuzzy: false,
             }),
-        }));
+        });
         let surplus = earlier.len().saturating_sub(MAX_EARLIER);
-        self.earlier = earlier.into_iter().skip(surplus).collect();
+        earlier.drain(..surplus);
     }
 }
 
@@ -50,7 +70,8 @@ impl Shown {
     /// Its connection has ended. `probed`: its offset at the last probe, if it received from its master then.
     pub(crate) fn leave(&mut self, probed: Option<u64>) {
         let place = self.place().filter(|_| self.is_linked).zip(probed);
-        self.memory.left_at = place.map(|(place, offset)| Box::new(Position { offset, ..place }));
+        self.memory
+            .set_left_at(place.map(|(place, offset)| Position { offset, ..place }));
     }
 
     /// It shows another id than before. A replica does so because it copied somebody: only a master goes on with what it had.
@@ -111,7 +132,7 @@ impl Shown {
             let fork = branch.fork.as_ref();
             !line.knows(&branch.id) && fork.is_some_and(|fork| line.knows(&fork.parent.id))
         };
-        self.memory.earlier.iter().find(belongs).cloned()
+        self.memory.past.as_ref()?.earlier.iter().find(belongs).cloned()
     }
 
     /// Its keys, as far as they were counted since it shows this id.

@@ -136,7 +136,7 @@ impl Room<'_> {
         let is_hidden = |shown: &Shown| shown.has_aof && !self.is_recorded_process(x);
         // Its last probe may have been up to two seconds before its end.
         let left_before = |shown: &Shown| {
-            let places = self.server(other).position().zip(shown.memory.left_at.as_deref());
+            let places = self.server(other).position().zip(shown.memory.left_at());
             let beyond = places.and_then(|(place, left_at)| self.line.excess(place, left_at, false));
             shown.role == ReportedRole::Replica
                 && beyond.is_some_and(|beyond| beyond.bytes > self.window().saturating_mul(2))

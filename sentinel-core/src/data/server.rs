@@ -18,6 +18,7 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 use smol_str::SmolStr;
 
+use super::earlier::Past;
 use super::line::{Branch, Fork, Line, Position};
 use super::record::Record;
 use super::relation::FEW_BYTES;
@@ -109,10 +110,8 @@ pub struct Memory {
     pub former: Option<Box<Position>>,
     /// Whom it was last seen in sync with, and when.
     pub(super) in_sync: Option<(HostPort, MonoTime)>,
-    /// Ids of earlier processes at this address, and where they forked off: the log may not know them yet.
-    pub(super) earlier: Box<[Branch]>,
-    /// How far it, or the process before it, had got when its connection ended while it was in sync. Not once it is in sync again.
-    pub(super) left_at: Option<Box<Position>>,
+    /// What outlasts the process. Most servers have none, and there are thousands.
+    pub(super) past: Option<Box<Past>>,
     /// Whom it was last seen to follow, in sync or not.
     pub(super) followed: Option<HostPort>,
     /// The keys were counted with another id: it may have copied somebody since.
@@ -204,7 +203,7 @@ impl Shown {
         if self.is_linked && self.replica_offset != Some(1) {
             self.memory.is_hollow = false;
             self.memory.has_saved = true;
-            self.memory.left_at = None;
+            self.memory.set_left_at(None);
             self.memory.in_sync = self.follows.clone().map(|master| (master, self.at));
         } else if self.all_at == self.at && self.is_broken_off() {
             self.memory.is_hollow = true;

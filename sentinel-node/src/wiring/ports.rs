@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix::Recipient;
 use futures::FutureExt as _;
-use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
+use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish, request};
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::standstill::standstill;
 use sentinel_proto::command::SimulatedFailure;
@@ -230,9 +230,10 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
         wish.target = wish
             .target
             .map(|target| spelled_as_known(&view, &wish.master, target));
-        let asked = quorum_actor.send(AskFailover(wish.clone()));
+        let checked = request::check(&view.state.load(), &wish.master);
+        let asked = checked.map(|()| quorum_actor.send(AskFailover(wish.clone())));
         async move {
-            let answer = tokio::time::timeout(CHOICE_WITHIN, asked).await;
+            let answer = tokio::time::timeout(CHOICE_WITHIN, asked?).await;
             let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
             let Prospect { executor, target } = answer?;
             Ok(ForcedChoice {

@@ -208,7 +208,6 @@ impl Proposals {
     }
 
     async fn choose(&self, master: MasterName, kind: FailoverKind) -> Result<ForcedChoice, ControlError> {
-        request::check(&self.raft.state(), &master)?;
         let (target, accept_loss) = match kind {
             FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
             FailoverKind::Plain | FailoverKind::Coordinated => (None, false),
