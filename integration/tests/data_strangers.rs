@@ -94,6 +94,40 @@ fn a_failover_by_command_leaves_a_stranger_alone() {
 }
 
 #[test]
+fn a_stranger_is_not_asked_to_hand_over() {
+    scenario(
+        "a_stranger_is_not_asked_to_hand_over",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            // Its replicas copy it while nobody looks, so none of them is put in its place.
+            let nodes = cluster.end_sentinels()?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, old, None)?;
+            for port in cluster.ports_but(old) {
+                holds(cluster, port, FOREIGN)?;
+            }
+            cluster.start_sentinels(&nodes)?;
+            wait_for("it is seen to be somebody else's", PATIENCE, || {
+                let lines = cluster.node(0)?.log_messages()?;
+                ensure!(lines.iter().any(|line| line.contains("+foreign-instance master")));
+                Ok(())
+            })?;
+            let reply = wait_for("the sentinels have a majority", PATIENCE, || {
+                let reply = cluster
+                    .node(0)?
+                    .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?
+                    .to_string();
+                ensure!(!reply.contains("NOQUORUM"), "{reply}");
+                Ok(reply)
+            })?;
+            ensure!(reply.contains("holds data of others"), "{reply}");
+            stranger.is_untouched(FOREIGN)
+        },
+    );
+}
+
+#[test]
 fn a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow() {
     scenario(
         "a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow",

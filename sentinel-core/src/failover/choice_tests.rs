@@ -9,6 +9,7 @@ impl World {
             master: name(),
             target,
             accept_loss,
+            coordinated: false,
         };
         self.input(GroupsInput::Ask { number, wish });
         self.answers[&number].clone()
@@ -61,6 +62,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
         master: MasterName::new("other").unwrap(),
         target: None,
         accept_loss: false,
+        coordinated: false,
     };
     world.input(GroupsInput::Ask {
         number: 99,
@@ -77,6 +79,7 @@ fn who_does_not_answer_is_waited_for_only_for_a_moment() {
         master: name(),
         target: None,
         accept_loss: false,
+        coordinated: false,
     };
     let mut effects = Vec::new();
     let now = world.now;

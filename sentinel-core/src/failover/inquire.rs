@@ -141,7 +141,12 @@ fn choice(soft: &GroupSoft, scene: &Scene<'_>, wish: &Wish) -> Result<HostPort, 
     if let Some(named) = &wish.target {
         return judge_named(soft, scene, named, wish.accept_loss);
     }
-    let chosen = scene.choose(soft, &scene.group.address, &[], scene.now).chosen;
+    let master = &scene.group.address;
+    let is_foreign = |f: &InstanceFacts| matches!(f.kinship, Kinship::Foreign(_));
+    if wish.coordinated && soft.instances.get(master).is_some_and(is_foreign) {
+        return Err(NoChoice::ForeignMaster(master.clone()));
+    }
+    let chosen = scene.choose(soft, master, &[], scene.now).chosen;
     chosen
         .filter(|replica| !lost_a_serving_master(soft, scene, replica))
         .ok_or(NoChoice::NoGoodReplica)

@@ -55,13 +55,7 @@ impl GroupsCore {
 ///
 /// # Errors
 /// Why there is none.
-pub fn open(
-    state: &State,
-    wish: &Wish,
-    coordinated: bool,
-    executor: NodeId,
-    at: WallTime,
-) -> Result<Command, NoChoice> {
+pub fn open(state: &State, wish: &Wish, executor: NodeId, at: WallTime) -> Result<Command, NoChoice> {
     let group = state.groups.get(&wish.master).ok_or(NoChoice::NoSuchMaster)?;
     if group.plan.is_some() {
         return Err(NoChoice::PlanOpen);
@@ -76,7 +70,7 @@ pub fn open(
         config_epoch: group.config_epoch,
         failover_epoch: state.current_epoch.saturating_add(1),
         executor,
-        cause: match (&wish.target, coordinated) {
+        cause: match (&wish.target, wish.coordinated) {
             (Some(_), _) => PlanCause::Named { accept_loss },
             (None, true) => PlanCause::Coordinated,
             (None, false) => PlanCause::Forced,

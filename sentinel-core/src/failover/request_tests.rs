@@ -76,6 +76,7 @@ fn ask(mut core: GroupsCore, target: Option<HostPort>) -> Result<Prospect, NoCho
         master: name(),
         target,
         accept_loss: false,
+        coordinated: false,
     };
     let mut effects = Vec::new();
     core.step(

@@ -267,6 +267,8 @@ pub struct Wish {
     pub target: Option<HostPort>,
     /// It says so: loss does not matter.
     pub accept_loss: bool,
+    /// The master itself is to hand over (`COORDINATED`).
+    pub coordinated: bool,
 }
 
 /// How a failover that a client wants would begin.
@@ -302,6 +304,11 @@ pub enum NoChoice {
     /// No replica can be promoted.
     #[error("No suitable replica to promote")]
     NoGoodReplica,
+    /// Somebody else's server is in the master's place: to hand over would make it a replica of the group.
+    #[error(
+        "{0} holds data of others and cannot hand over: fail over without COORDINATED, which leaves it alone"
+    )]
+    ForeignMaster(HostPort),
     /// The server named is no replica of this master.
     #[error("{0} is not a known replica of this master")]
     NotAReplica(HostPort),

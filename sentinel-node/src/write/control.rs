@@ -41,6 +41,7 @@ impl From<NoChoice> for ControlError {
             NoChoice::NoGoodReplica => Self::NoGoodReplica,
             NoChoice::NotWatched
             | NoChoice::Busy
+            | NoChoice::ForeignMaster(_)
             | NoChoice::NotAReplica(_)
             | NoChoice::Unreachable(_)
             | NoChoice::WouldLose(_) => Self::Refused(why.to_string()),

@@ -186,12 +186,10 @@ impl Proposals {
         master: MasterName,
         kind: FailoverKind,
     ) -> Result<(), ControlError> {
-        let coordinated = kind == FailoverKind::Coordinated;
         let ForcedChoice { executor, wish, .. } = self.choose(master, kind).await?;
         for attempt in 0..EPOCH_ATTEMPTS {
             let (state, at) = (self.raft.state(), self.clock.wall());
-            let command =
-                request::open(&state, &wish, coordinated, executor, at).map_err(ControlError::from)?;
+            let command = request::open(&state, &wish, executor, at).map_err(ControlError::from)?;
             if attempt == 0 {
                 // Sentinel's log line for this command: after the checks, before the events.
                 tracing::info!("Executing user requested FAILOVER of '{}'", wish.master);
@@ -208,6 +206,7 @@ impl Proposals {
     }
 
     async fn choose(&self, master: MasterName, kind: FailoverKind) -> Result<ForcedChoice, ControlError> {
+        let coordinated = kind == FailoverKind::Coordinated;
         let (target, accept_loss) = match kind {
             FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
             FailoverKind::Plain | FailoverKind::Coordinated => (None, false),
@@ -216,16 +215,16 @@ impl Proposals {
             master,
             target,
             accept_loss,
+            coordinated,
         };
         (self.forced_choice)(wish).await
     }
 
     /// The checks of a failover without the failover: those of its opening, too.
     async fn try_dry(self, master: MasterName, kind: FailoverKind) -> Result<Option<HostPort>, ControlError> {
-        let coordinated = kind == FailoverKind::Coordinated;
         let chosen = self.choose(master, kind).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
-        request::open(&state, &chosen.wish, coordinated, chosen.executor, at).map_err(ControlError::from)?;
+        request::open(&state, &chosen.wish, chosen.executor, at).map_err(ControlError::from)?;
         Ok(chosen.target)
     }
 }

@@ -316,12 +316,12 @@ impl World {
     fn failover_by_hand(&mut self, node: usize, coordinated: bool) {
         if self.nodes[node].runs(self.now) {
             let wish = self.wish(coordinated);
-            self.ask_failover(node, wish, coordinated);
+            self.ask_failover(node, wish);
         }
     }
 
     /// `SENTINEL FAILOVER` at a node: refused at once, or put to whoever would choose.
-    pub(crate) fn ask_failover(&mut self, node: usize, wish: Wish, coordinated: bool) {
+    pub(crate) fn ask_failover(&mut self, node: usize, wish: Wish) {
         let checked = request::check(&self.log.states[self.nodes[node].applied], &wish.master);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
@@ -333,7 +333,6 @@ impl World {
         let (number, since) = (self.number, self.now);
         let asking = Asking {
             wish: wish.clone(),
-            coordinated,
             since,
         };
         memory.asked.insert(number, asking);
@@ -350,6 +349,7 @@ impl World {
             master: self.master.clone(),
             target: named.then(|| self.servers.list[server].address.clone()),
             accept_loss: named && self.rng.chance(3_000),
+            coordinated,
         }
     }
 
@@ -361,16 +361,16 @@ impl World {
         };
         match answer {
             Ok(prospect) if self.now - asking.since <= CHOICE_WITHIN_MS => {
-                self.open_by_hand(node, &asking.wish, asking.coordinated, prospect.executor);
+                self.open_by_hand(node, &asking.wish, prospect.executor);
             }
             Ok(_) | Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
         }
     }
 
-    fn open_by_hand(&mut self, node: usize, wish: &Wish, coordinated: bool, executor: NodeId) {
+    fn open_by_hand(&mut self, node: usize, wish: &Wish, executor: NodeId) {
         let state = std::sync::Arc::clone(&self.log.states[self.nodes[node].applied]);
         let wall = self.nodes[node].wall(self.now);
-        match request::open(&state, wish, coordinated, executor, wall) {
+        match request::open(&state, wish, executor, wall) {
             Ok(command) => {
                 self.coverage.note("SENTINEL FAILOVER taken");
                 self.propose(node, None, command);

@@ -83,7 +83,6 @@ pub(crate) struct Memory {
 #[derive(Debug)]
 pub(crate) struct Asking {
     pub(crate) wish: Wish,
-    pub(crate) coordinated: bool,
     pub(crate) since: u64,
 }
 

@@ -47,8 +47,9 @@ impl World {
                     master: self.master.clone(),
                     target: Some(self.servers.list[server].address.clone()),
                     accept_loss: true,
+                    coordinated: false,
                 };
-                self.ask_failover(node, wish, false);
+                self.ask_failover(node, wish);
             }
             AttachRow::Foreign => self.servers.follow(server, master, By::Hand),
             _ => {
