@@ -300,6 +300,38 @@ fn a_backup_is_restored_with_data_grace_0() {
     );
 }
 
+/// One write in fourteen is as long as a whole number of the master's PINGs.
+#[test]
+fn a_last_write_as_long_as_four_pings_is_kept() {
+    scenario(
+        "a_last_write_as_long_as_four_pings_is_kept",
+        short_grace(),
+        |cluster| {
+            let (old, second, third) = filled(cluster, false)?;
+            let nodes = cluster.end_sentinels()?;
+            write(cluster, old, "later", KEYS)?;
+            for port in [second, third] {
+                holds(cluster, port, 2 * KEYS)?;
+                save(cluster, port)?;
+                cluster.server_at_mut(port)?.process()?.kill9()?;
+            }
+            ask(cluster, old, &["SET", "last", &"x".repeat(26)])?;
+            save(cluster, old)?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            cluster.start_sentinels(&nodes)?;
+            cluster.server_at_mut(second)?.restart()?;
+            cluster.wait_new_master(old, PATIENCE)?;
+            cluster.server_at_mut(old)?.restart()?;
+            holds_for("nothing is wiped", Duration::from_secs(8), || {
+                let role = cluster.server_at(old)?.role()?;
+                ensure!(role == "master", "it is a {role}");
+                Ok(())
+            })?;
+            holds(cluster, old, 2 * KEYS + 1)
+        },
+    );
+}
+
 #[test]
 fn a_master_that_was_not_waited_for_keeps_what_it_has() {
     let mut options = ClusterOptions::default();

@@ -3,6 +3,7 @@
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::HostPort;
 
+use super::line::Position;
 use super::room::Room;
 use crate::instance::InstanceFacts;
 
@@ -10,6 +11,8 @@ use crate::instance::InstanceFacts;
 const UNTOLD_MS: u64 = 2_000;
 /// ... unless it answers PING all the time: then its INFO is on its way.
 const UNTOLD_ALIVE_MS: u64 = 5_000;
+/// A replica that is in sync is asked for it this often.
+const CALM_INFO_MS: u64 = 10_000;
 
 impl Room<'_> {
     /// Whether `late` told a moment ago that it holds more than a second of writes beyond the candidate, and is to be heard before
@@ -20,9 +23,21 @@ impl Room<'_> {
         let is_gone = |f: &InstanceFacts| f.class == EvidenceClass::Refused;
         let last = facts.and_then(|f| f.shown.as_ref().filter(|_| !is_gone(f)));
         let is_alive = facts.is_some_and(|f| f.connected && f.silent_since.is_none());
-        let patience_ms = if is_alive { UNTOLD_ALIVE_MS } else { UNTOLD_MS };
+        let was_linked = last.is_some_and(|shown| shown.is_linked);
+        let patience_ms = match (is_alive, was_linked) {
+            (true, true) => UNTOLD_ALIVE_MS.saturating_add(CALM_INFO_MS),
+            (true, false) => UNTOLD_ALIVE_MS,
+            (false, _) => UNTOLD_MS,
+        };
         let told = last.filter(|shown| self.now.ms_since(shown.at) < patience_ms);
-        let place = told.and_then(|shown| shown.position(&self.line));
+        // Probes have told how it went on from there.
+        let probed = facts.and_then(|f| f.report.as_ref().filter(|_| was_linked));
+        let place = told
+            .and_then(|shown| shown.position(&self.line))
+            .map(|place| Position {
+                offset: place.offset.max(probed.map_or(0, |report| report.offset)),
+                ..place
+            });
         let server = self.server(candidate);
         match (place, server.position()) {
             (Some(place), Some(own)) => {

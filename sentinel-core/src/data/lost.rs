@@ -4,7 +4,7 @@ use sentinel_proto::types::HostPort;
 
 use super::line::{Fork, Position};
 use super::room::Room;
-use super::server::{Blankness, Server, Standing};
+use super::server::{Blankness, Server, Shown, Standing, same_id};
 
 impl Room<'_> {
     /// Whether a master that was replaced holds something that its successor had got from it, and has lost since. The failover
@@ -26,13 +26,16 @@ impl Room<'_> {
             let had = self.part_of(other, fork);
             had.is_some_and(|had| self.has_lost(master, &had))
         }) || self.is_of_before(master, other)
+            || self.is_of_between(master, y)
     }
 
     /// Whether it is the one that keeps what it holds: of several that have it, always the same.
     pub(super) fn keeps_it(&self, m: &HostPort, y: &HostPort) -> bool {
-        let Some(place) = self.server(y).position().filter(|place| place.offset > 0) else {
+        let own = self.server(y);
+        let place = own.position().filter(|place| place.offset > 0);
+        if place.is_none() && !self.is_of_between(self.server(m), y) {
             return false;
-        };
+        }
         // Who follows the master, also through others, is about to lose it.
         let is_safe = |server: &HostPort| {
             let followed = |by: &HostPort| self.shown(by)?.follows.as_ref();
@@ -40,7 +43,9 @@ impl Room<'_> {
             chain.take(self.servers.len()).all(|above| above != m)
         };
         let has_it = |server: &HostPort| {
-            server != m && server < y && is_safe(server) && self.has(self.server(server), place)
+            let other = self.server(server);
+            let has_all = || place.map_or_else(|| same_id(other, own), |place| self.has(other, place));
+            server != m && server < y && is_safe(server) && has_all()
         };
         !self.others(y).any(has_it)
     }
@@ -59,6 +64,24 @@ impl Room<'_> {
         };
         let is_related = self.line.excess(own, place, master.owns_its_id()).is_some();
         !is_related && self.line.began_before(own, place) && self.has_lost(master, own)
+    }
+
+    /// Whether a replica holds keys that it copied from a master which came back empty, and did so once more before anybody could
+    /// record it. It shows no place for them; that they are not the present master's is known from its id.
+    fn is_of_between(&self, master: &Server<'_>, y: &HostPort) -> bool {
+        let other = self.server(y);
+        let recorded = self.record(y).and_then(|record| record.position.as_ref());
+        let began_anew = master.position().zip(recorded).is_some_and(|(place, recorded)| {
+            self.line.excess(recorded, place, false).is_none() && self.line.began_before(recorded, place)
+        });
+        let has_copied = |shown: &Shown| shown.follows.is_some() && !shown.is_linked && !shown.has_aof;
+        let is_placeless = other.position().is_none_or(|place| place.offset == 0);
+        is_placeless
+            && other.holds_keys()
+            && other.shown.is_some_and(has_copied)
+            && master.shown.is_some_and(|shown| !shown.has_aof)
+            && !same_id(master, other)
+            && began_anew
     }
 
     /// As much of what was there before a fork as a server has.

@@ -34,6 +34,7 @@ mod earlier;
 mod gather;
 mod given_up;
 mod growth;
+mod idle;
 mod late;
 mod later;
 mod line;

@@ -11,7 +11,7 @@ use super::promote::{PromoteCase, PromoteRow, Promotion, promote};
 use super::record::Record;
 use super::relation::{Relation, are_pings, relation};
 use super::returned::{MasterStands, Return, ReturnCase, ReturnRow, returned};
-use super::server::{Blankness, CLOCKS_APART_MS, Server, Shown, Standing};
+use super::server::{Blankness, Server, Shown, Standing, same_id};
 use crate::instance::{InstanceFacts, Instances};
 use crate::lineage::Kinship;
 use crate::replicated::{Group, Phase, Plan};
@@ -19,8 +19,6 @@ use crate::time::MonoTime;
 
 /// Positions in the log are at most this old where clients write.
 pub(super) const RECORD_AGE_S: u64 = 60;
-/// There may have been nothing but PINGs for this long.
-const IDLE_S: u64 = 86_400;
 
 /// Who is not monitored.
 static UNREAD: Server<'static> = Server {
@@ -107,21 +105,7 @@ impl<'a> Room<'a> {
     #[must_use]
     pub fn relation(&self, x: &HostPort, y: &HostPort) -> Relation {
         let (of, to) = (self.server(x), self.server(y));
-        // Where the log knows of writes that X lacks, what Y has beyond it are no PINGs.
-        let record = |address: &HostPort| self.record(address).and_then(|r| r.position.as_ref());
-        let lacks = [record(&self.group.address), record(y)]
-            .into_iter()
-            .flatten()
-            .any(|place| !self.has(of, place));
-        let idle_s = if lacks { RECORD_AGE_S } else { IDLE_S };
-        // What Y has beyond its recorded place came after that.
-        let idle_s = self.recorded_for_s(y).map_or(idle_s, |s| idle_s.min(s));
-        // Of a replica that became a master it is known for how long it can have sent PINGs.
-        let idle_s = self
-            .master_for_ms(y)
-            .map_or(idle_s, |ms| idle_s.min(ms.div_ceil(1_000)));
-        let idle_s = self.ended_apart_s(x, y).map_or(idle_s, |s| idle_s.min(s));
-        let relation = relation(of, x, to, &self.line, idle_s);
+        let relation = relation(of, x, to, &self.line, self.idle_s(x, y));
         let has_own = matches!(
             relation,
             Relation::Ahead { .. } | Relation::Diverged { .. } | Relation::Kin | Relation::Reborn
@@ -130,26 +114,6 @@ impl<'a> Room<'a> {
             true => Relation::Contains,
             false => relation,
         }
-    }
-
-    /// For how long a server has been known to be at its recorded place, or beyond it, in seconds.
-    fn recorded_for_s(&self, y: &HostPort) -> Option<u64> {
-        let record = self.record(y).filter(|record| record.position.is_some())?;
-        let age_ms = self.wall.0.saturating_sub(record.seen.0);
-        Some(age_ms.saturating_add(CLOCKS_APART_MS).div_ceil(1_000))
-    }
-
-    /// How much longer one of two replicas can have received PINGs than the other, in seconds; `None` = nobody can say.
-    fn ended_apart_s(&self, x: &HostPort, y: &HostPort) -> Option<u64> {
-        let end = |address: &HostPort| {
-            let shown = self.shown(address)?;
-            let report = self.instances.get(address)?.report.as_ref()?;
-            let lost = || report.last_io_at.0.checked_sub(report.link_down_ms?);
-            let end = if shown.is_linked { Some(shown.at.0) } else { lost() };
-            Some((shown.follows.as_ref()?, end?))
-        };
-        let ((of_x, x), (of_y, y)) = (end(x)?, end(y)?);
-        (of_x == of_y).then(|| x.abs_diff(y).div_ceil(1_000).saturating_add(1))
     }
 
     /// Whether a server has all up to a place.
@@ -470,10 +434,6 @@ impl<'a> Room<'a> {
         was_told && !self.was_by_hand(y) && !self.was_turned(y)
             || server.standing == Standing::Blank(Blankness::Reborn)
     }
-}
-
-fn same_id(a: &Server<'_>, b: &Server<'_>) -> bool {
-    a.shown.zip(b.shown).is_some_and(|(a, b)| a.id == b.id)
 }
 
 #[cfg(test)]

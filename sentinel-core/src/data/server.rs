@@ -484,6 +484,11 @@ impl Server<'_> {
     }
 }
 
+/// Whether both show one replication id.
+pub(super) fn same_id(a: &Server<'_>, b: &Server<'_>) -> bool {
+    a.shown.zip(b.shown).is_some_and(|(a, b)| a.id == b.id)
+}
+
 #[cfg(test)]
 #[path = "server_tests.rs"]
 mod tests;

@@ -1,0 +1,64 @@
+//! For how long there may have been nothing but PINGs in a stream. One write in fourteen is as long as a whole number of them, so
+//! whatever shortens that time keeps writes from being taken for nothing.
+
+use sentinel_proto::types::HostPort;
+
+use super::relation::are_pings;
+use super::room::{RECORD_AGE_S, Room};
+use super::server::CLOCKS_APART_MS;
+
+/// Where nothing else is known.
+const IDLE_S: u64 = 86_400;
+
+impl Room<'_> {
+    /// Seconds of PINGs that Y may have beyond X.
+    pub(super) fn idle_s(&self, x: &HostPort, y: &HostPort) -> u64 {
+        // Where the log knows of writes that X lacks, what Y has beyond it are no PINGs.
+        let mut recorded = [&self.group.address, y]
+            .into_iter()
+            .filter_map(|address| self.record(address)?.position.as_ref());
+        let lacks = recorded.any(|place| !self.has(self.server(x), place));
+        let bounds = [
+            lacks.then_some(RECORD_AGE_S),
+            // What Y has beyond its recorded place came after that.
+            self.recorded_for_s(y),
+            self.master_for_ms(y).map(|ms| ms.div_ceil(1_000)),
+            self.ended_apart_s(x, y),
+            self.ended_in_use(y).then_some(0),
+        ];
+        bounds.into_iter().flatten().fold(IDLE_S, u64::min)
+    }
+
+    /// Whether a server that a failover did not wait for came back with writes that the log had no time to record: clients were at
+    /// work in the last half minute before its end, and nobody saw them stop.
+    fn ended_in_use(&self, y: &HostPort) -> bool {
+        let has_writes = || {
+            let recorded = self.record(y)?.position.as_ref()?;
+            let since = self.line.excess(self.server(y).position()?, recorded, false)?;
+            Some(!are_pings(since.bytes, self.recorded_for_s(y)?))
+        };
+        // A master that is held for them is recorded anew, as it is.
+        let came_back = || !self.is_recorded_process(y) && has_writes() == Some(true) || self.was_by_hand(y);
+        self.was_not_awaited(y) && came_back()
+    }
+
+    /// For how long a server has been known to be at its recorded place, or beyond it, in seconds.
+    fn recorded_for_s(&self, y: &HostPort) -> Option<u64> {
+        let record = self.record(y).filter(|record| record.position.is_some())?;
+        let age_ms = self.wall.0.saturating_sub(record.seen.0);
+        Some(age_ms.saturating_add(CLOCKS_APART_MS).div_ceil(1_000))
+    }
+
+    /// How much longer one of two replicas can have received PINGs than the other, in seconds; `None` = nobody can say.
+    fn ended_apart_s(&self, x: &HostPort, y: &HostPort) -> Option<u64> {
+        let end = |address: &HostPort| {
+            let shown = self.shown(address)?;
+            let report = self.instances.get(address)?.report.as_ref()?;
+            let lost = || report.last_io_at.0.checked_sub(report.link_down_ms?);
+            let end = if shown.is_linked { Some(shown.at.0) } else { lost() };
+            Some((shown.follows.as_ref()?, end?))
+        };
+        let ((of_x, x), (of_y, y)) = (end(x)?, end(y)?);
+        (of_x == of_y).then(|| x.abs_diff(y).div_ceil(1_000).saturating_add(1))
+    }
+}
