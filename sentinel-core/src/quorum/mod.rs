@@ -25,6 +25,7 @@ mod hold;
 mod holding;
 mod judge;
 mod lineage;
+mod linking;
 mod open;
 mod opinion;
 mod parking;

@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::Hold;
 use super::judge::set_hold;
+use super::linking::{is_attaching, is_dialling, is_waking};
 use crate::data::{Return, Room};
 use crate::groups::GroupsCore;
 use crate::groups::attention::{TURN_MS, Turn};
@@ -168,25 +169,6 @@ fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: M
     heard.max().unwrap_or(Heard::No)
 }
 
-/// Whether a replica has stood still until a moment ago, and may still be linked to the master: it has not read yet what came on that
-/// link meanwhile. One that woke before the master fell `silent` has missed nothing that would speak for it.
-fn is_waking(replica: &InstanceFacts, master: &HostPort, silent: Option<MonoTime>, now: MonoTime) -> bool {
-    let report = replica.report.as_ref().filter(|r| r.link == ReplicationLink::Up);
-    let is_linked = report.is_some_and(|r| r.follows.as_ref() == Some(master));
-    let is_back =
-        replica.class == EvidenceClass::Alive && now.ms_since(replica.class_since) < RETURN_NOTICED_MS;
-    replica.connected && is_linked && is_back && Some(replica.class_since) >= silent
-}
-
-/// Whether a replica was made one a moment ago, and `after` that time: it has not had the time to receive anything.
-fn is_attaching(replica: &InstanceFacts, master: &HostPort, after: Option<MonoTime>, now: MonoTime) -> bool {
-    let report = replica.report.as_ref().filter(|_| replica.connected);
-    report.is_some_and(|r| {
-        let is_new = now.ms_since(r.role_since) < RETURN_NOTICED_MS && Some(r.role_since) > after;
-        r.role == ReportedRole::Replica && r.follows.as_ref() == Some(master) && is_new
-    })
-}
-
 /// Whether this node hears a master that others call down, and a replica is linked to it: who cannot reach them has no reason to have
 /// this node promote somebody.
 fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
@@ -266,7 +248,7 @@ pub(super) const PLACE_PATIENCE_MS: u64 = 1_000;
 pub(super) const RECENT_REPORT_MS: u64 = 2_000;
 
 /// Within this time every sentinel that can notices that a master is back.
-const RETURN_NOTICED_MS: u64 = 1_000;
+pub(super) const RETURN_NOTICED_MS: u64 = 1_000;
 
 /// Within this time every sentinel notices that a master does not answer.
 const NOTICED_MS: u64 = 500;
@@ -376,6 +358,7 @@ fn heed_witnesses(
         is_waking(r, &group.address, silent, now)
             || heard == Heard::Yes && is_attaching(r, &group.address, None, now)
             || doubted.is_some() && is_attaching(r, &group.address, doubted, now)
+            || doubted.is_some_and(|after| is_dialling(r, &group.address, after, now))
     };
     match is_asked || replicas.iter().any(is_early) {
         true => Err(Hold::Reports),
