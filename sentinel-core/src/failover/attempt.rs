@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use sentinel_proto::types::{HostPort, MasterName};
+use smol_str::SmolStr;
 
 use super::pausing::Unknown;
 use super::promoting::Promoting;
@@ -41,6 +42,8 @@ pub(super) struct Reconfiguring {
     tenure: Tenure,
     pub(super) since: MonoTime,
     pub(super) loss_bound_bytes: Option<u64>,
+    /// The `run_id` of the old master of which that is an estimate; `None` = it is none.
+    pub(super) estimated_process: Option<SmolStr>,
     /// See [`Promoting::was_handed_over`].
     pub(super) was_handed_over: bool,
     pub(super) releases: Releases,
@@ -94,6 +97,7 @@ impl Attempt {
                 since: now,
                 loss_bound_bytes: promoted.loss_bound_bytes,
                 was_handed_over: promoted.was_handed_over(),
+                estimated_process: promoted.estimated_process,
                 releases: promoted.releases,
                 tenure: promoted.tenure,
             }),

@@ -74,6 +74,22 @@ fn took_writes(soft: &mut GroupSoft, group: &Group, instance: &HostPort, before:
     }
 }
 
+/// Whether another process of the old master was there than the one that the estimate is of, and cannot be asked what it was given.
+pub(super) fn is_estimate_void(soft: &GroupSoft, group: &Group, old: &HostPort) -> bool {
+    let estimated = soft
+        .work
+        .reconfiguring()
+        .and_then(|attempt| attempt.estimated_process.as_ref());
+    let facts = soft
+        .instances
+        .get(old)
+        .filter(|facts| !facts.is_shown || facts.silent_since.is_some());
+    let recorded = group.lineage.servers.get(old).filter(|record| record.was_master);
+    estimated.zip(facts).is_some_and(|(estimated, facts)| {
+        facts.run_id != *estimated || recorded.is_some_and(|record| record.run_id != *estimated)
+    })
+}
+
 /// Bytes that the old master had and the new one has not; `None` = nobody can say.
 fn beyond(room: &Room<'_>, group: &Group, before: &InstanceReport) -> Option<u64> {
     // Without a backlog the offset stands still, whatever is written.

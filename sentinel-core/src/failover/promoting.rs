@@ -26,6 +26,8 @@ pub(super) struct Promoting {
     pub(super) releases: Releases,
     pub(super) waiting_announced: bool,
     pub(super) loss_bound_bytes: Option<u64>,
+    /// The `run_id` of the old master of which that is an estimate; `None` = it is none.
+    pub(super) estimated_process: Option<SmolStr>,
     replica: HostPort,
 }
 
@@ -129,6 +131,7 @@ impl Promoting {
             releases: Releases::default(),
             waiting_announced: false,
             loss_bound_bytes: None,
+            estimated_process: None,
             replica: replica.clone(),
         }
     }

@@ -8,6 +8,7 @@ use sentinel_proto::types::HostPort;
 use super::drive::close;
 use super::follower::judged;
 use super::held::announce_held;
+use super::loss::is_estimate_void;
 use super::permitted::{await_new_master, may_follow_at_once, permitted, traced};
 use super::types::{Operation, OperationResult};
 use super::work::{Reconf, Repair, Scene, wake_at};
@@ -137,11 +138,12 @@ impl GroupsCore {
         };
         let patience = self.times.reconf_timeout_ms;
         let counted = soft.work.counted_loss(plan.failover_epoch);
+        let is_void = is_estimate_void(soft, scene.group, &plan.old_address);
         let Some(attempt) = soft.work.reconfiguring() else {
             return;
         };
         let switched_since = attempt.since;
-        let loss = counted.or(attempt.loss_bound_bytes);
+        let loss = counted.or(attempt.loss_bound_bytes.filter(|_| !is_void));
         let handed_over = attempt.was_handed_over;
         let mut needs = needs(soft, scene);
         await_new_master(soft, scene, &mut needs);

@@ -13,7 +13,7 @@ use super::revoke::ASK_AGAIN_MS;
 use super::types::Operation;
 use super::work::{Scene, wake_at};
 use crate::groups::{GroupsCore, GroupsEffect};
-use crate::replicated::{Plan, RefusalReason, Step};
+use crate::replicated::{Plan, Refusal, RefusalReason, Step};
 
 /// A choice stands for this long.
 const STANDS_MS: u64 = 300;
@@ -69,7 +69,16 @@ impl GroupsCore {
         let selection = scene.choose(soft, &plan.old_address, &plan.failed, started);
         let mut refused = selection.refused.iter().filter(|r| r.replica == *replica);
         let refused = refused.next().map(|r| r.reason);
-        if refused.is_some_and(is_another) {
+        // It was started again since, and this node does not know which process was chosen: the plan has waited for nobody.
+        let is_awaited = |r: &Refusal| {
+            r.reason == RefusalReason::NotAwaited
+                || r.reason == RefusalReason::Awaiting && r.replica == *replica
+        };
+        let has_restarted = selection.refused.iter().any(is_awaited)
+            && !plan.refused.iter().any(is_awaited)
+            && soft.work.chosen_run(replica).is_none()
+            && !scene.room(soft).is_recorded_process(replica);
+        if has_restarted || refused.is_some_and(is_another) {
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.target.is_unfit = true;
             }

@@ -25,13 +25,17 @@ impl GroupsCore {
         };
         let estimate = || scene.room(soft).loss_bound(&plan.old_address, replica);
         let loss = (!plan.cause.revokes()).then(estimate).flatten();
+        let process = soft
+            .instances
+            .get(&plan.old_address)
+            .map(|facts| facts.run_id.clone());
         let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
         if plan.cause.revokes() {
             attempt.loss_bound_bytes = attempt.compared_loss(replica);
         } else if attempt.loss_bound_bytes.is_none() {
-            attempt.loss_bound_bytes = loss;
+            (attempt.loss_bound_bytes, attempt.estimated_process) = (loss, process);
         }
         let steps = [
             (Step::Revoked, attempt.old.revoked_at),
