@@ -196,6 +196,7 @@ impl World {
                 GroupsEffect::Event(event) => {
                     let _ = writeln!(self.transcript, "{event}");
                 }
+                GroupsEffect::Note(command) => panic!("this group does not understand {command:?}"),
                 GroupsEffect::Propose(master, proposer, command) => {
                     let accepted = self.commits && self.commit(&command);
                     let answer = accepted.then_some(self.state.last_applied);

@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 use super::agenda::Agenda;
 use super::attention::Attended;
 use super::away::Away;
+use super::gathered::Gathered;
 use super::proposing::{Proposer, Proposing};
 use super::refresh::Refresh;
 use super::tilt::Tilt;
@@ -44,6 +45,7 @@ pub struct GroupsCore {
     /// Groups whose proposals were applied at an index that this core has not seen yet.
     pub(super) awaited: BTreeMap<u64, Vec<MasterName>>,
     pub(crate) refresh: Refresh,
+    pub(crate) gathered: Gathered,
     agenda: Agenda,
     away: Away,
 }
@@ -68,6 +70,7 @@ impl GroupsCore {
             next_operation: 1,
             awaited: BTreeMap::new(),
             refresh: Refresh::default(),
+            gathered: Gathered::default(),
             agenda: Agenda::default(),
             away: Away::default(),
         };
@@ -130,6 +133,7 @@ impl GroupsCore {
         if now >= self.refresh.due {
             self.away.count(&self.groups);
             self.refresh(now, &mut changed, effects);
+            self.gathered.send(effects);
         }
         if !changed.is_empty() {
             effects.push(GroupsEffect::Broadcast(changed));

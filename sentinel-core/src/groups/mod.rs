@@ -22,6 +22,7 @@ mod away;
 pub(crate) mod choice;
 mod chronicle;
 mod core;
+mod gathered;
 pub(crate) mod proposing;
 mod refresh;
 mod tilt;

@@ -111,6 +111,8 @@ pub enum GroupsEffect {
     Event(Event),
     /// Propose; answer with `Proposed`.
     Propose(MasterName, Proposer, Command),
+    /// Propose; nobody waits for what becomes of it.
+    Note(Command),
     /// The soft state of this group changed.
     Changed(MasterName),
     /// TILT since then; `None` = over.

@@ -286,7 +286,7 @@ impl MembershipCore {
         self.word = None;
         self.founding = true;
         let mut base = State::clone(&self.raft.state);
-        base.understood = self.understood_at_founding(now);
+        base.understood = self.understood_by_all(now);
         let effect = Effect::Found {
             by,
             base: Box::new(base),

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::SIGNATURES_SINCE;
+use sentinel_proto::peer::{POSITIONS_SINCE, SIGNATURES_SINCE};
 use sentinel_proto::types::NodeId;
 
 use super::core::MembershipCore;
@@ -14,35 +14,33 @@ use super::types::{Effect, Topic};
 use crate::replicated::Command;
 use crate::time::MonoTime;
 
+/// The versions that changed the log, the latest first.
+const VERSIONS: [u32; 2] = [POSITIONS_SINCE, SIGNATURES_SINCE];
+
 impl MembershipCore {
     pub(super) fn understand(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
-        let raft = &self.raft;
-        if raft.state.understood >= SIGNATURES_SINCE {
+        let (raft, version) = (&self.raft, self.understood_by_all(now));
+        if raft.state.understood >= version {
             return;
         }
         let mut members: BTreeSet<NodeId> = raft.config.voters();
         members.extend(raft.config.learners.iter().copied());
-        let all_are_here = members.is_subset(&self.connected_members());
-        if all_are_here && !self.meets_earlier(now) {
-            let command = Command::Understand {
-                version: SIGNATURES_SINCE,
-            };
-            self.propose(Topic::Understand, vec![command], now, effects);
+        if members.is_subset(&self.connected_members()) {
+            self.propose(
+                Topic::Understand,
+                vec![Command::Understand { version }],
+                now,
+                effects,
+            );
         }
     }
 
-    /// What a group that this node founds now begins with.
-    pub(super) fn understood_at_founding(&self, now: MonoTime) -> u32 {
-        if self.meets_earlier(now) {
-            0
-        } else {
-            SIGNATURES_SINCE
-        }
-    }
-
-    /// A trusted sentinel of an earlier build is connected.
-    fn meets_earlier(&self, now: MonoTime) -> bool {
-        let mut others = self.trusted(now);
-        others.any(|(_, peer)| peer.statement.version < SIGNATURES_SINCE)
+    /// The latest version that all trusted sentinels understand who are connected; 0 = that of the first builds.
+    pub(super) fn understood_by_all(&self, now: MonoTime) -> u32 {
+        let is_understood = |version: &u32| {
+            self.trusted(now)
+                .all(|(_, peer)| peer.statement.version >= *version)
+        };
+        VERSIONS.into_iter().find(is_understood).unwrap_or(0)
     }
 }

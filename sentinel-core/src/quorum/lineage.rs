@@ -2,13 +2,14 @@
 //! the master and who streams from it, each with its process and how far it was.
 //!
 //! A server leaves the set once the master has served without it for [`LEAVE_MS`]. Positions follow at most every
-//! [`REFRESH_MS`], and only where clients wrote: an idle group costs no entry.
+//! [`REFRESH_MS`], and only where clients wrote: an idle group costs no entry, and busy ones share theirs.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
+use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use smol_str::SmolStr;
 
@@ -17,7 +18,7 @@ use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::InstanceFacts;
 use crate::lineage::{Kinship, Sign};
-use crate::replicated::{Command, Group, Phase, Plan};
+use crate::replicated::{Command, Group, Phase, Plan, Positions};
 use crate::time::MonoTime;
 
 /// News are gathered for this long: at a start the servers are heard of one after the other.
@@ -70,6 +71,11 @@ pub(super) fn record(
         soft.lineage_since = None;
         return;
     };
+    let is_understood = core.state.understood >= POSITIONS_SINCE;
+    if let Some(positions) = news.positions(group, wall).filter(|_| is_understood) {
+        soft.lineage_since = None;
+        return core.gathered.add(positions, effects);
+    }
     let since = *soft.lineage_since.get_or_insert(now);
     let waiting = soft.proposing.busy(now).is_some();
     if waiting || !news.is_urgent && now.ms_since(since) < GATHER_MS {
@@ -102,6 +108,16 @@ struct News {
 }
 
 impl News {
+    /// `None` = there is more to it than how far the servers have got.
+    fn positions(&self, group: &Group, wall: WallTime) -> Option<Positions> {
+        let can_wait = |(address, record): &(HostPort, Record)| {
+            let before = group.lineage.servers.get(address);
+            before.is_some_and(|before| !differs(before, record))
+        };
+        let is_all = self.branches.is_empty() && self.servers.iter().all(can_wait);
+        Positions::of(group, &self.servers, wall).filter(|_| is_all)
+    }
+
     fn command(self, group: &Group) -> Command {
         Command::RecordLineage {
             master: group.name.clone(),

@@ -114,6 +114,53 @@ fn positions_follow_where_clients_write_and_not_for_pings() {
     );
 }
 
+/// Half a minute after the first record, in a group that understands the short form. Returns that.
+fn advanced() -> (World, Command) {
+    let mut world = known();
+    world.state.understood = sentinel_proto::peer::POSITIONS_SINCE;
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    pass(&mut world, 31_000);
+    world.see(6379, showing("m", place("aaaa", 999, 6), None));
+    pass(&mut world, 2_000);
+    assert_eq!(world.proposals(), Vec::<&Command>::new());
+    let note = world.effects.iter().find_map(|effect| match effect {
+        GroupsEffect::Note(command) => Some(command.clone()),
+        _ => None,
+    });
+    (world, note.unwrap())
+}
+
+fn recorded_place(state: &State) -> (u64, u64) {
+    let record = state.groups[&name()].lineage.servers.get(&at(6379)).unwrap();
+    (record.position.as_ref().unwrap().offset, record.keys)
+}
+
+#[test]
+fn positions_alone_are_said_in_short_where_all_understand_that() {
+    let (mut world, note) = advanced();
+    assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
+    assert_eq!(recorded_place(&world.state), (999, 6));
+}
+
+#[test]
+fn positions_that_come_late_do_not_count_for_a_later_record() {
+    let changes: [fn(&mut crate::replicated::Group, &mut Record); 3] = [
+        |_, record| (record.run_id, record.seen.0) = ("later".into(), record.seen.0 + 1),
+        |_, record| record.in_sync = false,
+        |group, _| group.config_epoch += 1,
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let (mut world, note) = advanced();
+        let group = Arc::make_mut(world.state.groups.get_mut(&name()).unwrap());
+        let mut record = group.lineage.servers.get(&at(6379)).unwrap().clone();
+        change(group, &mut record);
+        Arc::make_mut(&mut group.lineage).servers.insert(at(6379), record);
+        assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
+        assert_eq!(recorded_place(&world.state), (100, 5), "change {number}");
+    }
+}
+
 #[test]
 fn the_id_of_a_promotion_is_recorded_at_once() {
     let mut world = known();

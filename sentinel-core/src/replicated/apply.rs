@@ -56,6 +56,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::RecordLineage { .. }
         | Command::AcceptLoss { .. }
         | Command::RecordLoss { .. }
+        | Command::RecordPositions { .. }
         | Command::Park { .. }
         | Command::RecordHeld { .. } => super::apply_data::apply_data(state, command),
         Command::Import { .. } => super::apply_import::apply_import(state, index, command),

@@ -22,6 +22,12 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
             branches,
             servers,
         } => record_lineage(state, master, address, branches, servers),
+        Command::RecordPositions { groups } => {
+            for positions in groups {
+                positions.record(state);
+            }
+            Ok(Vec::new())
+        }
         Command::AcceptLoss {
             master,
             address,

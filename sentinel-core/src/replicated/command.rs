@@ -8,6 +8,7 @@ use super::audit::Signature;
 use super::downtime::Downtime;
 use super::options::{GroupOptions, OptionChange};
 use super::plan::{EvidenceNote, PlanCause, PlanOutcome, Refusal, Step};
+use super::positions::Positions;
 use super::state::{Expected, Member};
 use crate::data::{Branch, Record, Truth};
 
@@ -333,6 +334,12 @@ pub enum Command {
         downtime: Downtime,
         /// Proposer's clock.
         at: WallTime,
+    },
+    /// How far the servers of many groups have got, where nothing else is new of them. Only once all members understand it
+    /// ([`sentinel_proto::peer::POSITIONS_SINCE`]).
+    RecordPositions {
+        /// Each by itself: what is out of date is passed over.
+        groups: Vec<Positions>,
     },
 }
 

@@ -11,6 +11,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use super::command::{Command, Conclusion, Rejection};
 use super::options::{GroupOptions, OPTIONS, OptionChange};
+use super::positions::{MAX_POSITIONS, Positions};
 use super::state::{Group, HISTORY_LENGTH, State};
 use crate::data::{Branch, Record};
 
@@ -79,6 +80,7 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
             ids(branches)?;
             servers.iter().try_for_each(|(_, of)| record(of))
         }
+        Command::RecordPositions { groups } => positions(groups),
         Command::AcceptLoss { truth, .. } => {
             let most = MAX_REPLICAS + 1;
             count(
@@ -107,6 +109,16 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
         Command::Signed { command, .. } => check(command),
         _ => Ok(()),
     }
+}
+
+fn positions(groups: &[Positions]) -> Result<(), Rejection> {
+    count(
+        "The number of masters in one command",
+        groups.len(),
+        MAX_POSITIONS,
+    )?;
+    let servers = groups.iter().map(|of| of.servers.len()).max().unwrap_or(0);
+    count("The number of servers in one command", servers, MAX_REPLICAS + 1)
 }
 
 /// Refuses a command that is well by itself, but too much for this state.

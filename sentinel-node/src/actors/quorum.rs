@@ -193,14 +193,13 @@ impl Quorum {
                     GroupsInput::Proposed(master, proposer, answer.await)
                 });
             }
+            GroupsEffect::Note(command) => drop(actix::spawn((self.ports.propose)(command))),
             GroupsEffect::Execute {
                 operation,
                 instance,
                 what,
                 guard,
-            } => {
-                self.execute(operation, instance, what, guard, ctx);
-            }
+            } => self.execute(operation, instance, what, guard, ctx),
             GroupsEffect::Answer { number, answer } => {
                 if let Some(asker) = self.asked.remove(&number) {
                     // Whoever asked may have given up.

@@ -34,7 +34,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 3 | signed changes and the audit; a state may have parts that its reader does not know |
 /// | 4 | [`PeerBody::Look`]; the log is as before |
 /// | 5 | [`PeerBody::Digest`]; the log is as before |
-pub const LOG_VERSION: u32 = 5;
+/// | 6 | the positions of many groups in one entry |
+pub const LOG_VERSION: u32 = 6;
+
+/// The [`LOG_VERSION`] with which an entry for the positions of many groups came.
+pub const POSITIONS_SINCE: u32 = 6;
 
 /// Who says an earlier [`LOG_VERSION`] cannot read a [`Digest`], and would close the connection.
 pub const DIGEST_SINCE: u32 = 5;

@@ -74,7 +74,7 @@ impl DataCoverage {
             GroupsEffect::Broadcast(_) => "groups: broadcast",
             GroupsEffect::Attention(..) => "groups: attention",
             GroupsEffect::Event(_) => "groups: event",
-            GroupsEffect::Propose(..) => "groups: propose",
+            GroupsEffect::Propose(..) | GroupsEffect::Note(_) => "groups: propose",
             GroupsEffect::Changed(_) => "groups: changed",
             GroupsEffect::Tilt(_) => "groups: tilt",
             GroupsEffect::Execute { what, .. } => return self.order(what),
@@ -132,7 +132,7 @@ impl DataCoverage {
                 Conclusion::Switch { .. } | Conclusion::SwitchTo { .. } => "entry: switch",
                 Conclusion::Close { outcome, .. } => closed(outcome),
             },
-            Command::RecordLineage { .. } => "entry: lineage",
+            Command::RecordLineage { .. } | Command::RecordPositions { .. } => "entry: lineage",
             _ => "entry: other",
         });
     }

@@ -540,6 +540,7 @@ impl World {
                 }
                 self.reassign(node);
             }
+            GroupsEffect::Note(command) => self.propose(node, None, command),
             GroupsEffect::Propose(_, by, command) => self.propose(node, Some(by), command),
             GroupsEffect::Execute {
                 operation,
@@ -714,6 +715,7 @@ fn first_state(
     };
     let mut state = State::default();
     Arc::make_mut(&mut state.membership).gid = 1;
+    state.understood = sentinel_proto::peer::LOG_VERSION;
     for (index, command) in (1..).zip(members.chain([monitor, replicas, settle])) {
         let _ = apply(&mut state, index, &command);
     }

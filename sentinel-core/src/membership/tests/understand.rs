@@ -1,6 +1,6 @@
 //! What came with a version of the log is used once all members understand it.
 
-use sentinel_proto::peer::SIGNATURES_SINCE;
+use sentinel_proto::peer::{POSITIONS_SINCE, SIGNATURES_SINCE};
 
 use super::*;
 
@@ -39,6 +39,8 @@ fn a_new_group_begins_with_what_those_understand_who_have_met() {
             _ => None,
         })
     };
+    assert_eq!(begins_with(POSITIONS_SINCE), Some(POSITIONS_SINCE));
+    assert_eq!(begins_with(POSITIONS_SINCE - 1), Some(SIGNATURES_SINCE));
     assert_eq!(begins_with(SIGNATURES_SINCE), Some(SIGNATURES_SINCE));
     assert_eq!(begins_with(SIGNATURES_SINCE - 1), Some(0));
 }
