@@ -46,7 +46,7 @@ impl World {
             let why = if opens { self.explain(node) } else { String::new() };
             format!("n{node} proposes {} {why}", first_word(&command))
         });
-        self.note_proposed_switch(node, &command);
+        self.note_proposal(node, &command);
         let proposal = self.next_number();
         let boot = self.nodes[node].boot;
         let known = self.nodes[node]

@@ -4,7 +4,7 @@
 //! decides (docs/DATA.md, "Who is promoted"). Of two of which each has something of its own, who has more of that is the better.
 //!
 //! In reach is what the node could talk to for the last second: before that it cannot know what is there. A master that a plan
-//! replaced is no candidate for what it alone has: the plan counted that. Nor is who copied a master that nobody could know any more:
+//! replaced is no candidate for what it alone has, nor is its replica: the plan counted that. Nor is who copied a master that nobody could know any more:
 //! it had changed its replication id twice while no sentinel looked.
 //!
 //! Source: docs/DATA.md, "What is promised"; docs/CONFIGURATION.md on priorities (they decide between equals).
@@ -187,7 +187,11 @@ impl World {
         // Who has just come is not known yet.
         let is_known = now - process.started > KNOWN_MS && self.is_known(node, other);
         let mut deposed = self.invariants.destruction.deposed.iter();
-        let is_deposed = deposed.any(|d| d.server == other && d.is_astray);
+        let is_it = |server: usize| {
+            let is_copied = |p: &Process| p.is_master() && p.id == process.id;
+            server == other || self.servers.process(server).is_some_and(is_copied)
+        };
+        let is_deposed = deposed.any(|d| d.is_astray && is_it(d.server));
         // It did not do what it was told in this failover.
         let group = self.log.last().groups.get(&self.master);
         let plan = group.and_then(|group| group.plan.as_deref());
@@ -243,6 +247,8 @@ impl World {
         // Of two with nothing in common only keys can be compared, and a few of those may have expired.
         let is_unrelated = own == history.excess(chosen, Point::EMPTY).0 && own > 0;
         let own = own + if is_unrelated { own / 16 + EQUAL_KEYS } else { 0 };
-        (writes > own && bytes > EQUAL_BYTES && !is_apart && !is_hidden).then_some(writes)
+        // Sentinels see bytes, not writes.
+        let is_longer = is_unrelated || history.excess(process.data, chosen).1 > own_bytes;
+        (writes > own && is_longer && bytes > EQUAL_BYTES && !is_apart && !is_hidden).then_some(writes)
     }
 }

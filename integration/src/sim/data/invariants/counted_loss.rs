@@ -12,8 +12,16 @@ use super::Kind;
 use super::destruction::Deposed;
 
 impl World {
-    /// An executor proposes a switch.
-    pub(crate) fn note_proposed_switch(&mut self, node: usize, command: &Command) {
+    /// A node proposes something: a count, which the log gets when it can, or a switch.
+    pub(crate) fn note_proposal(&mut self, node: usize, command: &Command) {
+        if let Command::RecordLoss {
+            failover_epoch,
+            bytes,
+            ..
+        } = command
+        {
+            self.invariants.counts.insert(*failover_epoch, *bytes);
+        }
         let Command::Conclude {
             failover_epoch,
             conclusion: Conclusion::Switch { .. } | Conclusion::SwitchTo { .. },
@@ -53,6 +61,7 @@ impl World {
         let Some(bound) = closed.and_then(|c| c.loss_bound_bytes) else {
             return;
         };
+        let bound = bound.max(self.invariants.counts.get(&deposed.epoch).copied().unwrap_or(0));
         self.coverage.note("a loss was counted");
         if bound < bytes {
             let cause = closed.map(|c| format!("{:?}", c.plan.cause)).unwrap_or_default();

@@ -365,7 +365,9 @@ impl World {
     fn has_another_copy(&self, server: usize, data: Point) -> bool {
         let has_it = |other: usize| {
             let runs = other != server && self.servers.process(other).is_some();
-            runs && !self.servers.list[other].is_foreign() && self.has_all_writes(self.data_of(other), data)
+            let has_copied = self.invariants.destruction.copied.contains(&other);
+            let is_ours = !self.servers.list[other].is_foreign() || has_copied;
+            runs && is_ours && self.has_all_writes(self.data_of(other), data)
         };
         (0..self.servers.list.len()).any(has_it)
     }

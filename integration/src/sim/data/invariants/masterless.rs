@@ -42,11 +42,14 @@ impl World {
         let majority = self.log.leader.is_some_and(|leader| self.has_contact(leader));
         let has_keys = |server: usize| self.servers.history.keys(self.data_of(server)) > 0;
         let is_empty = !(0..self.servers.list.len()).any(has_keys);
+        // Who has copied somebody else's server has nothing of the group's.
+        let has_ours =
+            |p: &Process| self.servers.history.keys(p.data) > 0 && !self.is_copied_from_a_stranger(p.data);
         let candidate = (0..self.servers.list.len()).find(|server| {
             let may = self.servers.list[*server].settings.priority > 0 || *server == self.committed_master();
             may && self
                 .answers(*server)
-                .is_some_and(|p| !p.is_hollow() && (is_empty || self.servers.history.keys(p.data) > 0))
+                .is_some_and(|p| !p.is_hollow() && (is_empty || has_ours(p)))
         });
         let Some(candidate) = candidate.filter(|_| majority && !self.has_master()) else {
             self.invariants.masterless.since = None;

@@ -115,6 +115,8 @@ pub(crate) struct Invariants {
     unawaited: unawaited::Unawaited,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
     revocable: BTreeSet<u64>,
+    /// What was last counted as the loss of a failover, in bytes: the receipt of an order is on its way to the log.
+    counts: BTreeMap<u64, u64>,
     /// The failover epoch of a plan against a healthy master, and how it was.
     unhealthy: Option<(u64, String)>,
     /// Orders that were carried out, by number.
