@@ -6,8 +6,8 @@ use sentinel_core::failover::Wish;
 use sentinel_core::replicated::Command;
 use sentinel_proto::info::InstanceReport;
 
-use super::redis::{By, Persistence};
-use super::schedule::{Fault, Profile};
+use super::redis::By;
+use super::schedule::Profile;
 use super::world::{Event, World};
 
 /// He comes that long after healing: what comes right by itself has done so.
@@ -31,17 +31,7 @@ impl World {
         };
         self.coverage.note("an operator decided");
         self.say(|| format!("-- the operator decides about R{server}, {row:?}"));
-        // After the loss of all servers at once, what is nowhere else is kept, and so is an append-only file, which may hide such.
-        let all_lost = |(_, fault): &(u64, Fault)| matches!(fault, Fault::Power { servers, .. } if servers.count_ones() > 1);
-        let has_writes = self
-            .servers
-            .history
-            .excess(self.data_of(server), self.data_of(master))
-            .0
-            > 0;
-        let hides = self.servers.list[server].settings.persistence == Persistence::Aof;
-        let is_kept = (has_writes || hides) && self.schedule.events.iter().any(all_lost);
-        if self.schedule.profile == Profile::Ordinary && !is_kept {
+        if self.schedule.profile == Profile::Ordinary {
             let what = format!("R{server} needs an operator after an ordinary day: {row:?}");
             self.invariants.fail(super::invariants::Kind::Left, what);
         }
