@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::data::{holds, keys, remove_snapshot, save, write};
+use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
@@ -295,6 +296,34 @@ fn a_backup_is_restored_with_data_grace_0() {
             holds_for("it stays like this", Duration::from_secs(5), || {
                 ensure!(cluster.master_port()? == master && keys(cluster, other)? == KEYS);
                 Ok(())
+            })
+        },
+    );
+}
+
+/// What an outage is judged by. Nobody waits for that entry, so nothing else would show that it is missing.
+#[test]
+fn the_log_learns_how_far_the_servers_have_got() {
+    scenario(
+        "the_log_learns_how_far_the_servers_have_got",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, ..) = filled(cluster, false)?;
+            let admin = cluster.node(0)?.admin_port();
+            let is_recorded = |keys: i64| {
+                let lineage = get_json(admin, &format!("/v1/masters/{GROUP}"))?["lineage"].clone();
+                let has_them =
+                    |servers: &Vec<_>| servers.iter().all(|s: &serde_json::Value| s["keys"] == keys);
+                ensure!(lineage["servers"].as_array().is_some_and(has_them), "{lineage}");
+                Ok(())
+            };
+            // The first keys are news of another kind.
+            wait_for("the first keys are recorded", PATIENCE, || is_recorded(KEYS))?;
+            write(cluster, master, "later", KEYS)?;
+            // One refresh may come between the master's count and a replica's.
+            wait_for("the later ones are", 2 * PATIENCE, || {
+                ask(cluster, master, &["SET", "later:0", "again"])?;
+                is_recorded(keys(cluster, master)?)
             })
         },
     );

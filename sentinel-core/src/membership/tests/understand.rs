@@ -29,6 +29,25 @@ fn who_is_away_or_of_an_earlier_build_is_waited_for() {
 }
 
 #[test]
+fn a_group_goes_on_to_the_next_version_when_its_last_member_is_upgraded() {
+    let mut node = Node::leading(&[6]);
+    let mut state = State::clone(&node.core.raft().state);
+    state.understood = SIGNATURES_SINCE;
+    let raft = RaftFacts {
+        state: Arc::new(state),
+        ..node.core.raft().clone()
+    };
+    node.tell(Input::Raft(Box::new(raft)));
+    node.meet(6, true, of_version(POSITIONS_SINCE - 1, said(6, 50)));
+    node.wait(1_000, &[6]);
+    assert!(!proposes(&node), "number 6 could not read it");
+    node.tell(Input::Lost(key(6)));
+    node.meet(6, true, of_version(POSITIONS_SINCE, said(6, 50)));
+    node.wait(400, &[6]);
+    assert!(proposes(&node));
+}
+
+#[test]
 fn a_new_group_begins_with_what_those_understand_who_have_met() {
     let begins_with = |version| {
         let mut node = Node::lone(2, false);
