@@ -20,7 +20,8 @@ const LATE_MS: u64 = 25;
 const PUNCTUAL_MS: u64 = 8;
 /// So many windows in a row: a start, or many masters that fail at once, take a moment.
 const LATE_WINDOWS: u32 = 3;
-/// Longer than the other way round: with less to do it is punctual at once.
+/// Longer than the other way round: with less to do it is punctual at once. One that is neither takes one back, not all: with thousands
+/// of servers a burst of answers is ahead of a wake-up every few seconds.
 const CALM_WINDOWS: u32 = 15;
 
 /// See the module's description. One for each thread whose wake-ups count.
@@ -47,9 +48,11 @@ impl Load {
         let mean = self.late_ms.checked_div(self.wakes).unwrap_or(0);
         self.window_until = Some(now.plus(WINDOW_MS));
         (self.wakes, self.late_ms, self.lag_ms) = (0, 0, mean);
-        let next = |is: bool, count: u32| if is { count.saturating_add(1) } else { 0 };
-        self.late_windows = next(mean >= LATE_MS, self.late_windows);
-        self.calm_windows = next(mean <= PUNCTUAL_MS, self.calm_windows);
+        (self.late_windows, self.calm_windows) = match mean {
+            ..=PUNCTUAL_MS => (0, self.calm_windows.saturating_add(1)),
+            LATE_MS.. => (self.late_windows.saturating_add(1), 0),
+            _ => (0, self.calm_windows.saturating_sub(1)),
+        };
         let before = self.is_over;
         self.is_over = match before {
             true => self.calm_windows < CALM_WINDOWS,
@@ -112,5 +115,18 @@ mod tests {
         let begin = at;
         let over = wake(&mut load, &mut at, 30, 1).unwrap();
         assert!((14_000..=17_500).contains(&(over - begin)) && !load.is_over());
+    }
+
+    #[test]
+    fn a_second_that_is_a_little_late_now_and_then_does_not_keep_it_but_a_late_one_does() {
+        for (late_ms, stays) in [(12, false), (40, true)] {
+            let (mut load, mut at) = (Load::default(), 0);
+            wake(&mut load, &mut at, 5, 40).unwrap();
+            for _ in 0..3 {
+                wake(&mut load, &mut at, 8, 1);
+                wake(&mut load, &mut at, 2, late_ms);
+            }
+            assert_eq!(load.is_over(), stays, "{late_ms} ms");
+        }
     }
 }
