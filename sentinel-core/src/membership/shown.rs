@@ -1,6 +1,7 @@
 //! `SENTINEL RAFT MEMBERS`: the group as this node sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use sentinel_proto::peer::LOG_VERSION;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
@@ -50,7 +51,7 @@ pub struct MemberShown {
     /// It is the raft_leader.
     pub leads: bool,
     /// Names that it watches.
-    pub watches: BTreeSet<MasterName>,
+    pub watches: Arc<BTreeSet<MasterName>>,
     /// It is connected, or this node itself.
     pub healthy: bool,
     /// Milliseconds since it was last heard; `None` = never since this node started.
@@ -100,7 +101,7 @@ impl MembershipCore {
         let raft = &self.raft;
         let mut members = Vec::new();
         if raft.gid == 0 {
-            members.push(self.shown_self(Role::Lone));
+            members.push(self.shown_self(Role::Lone, Arc::new(self.watched())));
         }
         let mut nodes: BTreeSet<NodeId> = raft.config.voters();
         nodes.extend(raft.config.learners.iter().copied());
@@ -108,7 +109,7 @@ impl MembershipCore {
             nodes
                 .iter()
                 .filter(|_| raft.gid != 0)
-                .filter_map(|node| self.shown_member(*node, now)),
+                .filter_map(|node| self.shown_member(*node, self.watched_by(*node), now)),
         );
         members.extend(self.shown_expected());
         for (key, peer) in self.lones(now) {
@@ -120,7 +121,7 @@ impl MembershipCore {
                 role: Role::Lone,
                 is_self: false,
                 leads: false,
-                watches: said.names.keys().cloned().collect(),
+                watches: Arc::new(said.names.keys().cloned().collect()),
                 healthy: true,
                 last_contact_ms: Some(now.ms_since(self.last_heard(key.fingerprint(), now))),
                 last_index: None,
@@ -135,6 +136,21 @@ impl MembershipCore {
             names: self.shown_names(general.as_deref()),
             failures_tolerated: self.failures_tolerated(&BTreeSet::new()),
             reason: general,
+        }
+    }
+
+    /// The same after a tick while it [`Self::is_resting`]. Only the members' times are new then: no name is looked at.
+    #[must_use]
+    pub fn shown_again(&self, before: &MembersShown, now: MonoTime) -> MembersShown {
+        let again = |member: &MemberShown| {
+            let later = member
+                .node
+                .and_then(|node| self.shown_member(node, Arc::clone(&member.watches), now));
+            later.unwrap_or_else(|| member.clone())
+        };
+        MembersShown {
+            members: before.members.iter().map(again).collect(),
+            ..before.clone()
         }
     }
 
@@ -179,7 +195,16 @@ impl MembershipCore {
         tolerated(&config.new).min(old)
     }
 
-    fn shown_self(&self, role: Role) -> MemberShown {
+    fn watched_by(&self, node: NodeId) -> Arc<BTreeSet<MasterName>> {
+        let state = &self.raft.state;
+        let names = state.groups.keys().filter(|name| state.watches(node, name));
+        Arc::new(match node == self.raft.raft_id {
+            true => self.watched(),
+            false => names.cloned().collect(),
+        })
+    }
+
+    fn shown_self(&self, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberShown {
         MemberShown {
             node: Some(self.raft.raft_id),
             myid: Some(self.own.myid.clone()),
@@ -187,7 +212,7 @@ impl MembershipCore {
             role,
             is_self: true,
             leads: self.raft.leads,
-            watches: self.watched(),
+            watches,
             healthy: self.copied.is_none() && self.exchange_failed.is_none(),
             last_contact_ms: Some(0),
             last_index: Some(self.raft.last.1),
@@ -196,7 +221,12 @@ impl MembershipCore {
         }
     }
 
-    fn shown_member(&self, node: NodeId, now: MonoTime) -> Option<MemberShown> {
+    fn shown_member(
+        &self,
+        node: NodeId,
+        watches: Arc<BTreeSet<MasterName>>,
+        now: MonoTime,
+    ) -> Option<MemberShown> {
         let raft = &self.raft;
         let role = if raft.config.is_voter(node) {
             Role::Voter
@@ -204,13 +234,12 @@ impl MembershipCore {
             Role::Learner
         };
         if node == raft.raft_id {
-            return Some(self.shown_self(role));
+            return Some(self.shown_self(role, watches));
         }
         let member = raft.state.members.get(&node)?;
         let peer = self.peers.get(&member.key);
         let fellow = peer.filter(|p| p.statement.gid == raft.gid && p.statement.raft_id == node);
         let heard = self.last_heard(member.key.fingerprint(), now);
-        let names = raft.state.groups.keys();
         Some(MemberShown {
             node: Some(node),
             myid: Some(member.myid.clone()),
@@ -218,10 +247,7 @@ impl MembershipCore {
             role,
             is_self: false,
             leads: raft.raft_leader == Some(node),
-            watches: names
-                .filter(|name| raft.state.watches(node, name))
-                .cloned()
-                .collect(),
+            watches,
             healthy: fellow.is_some(),
             last_contact_ms: (heard > self.started || peer.is_some()).then(|| now.ms_since(heard)),
             last_index: raft.matched.get(&node).copied(),
@@ -239,7 +265,7 @@ impl MembershipCore {
             let same = |m: &&mut MemberShown| m.address == expected.address && m.myid == expected.myid;
             match shown.iter_mut().find(same) {
                 Some(known) => {
-                    known.watches.insert(expected.master.clone());
+                    Arc::make_mut(&mut known.watches).insert(expected.master.clone());
                 }
                 None => shown.push(MemberShown {
                     node: None,
@@ -248,7 +274,7 @@ impl MembershipCore {
                     role: Role::Expected,
                     is_self: false,
                     leads: false,
-                    watches: BTreeSet::from([expected.master.clone()]),
+                    watches: Arc::new(BTreeSet::from([expected.master.clone()])),
                     healthy: false,
                     last_contact_ms: None,
                     last_index: None,

@@ -265,11 +265,12 @@ impl Task {
         self.look_at_address();
         if self.core.is_resting() {
             self.step(Input::Hellos);
-        } else {
-            self.step(Input::Masters(facts::masters(&self.parts.view)));
-            self.look_at_raft();
-            self.step(Input::Tick);
+            let (now, shown) = (self.parts.clock.mono(), &self.parts.view.members);
+            return shown.store(Arc::new(self.core.shown_again(&shown.load(), now)));
         }
+        self.step(Input::Masters(facts::masters(&self.parts.view)));
+        self.look_at_raft();
+        self.step(Input::Tick);
         self.show();
         self.say_reasons();
     }

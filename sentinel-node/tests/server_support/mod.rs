@@ -96,7 +96,7 @@ pub fn members() -> MembersShown {
         role: Role::Voter,
         is_self: number == 1,
         leads: number == 1,
-        watches: [name("m")].into(),
+        watches: Arc::new([name("m")].into()),
         healthy: true,
         last_contact_ms: Some(0),
         last_index: Some(1),

@@ -122,3 +122,13 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
     }
     assert_eq!(node.core.rest(0).quiet_ms, 1_000, "there is no raft_leader");
 }
+
+#[test]
+fn what_is_shown_after_a_resting_tick_is_what_a_look_at_all_names_shows() {
+    let mut node = crowded();
+    let before = node.core.shown(node.now);
+    node.now = node.now.plus(HELLO_SETTLED_MS);
+    let again = node.core.shown_again(&before, node.now);
+    assert_ne!(again, before, "the members' times go on");
+    assert_eq!(again, node.core.shown(node.now));
+}
