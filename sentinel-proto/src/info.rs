@@ -302,18 +302,19 @@ fn address(host: &str, port: &str) -> Option<HostPort> {
 
 /// `ip=127.0.0.1,port=6380,state=online,offset=14,lag=0`, in any order.
 fn named_fields(value: &str) -> Option<AttachedReplica> {
-    let field = |wanted: &str| {
-        value
-            .split(',')
-            .filter_map(|field| field.split_once('='))
-            .find(|(name, _)| *name == wanted)
-            .map(|(_, value)| value)
-    };
+    const NAMES: [&str; 5] = ["ip=", "port=", "state=", "offset=", "lag="];
+    let mut found = [None; NAMES.len()];
+    for field in value.split(',') {
+        for (name, found) in NAMES.iter().zip(&mut found) {
+            *found = found.or_else(|| field.strip_prefix(name));
+        }
+    }
+    let [ip, port, state, offset, lag] = found;
     Some(AttachedReplica {
-        address: address(field("ip")?, field("port")?)?,
-        online: field("state").map(|state| state == "online"),
-        offset: field("offset").and_then(|offset| offset.parse().ok()),
-        lag_s: field("lag").and_then(|lag| lag.parse().ok()),
+        address: address(ip?, port?)?,
+        online: state.map(|state| state == "online"),
+        offset: offset.and_then(|offset| offset.parse().ok()),
+        lag_s: lag.and_then(|lag| lag.parse().ok()),
     })
 }
 

@@ -31,8 +31,8 @@ use crate::read::counted::Mailbox;
 use crate::read::view::{LastAnswer, NodeView};
 use crate::redis::lent::{Found, Info, Lent};
 
-/// After so many seats, half a millisecond, the actors of this thread have their turn: each step of a failover waits for that.
-const AT_ONCE: usize = 32;
+/// After so many seats, less than a millisecond, the actors of this thread have their turn: each step of a failover waits for that.
+const AT_ONCE: usize = 64;
 
 /// What a monitor leaves at its seat.
 pub(super) struct Errand {
@@ -131,7 +131,7 @@ impl Round {
         loop {
             let (at, seats) = poll_fn(|cx| self.0.borrow_mut().poll_due(cx)).await;
             for few in seats.chunks(AT_ONCE) {
-                self.0.borrow_mut().visit(at, few);
+                self.0.borrow_mut().visit(at, few, seats.len());
                 tokio::task::yield_now().await;
             }
             self.0.borrow_mut().set_timer();
@@ -172,7 +172,8 @@ impl Seats {
         Poll::Ready((at, seats))
     }
 
-    fn visit(&mut self, at: MonoTime, seats: &[usize]) {
+    /// `slot`: how many are due with these. Mostly they all are due together again.
+    fn visit(&mut self, at: MonoTime, seats: &[usize], slot: usize) {
         let (names, mut went_on) = (self.ports.names.names(), Vec::new());
         let mut next = Vec::with_capacity(seats.len());
         for &seat in seats {
@@ -205,7 +206,7 @@ impl Seats {
             if let Some((due, _)) = together.first() {
                 self.due
                     .entry(*due)
-                    .or_default()
+                    .or_insert_with(|| Vec::with_capacity(slot))
                     .extend(together.iter().map(|(_, seat)| seat));
             }
         }

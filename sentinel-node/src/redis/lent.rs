@@ -1,11 +1,12 @@
 //! The connection of a probe while a routine ([`sentinel_core::monitor::Routine`]) has it: written to and read when that says so, without
 //! the runtime. It understands the expected answer, and hellos. Whatever else it reads, or cannot write, goes back to the probe with it.
 
-use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 use sentinel_proto::hello::HELLO_CHANNEL;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::encode_command;
@@ -83,7 +84,8 @@ impl Lent {
     }
 
     fn send(&mut self, request: &[u8]) -> bool {
-        let sent = self.socket.write(request).unwrap_or(0);
+        // Past the C library, which makes each call one that may be cancelled. SIGPIPE is ignored.
+        let sent = send(&self.socket, request, SendFlags::empty()).unwrap_or(0);
         self.unsent = request.get(sent..).unwrap_or_default().into();
         self.unsent.is_empty()
     }
@@ -93,11 +95,11 @@ impl Lent {
         if !self.unread.is_empty() {
             return Found::Other;
         }
-        READ.with_borrow_mut(|room| match self.socket.read(room) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Found::Nothing,
+        READ.with_borrow_mut(|room| match recv(&self.socket, &mut *room, RecvFlags::empty()) {
+            Err(Errno::WOULDBLOCK) => Found::Nothing,
             // The probe finds it closed, too.
-            Ok(0) | Err(_) => Found::Other,
-            Ok(length) => self.take(room.get(..length).unwrap_or_default(), role),
+            Ok((0, _)) | Err(_) => Found::Other,
+            Ok((length, _)) => self.take(room.get(..length).unwrap_or_default(), role),
         })
     }
 
