@@ -14,12 +14,13 @@ use crate::time::{MonoTime, spread};
 const CALM_MS: u64 = 3_000;
 /// ... and in a crowd this often: about as often as INFO says something new of it.
 const CROWD_CALM_MS: u64 = 9_000;
-/// ... and of more than [`THRONG`] this often: with every other look the half minute is over after which positions are recorded.
-const THRONG_CALM_MS: u64 = 19_000;
-/// With so many groups the looks at calm ones were a fourteenth of all CPU.
-const THRONG: usize = 1_000;
-/// Up to a fifth more often, so that groups that once were looked at together are not for ever.
+/// ... and up to a fifth more often, so that groups that once were looked at together are not for ever.
 const SPREAD: u64 = 5;
+/// With more groups than this the looks at calm ones were a fourteenth of all CPU.
+const THRONG: usize = 1_000;
+/// Each of them has its own period, from ... to ... milliseconds. So positions are recorded with every other look, within the minute that
+/// they may be old, and not those of all groups in the same few seconds.
+const THRONG_CALM_MS: (u64, u64) = (15_300, 29_000);
 /// In a crowd, at times that many have in common.
 const GRID_MS: u64 = 200;
 
@@ -33,12 +34,15 @@ pub(crate) struct Agenda {
 impl Agenda {
     /// The group was looked at: next at `at`, if that is before its turn comes anyway.
     pub(crate) fn looked_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
-        let after = |calm_ms: u64| now.plus(calm_ms.saturating_sub(spread(name, calm_ms / SPREAD)));
+        let between = |(least, most): (u64, u64)| {
+            now.plus(most.saturating_sub(spread(name, most.saturating_sub(least))))
+        };
+        let about = |ms: u64| between((ms.saturating_sub(ms / SPREAD), ms));
         let on_grid = |at: MonoTime| MonoTime((at.0 / GRID_MS).saturating_mul(GRID_MS));
         let turn = match self.by_name.len() {
-            count if count > THRONG => on_grid(after(THRONG_CALM_MS)),
-            count if count > CROWD => on_grid(after(CROWD_CALM_MS)),
-            _ => after(CALM_MS),
+            count if count > THRONG => on_grid(between(THRONG_CALM_MS)),
+            count if count > CROWD => on_grid(about(CROWD_CALM_MS)),
+            _ => about(CALM_MS),
         };
         let at = at.map_or(turn, |at| at.min(turn));
         let before = self.by_name.get_mut(name);
@@ -105,13 +109,13 @@ mod tests {
         for (count, calm_ms) in [
             (CROWD, CALM_MS),
             (THRONG, CROWD_CALM_MS),
-            (THRONG + 1, THRONG_CALM_MS),
+            (THRONG + 1, THRONG_CALM_MS.1),
         ] {
             let mut agenda = Agenda::default();
             for number in (0..count).chain(0..count) {
                 agenda.looked_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
             }
-            assert!(agenda.next() > Some(MonoTime(calm_ms * 3 / 4)), "{count}");
+            assert!(agenda.next() > Some(MonoTime(calm_ms / 2)), "{count}");
             assert_eq!(agenda.due(MonoTime(calm_ms)).len(), count);
         }
     }
