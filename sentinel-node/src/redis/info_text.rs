@@ -1,29 +1,19 @@
 //! The last INFO of a server, kept for `SENTINEL INFO-CACHE` and for rare questions.
 //!
-//! Its 5 KB would be a third of all that is kept of a server, and most of them are the same everywhere. So it is packed, with the first
-//! one that this process saw as the dictionary.
+//! Its 5 KB would be a third of all that is kept of a server, and most of them are the same everywhere. So only what it has other than
+//! the first one that this process saw is kept.
 
-use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
 
-use lz4_flex::block::{compress_into_with_dict, decompress_with_dict, get_maximum_output_size};
 use sentinel_proto::info::InstanceReport;
+use sentinel_proto::info_delta::Pattern;
 
-/// Of a longer first one only the beginning is kept: it is read for each text that is packed.
-const DICTIONARY_BYTES: usize = 8 * 1024;
-
-static DICTIONARY: OnceLock<Vec<u8>> = OnceLock::new();
-
-thread_local! {
-    /// Where texts are packed. To get such a room, clear it and give it back took a quarter as long as packing.
-    static ROOM: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-}
+static PATTERN: OnceLock<Pattern> = OnceLock::new();
 
 /// See the module's description. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct InfoText {
     packed: Arc<[u8]>,
-    length: u32,
     has_no_replicas: bool,
 }
 
@@ -38,10 +28,8 @@ impl InfoText {
     #[must_use]
     pub fn with_report(text: &[u8]) -> (Self, Box<InstanceReport>) {
         let report = Box::new(InstanceReport::parse(text));
-        let dictionary = DICTIONARY.get_or_init(|| text.get(..DICTIONARY_BYTES).unwrap_or(text).to_vec());
         let packed = Self {
-            packed: ROOM.with_borrow_mut(|room| pack(text, dictionary, room)),
-            length: u32::try_from(text.len()).unwrap_or(u32::MAX),
+            packed: PATTERN.get_or_init(|| Pattern::new(text)).delta(text).into(),
             has_no_replicas: report.connected_replicas == Some(0),
         };
         (packed, report)
@@ -56,11 +44,8 @@ impl InfoText {
     /// What it said, byte for byte.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
-        let unpacked = DICTIONARY
-            .get()
-            .map(|with| decompress_with_dict(&self.packed, self.length as usize, with));
-        // Nothing is unpacked but what was packed here.
-        unpacked.and_then(Result::ok).unwrap_or_default()
+        let text = PATTERN.get().map(|pattern| pattern.text(&self.packed));
+        text.unwrap_or_default()
     }
 
     /// The same, parsed.
@@ -68,17 +53,6 @@ impl InfoText {
     pub fn report(&self) -> InstanceReport {
         InstanceReport::parse(self.bytes())
     }
-}
-
-fn pack(text: &[u8], dictionary: &[u8], room: &mut Vec<u8>) -> Arc<[u8]> {
-    room.resize(get_maximum_output_size(text.len()), 0);
-    // It fails only without room.
-    let length = compress_into_with_dict(text, room, dictionary).unwrap_or(0);
-    let packed = room.get(..length).unwrap_or_default().into();
-    if room.len() > 2 * DICTIONARY_BYTES {
-        *room = Vec::new();
-    }
-    packed
 }
 
 #[cfg(test)]
