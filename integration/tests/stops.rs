@@ -1,5 +1,6 @@
 //! A master that is stopped for a part of down-after is left alone; one that is stopped for a fifth longer is replaced. `make soak`
-//! tries each a hundred times, also with the short times that only a quiet machine keeps.
+//! tries each a hundred times, also with the short times that only a quiet machine keeps. The disk has to be quiet, too: a
+//! plan that is committed after the master goes on is taken back (`-failover-abort-not-elected` among the events of a wrong round).
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::time::Duration;
@@ -11,8 +12,10 @@ use integration::harness::{Cluster, ClusterOptions, limit_ms, runs, scenario};
 /// Returns for how many milliseconds it was stopped in each round that ended wrongly.
 fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds: u64) -> Result<Vec<f64>> {
     let mut wrong = Vec::new();
+    let mut events = cluster.events()?;
     for round in 0..rounds {
         cluster.wait_ready()?;
+        events.clear();
         // At every phase of the probes.
         pause_ms(round * 37 % (down_after_ms / 6));
         let master = cluster.master_port()?;
@@ -27,6 +30,7 @@ fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds:
         pause_ms(300);
         cluster.wait_ready()?;
         if (cluster.master_port()? != master) != (percent > 100.0) {
+            println!("round {round}, since the stop:\n{}", events.describe(since));
             wrong.push(stopped_ms);
         }
     }

@@ -80,8 +80,9 @@ fn rounds(name: &str, keeps: Keeps, waits: Waits) {
         let mut tally = Tally::default();
         let kept = configure(cluster, keeps, &mut rng)?;
         let mut written = 0;
-        for round in 0..runs(1, 20) {
-            println!("{name}: seed {seed} round {round}");
+        for round in 0..runs(1, if waits == Waits::Briefly { 10 } else { 20 }) {
+            let sync = set_sync(cluster, &mut rng)?;
+            println!("{name}: seed {seed} round {round}, {sync}");
             let told = format!("seed {seed}, round {round}");
             one(cluster, &kept, (&mut written, waits), &mut rng, &mut tally).context(told)?;
         }
@@ -112,6 +113,31 @@ fn configure(cluster: &mut Cluster, keeps: Keeps, rng: &mut StdRng) -> Result<Ve
         kept.push(own);
     }
     Ok(kept)
+}
+
+/// Draws how masters feed their replicas: that is how long a sentinel has before one that came back wipes them.
+fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
+    let syncs = [
+        ("diskless at once", "yes", "0"),
+        ("diskless after 5 s", "yes", "5"),
+        ("over the disk", "no", "5"),
+    ];
+    let (name, diskless, delay_s) = *syncs.choose(rng).context("no way to synchronise")?;
+    for server in &cluster.servers {
+        for words in [
+            &["CONFIG", "SET", "repl-diskless-sync", diskless][..],
+            &["CONFIG", "SET", "repl-diskless-sync-delay", delay_s],
+            &["CONFIG", "REWRITE"],
+        ] {
+            // One that came last in the round before may still load, and orders close connections.
+            wait_for("the server is configured", PATIENCE, || {
+                let reply = server.client()?.command(words)?;
+                ensure!(reply.is_ok(), "{words:?} was answered {reply}");
+                Ok(())
+            })?;
+        }
+    }
+    Ok(name)
 }
 
 /// One outage, and what came of it.
@@ -426,6 +452,28 @@ fn some_of_each() {
 #[test]
 fn snapshots_with_a_parked_master() {
     rounds("snapshots_with_a_parked_master", Keeps::Rdb, Waits::Parked);
+}
+
+fn parked_in_a_soak(name: &str, keeps: Keeps) {
+    match full() {
+        true => rounds(name, keeps, Waits::Parked),
+        false => println!("skipped: part of make soak"),
+    }
+}
+
+#[test]
+fn append_only_files_with_a_parked_master() {
+    parked_in_a_soak("append_only_files_with_a_parked_master", Keeps::Aof);
+}
+
+#[test]
+fn nothing_on_disk_with_a_parked_master() {
+    parked_in_a_soak("nothing_on_disk_with_a_parked_master", Keeps::Nothing);
+}
+
+#[test]
+fn some_of_each_with_a_parked_master() {
+    parked_in_a_soak("some_of_each_with_a_parked_master", Keeps::Mixed);
 }
 
 #[test]
