@@ -321,3 +321,40 @@ fn a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date() {
         },
     );
 }
+
+/// The master by hand dies before anybody has decided about it: its replica has the only copy of what it was written.
+#[test]
+fn the_replica_of_a_master_by_hand_keeps_its_copy() {
+    scenario(
+        "the_replica_of_a_master_by_hand_keeps_its_copy",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            let master = cluster.master_port()?;
+            write(cluster, master, "group", KEYS)?;
+            let [made, copy] = cluster.ports_but(master)[..] else {
+                anyhow::bail!("not two replicas");
+            };
+            holds(cluster, made, KEYS)?;
+            cluster.recorded()?;
+            let mut events = cluster.events()?;
+            make_master(cluster, made)?;
+            write(cluster, made, "own", KEYS)?;
+            let is_held = |port: u16| format!("slave 127.0.0.1:{port} ");
+            events.wait("+data-held", PATIENCE, |e| {
+                e.name == "+data-held" && e.payload.contains(&is_held(made))
+            })?;
+            let mut client = cluster.server_at(copy)?.client()?;
+            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            holds(cluster, copy, 2 * KEYS)?;
+            cluster.server_at_mut(made)?.process()?.kill9()?;
+            events.wait("+data-held of the copy", PATIENCE, |e| {
+                e.name == "+data-held" && e.payload.contains(&is_held(copy))
+            })?;
+            holds_for("the copy is there", Duration::from_secs(5), || {
+                ensure!(keys(cluster, copy)? == 2 * KEYS);
+                Ok(())
+            })
+        },
+    );
+}

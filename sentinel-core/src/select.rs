@@ -74,11 +74,16 @@ impl Selection {
     /// not answer in time does not mean that a server is gone.
     #[must_use]
     pub fn is_early(&self, room: &Room<'_>) -> bool {
+        let chosen = self.chosen.as_ref();
+        chosen.is_some_and(|chosen| self.is_early_for(chosen, room))
+    }
+
+    /// The same for a replica that was chosen before.
+    pub(crate) fn is_early_for(&self, chosen: &HostPort, room: &Room<'_>) -> bool {
         use RefusalReason::{Disconnected, StalePing, StaleReport};
         let is_late = |r: &&Refusal| matches!(r.reason, StaleReport | Disconnected | StalePing);
         let mut late = self.refused.iter().filter(is_late);
-        let chosen = self.chosen.as_ref();
-        chosen.is_some_and(|chosen| late.any(|r| room.is_late_with_more(&r.replica, chosen)))
+        late.any(|r| r.replica != *chosen && room.is_late_with_more(&r.replica, chosen))
     }
 }
 

@@ -7,7 +7,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::attach::{AttachRow, Attachment};
 use super::line::Position;
 use super::room::Room;
-use super::server::Shown;
+use super::server::{Shown, Standing, same_id};
 use crate::replicated::{Plan, Step};
 use crate::time::MonoTime;
 
@@ -103,7 +103,38 @@ impl<'a> Room<'a> {
         is_master && self.attach(y) == (Attachment::Ask, AttachRow::DataOfItsOwn)
     }
 
-    /// Whether the log remembers that. A master that a failover replaced is recorded in the same way, but what its successor has goes
+    /// Whether a replica has a copy of what a master by hand wrote, which the group's master never followed. That one may be gone
+    /// before anybody has decided about it.
+    pub(super) fn has_copied_one_by_hand(&self, y: &HostPort) -> bool {
+        let (server, master) = (self.server(y), self.server(&self.group.address));
+        let Some(shown) = server.shown.filter(|s| s.role == ReportedRole::Replica) else {
+            return false;
+        };
+        let is_adopted = || {
+            let reach = master.position().and_then(|own| self.line.reach(own, &shown.id));
+            same_id(server, master) || reach.is_some()
+        };
+        // The log may not know yet.
+        let is_seen = || {
+            let is_it = |x: &HostPort| same_id(server, self.server(x)) && self.is_master_by_hand(x);
+            self.others(y).filter(|x| **x != self.group.address).any(is_it)
+        };
+        !is_adopted() && (self.line.is_by_hand(&shown.id) || is_seen() || self.went_on_unseen(y))
+    }
+
+    /// ... and still receives from it.
+    pub(super) fn is_copying_one_by_hand(&self, y: &HostPort) -> bool {
+        self.shown(y).is_some_and(|shown| shown.is_linked) && self.has_copied_one_by_hand(y)
+    }
+
+    /// Whether it came back from a snapshot of a master that nobody saw ([`super::later`]).
+    pub(super) fn went_on_unseen(&self, y: &HostPort) -> bool {
+        let is_unrecorded = |place| !self.group.lineage.line.knows(place);
+        matches!(&self.server(y).standing, Standing::Sound(place) if is_unrecorded(&place.id))
+            && !self.is_traced(y)
+    }
+
+    /// Whether the log remembers it as one. A master that a failover replaced is recorded in the same way, but what its successor has goes
     /// back to the id that it had.
     pub(super) fn was_by_hand(&self, y: &HostPort) -> bool {
         let Some(record) = self.record(y).filter(|r| !r.in_sync && r.was_master) else {

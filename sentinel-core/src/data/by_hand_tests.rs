@@ -102,3 +102,32 @@ fn what_was_written_to_a_master_by_hand_is_kept_when_it_starts_again_as_a_replic
     by_hand_recorded(&mut scene);
     assert_eq!(scene.attach(6381), (Attachment::Ask, AttachRow::DataOfItsOwn));
 }
+
+/// 6381 is a master by hand with writes, and somebody told 6380 to follow it.
+fn copy_of_one_by_hand(offset: u64, link: &str) -> Scene {
+    let mut scene = scene();
+    by_hand_recorded(&mut scene);
+    let lineage = std::sync::Arc::make_mut(&mut scene.group.lineage);
+    lineage.line.enter(Branch::by_hand("hhhh"));
+    let copy = place(offset, 100).replace("aaaa", "hhhh");
+    scene.put(facts(
+        6380,
+        Some(6381),
+        &format!("{copy}\nmaster_link_status:{link}"),
+    ));
+    scene
+}
+
+#[test]
+fn the_copy_of_a_master_by_hand_is_kept_when_that_one_is_gone() {
+    let mut scene = copy_of_one_by_hand(1_200, "down");
+    scene.lose(6381, 1_500);
+    assert_eq!(scene.attach(6380), (Attachment::Ask, AttachRow::DataOfItsOwn));
+}
+
+#[test]
+fn who_is_catching_up_with_a_master_by_hand_is_left_alone() {
+    let attach = |link| copy_of_one_by_hand(900, link).attach(6380).0;
+    assert_eq!(attach("up"), Attachment::Ask);
+    assert_eq!(attach("down"), Attachment::Do, "it got nothing of it");
+}

@@ -15,6 +15,9 @@ use smol_str::SmolStr;
 /// Before an id, in the place of one: nobody writes it any more, and who did has lost the end of it.
 const END_OF: &str = "end-of-";
 
+/// Before an id, in the place of one: a master that somebody made by hand wrote it.
+const BY_HAND: &str = "by-hand-";
+
 /// Ids kept per group; one comes with each promotion and each restart of a master.
 const MAX_IDS: usize = 64;
 
@@ -91,6 +94,14 @@ impl Branch {
             }),
         }
     }
+
+    /// A master that somebody made by hand wrote this id: no failover counts what is lost of it, whoever has it.
+    pub(crate) fn by_hand(id: &str) -> Self {
+        Self {
+            id: format!("{BY_HAND}{id}").into(),
+            fork: None,
+        }
+    }
 }
 
 impl Fork {
@@ -122,6 +133,22 @@ impl Line {
         self.branches.iter().rev().any(|branch| branch.id == id)
     }
 
+    /// Whether the line has [`Branch::by_hand`] for this id.
+    pub(super) fn is_by_hand(&self, id: &str) -> bool {
+        self.is_marked(BY_HAND, id)
+    }
+
+    /// Whether the line has [`Branch::end_of`] for this id.
+    pub(super) fn has_ended(&self, id: &str) -> bool {
+        self.is_marked(END_OF, id)
+    }
+
+    fn is_marked(&self, mark: &str, id: &str) -> bool {
+        self.branches
+            .iter()
+            .any(|branch| branch.id.strip_prefix(mark) == Some(id))
+    }
+
     /// Whether a server showed where this id forked off another one.
     pub(crate) fn has_seen_fork(&self, id: &str) -> bool {
         let branch = self.branches.iter().rev().find(|branch| branch.id == id);
@@ -139,7 +166,7 @@ impl Line {
     /// All ids, the newest last.
     pub fn ids(&self) -> impl DoubleEndedIterator<Item = &SmolStr> {
         let ids = self.branches.iter().map(|branch| &branch.id);
-        ids.filter(|id| !id.starts_with(END_OF))
+        ids.filter(|id| !id.starts_with(END_OF) && !id.starts_with(BY_HAND))
     }
 
     /// Where ids forked off older ones.

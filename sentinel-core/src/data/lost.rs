@@ -27,6 +27,19 @@ impl Room<'_> {
             had.is_some_and(|had| self.has_lost(master, &had))
         }) || self.is_of_before(master, other)
             || self.is_of_between(master, y)
+            || self.is_of_ended(master, other)
+    }
+
+    /// Whether it holds keys of a master that was started again without any of that id. Offsets need not tell: those of a master
+    /// without a backlog stand still.
+    fn is_of_ended(&self, master: &Server<'_>, other: &Server<'_>) -> bool {
+        let (Standing::Sound(own), Standing::Sound(place)) = (&master.standing, &other.standing) else {
+            return false;
+        };
+        other.holds_keys()
+            && self.line.has_ended(&place.id)
+            && self.line.reach(own, &place.id).is_none()
+            && master.shown.is_some_and(|shown| !shown.has_aof)
     }
 
     /// Whether it is the one that keeps what it holds: of several that have it, always the same.

@@ -233,9 +233,17 @@ impl Room<'_> {
         let hides_more = || {
             self.has_more_keys_than(x, other)
                 || self.has_more_of_before(x, other)
+                || self.went_further(x, other)
                 || was_in_sync() && !self.has_last_of_master(other) && self.hides_more(x, other)
         };
         self.contains(x, other) || self.server(x).holds_keys() && (hides_more() || has_more())
+    }
+
+    /// Whether a server went on where nobody saw it, and got further than another one: offsets go on over a promotion.
+    fn went_further(&self, x: &HostPort, other: &HostPort) -> bool {
+        let places = self.server(x).position().zip(self.server(other).position());
+        places.is_some_and(|(own, place)| own.offset > place.offset.saturating_add(self.window()))
+            && self.went_on_unseen(x)
     }
 
     /// Whether two servers have nothing in common, for the group began anew in between, and this one has more keys.

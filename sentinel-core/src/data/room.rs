@@ -326,10 +326,10 @@ impl<'a> Room<'a> {
         let is_kept = || is_alone || self.is_deposed(y) || self.keeps_it(m, y);
         let has_lost = is_kept() && self.holds_what_was_lost(m, y);
         let is_settled = self.instances.get(y).is_some_and(|f| self.is_up_to_date(f));
-        let relation = if is_settled {
-            self.relation(m, y)
-        } else {
-            Relation::Unread
+        let relation = match is_settled.then(|| self.relation(m, y)) {
+            // It has more by the time that an order arrives.
+            Some(Relation::Contains) if self.is_copying_one_by_hand(y) => Relation::Ahead { bytes: None },
+            relation => relation.unwrap_or(Relation::Unread),
         };
         attach(AttachCase {
             is_named: false,
@@ -431,7 +431,7 @@ impl<'a> Room<'a> {
             !r.run_id.is_empty() && r.run_id != shown.run_id && !was_written && !shown.was_made_master()
         });
         let was_told = shown.role == ReportedRole::Replica || restarted || self.was_ordered(y);
-        was_told && !self.was_by_hand(y) && !self.was_turned(y)
+        was_told && !self.was_by_hand(y) && !self.was_turned(y) && !self.has_copied_one_by_hand(y)
             || server.standing == Standing::Blank(Blankness::Reborn)
     }
 }

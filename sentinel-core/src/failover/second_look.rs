@@ -89,17 +89,21 @@ impl GroupsCore {
         let Some(soft) = self.groups.get(scene.name) else {
             return true;
         };
-        let best = selection.chosen;
         let room = scene.room(soft);
         // Who is late, and told a moment ago that it holds more, is still the best.
         let is_away =
             |other: &HostPort| refused.is_some_and(is_unheard) && !room.is_late_with_more(replica, other);
         let is_better = |other: &HostPort| is_away(other) || room.lack(replica, other) != Some(0);
-        if best.is_none_or(|best| best == *replica || !is_better(&best)) {
-            return false;
+        let best = selection.chosen.as_ref();
+        if best.is_some_and(|best| best != replica && is_better(best)) {
+            self.choose(scene, plan, Some(replica), effects);
+            return true;
         }
-        self.choose(scene, plan, Some(replica), effects);
-        true
+        let is_early = selection.is_early_for(replica, &room);
+        if let Some(soft) = self.groups.get_mut(scene.name).filter(|_| is_early) {
+            wake_at(soft, scene.now.plus(ASK_AGAIN_MS));
+        }
+        is_early
     }
 }
 

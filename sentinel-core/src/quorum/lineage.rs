@@ -154,11 +154,10 @@ fn news(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Optio
     let mut branches = branches(group, master, recorded, || has_stranger(group, soft, now, wall));
     branches.extend(lost_end(master, &lineage.line, recorded));
     let by_hand = masters_by_hand(group, soft, now, wall);
-    branches.extend(
-        by_hand
-            .iter()
-            .filter_map(|(_, shown)| shown.branch(&lineage.line)),
-    );
+    for (_, shown) in &by_hand {
+        let mark = Some(Branch::by_hand(&shown.id)).filter(|mark| !lineage.line.knows(&mark.id));
+        branches.extend(shown.branch(&lineage.line).into_iter().chain(mark));
+    }
     let is_refresh_due = recorded.is_some_and(|record| {
         let age_ms = wall.0.saturating_sub(record.seen.0);
         age_ms >= REFRESH_MS && was_written(master, record, age_ms)

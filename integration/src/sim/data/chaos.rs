@@ -163,7 +163,9 @@ impl World {
             Fault::Flush => self.flush(),
             Fault::Priority { at, priority } => {
                 let server = self.resolve(at);
-                self.servers.list[server].settings.priority = priority;
+                if std::mem::replace(&mut self.servers.list[server].settings.priority, priority) == 0 {
+                    self.invariants.reach.allowed.insert(server, self.now);
+                }
             }
             Fault::Failover { node, coordinated } => self.failover_by_hand(node, coordinated),
             _ => {}

@@ -125,7 +125,7 @@ const ROWS: [Row; 30] = [
     ),
     ("pause-trusted", M::PauseTrusted, &[K::PlannedLoss], seed(159)),
     ("classic", M::Classic, &[K::BestData], seed(33)),
-    ("no-hold", M::NoHold, &[K::Left], seed(213)),
+    ("no-hold", M::NoHold, &[K::Left], seed(12)),
     ("no-witness", M::NoWitness, &[K::Healthy], seed(55)),
     (
         "no-look",

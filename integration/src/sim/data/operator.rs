@@ -31,7 +31,11 @@ impl World {
         };
         self.coverage.note("an operator decided");
         self.say(|| format!("-- the operator decides about R{server}, {row:?}"));
-        if self.schedule.profile == Profile::Ordinary {
+        // The loss of all servers is no ordinary day for the one that was not waited for.
+        let is_expected = left
+            .iter()
+            .any(|(server, _)| self.invariants.unawaited.had_no_more(*server));
+        if self.schedule.profile == Profile::Ordinary && !is_expected {
             let what = format!("R{server} needs an operator after an ordinary day: {row:?}");
             self.invariants.fail(super::invariants::Kind::Left, what);
         }

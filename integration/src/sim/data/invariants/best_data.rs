@@ -30,6 +30,9 @@ const EQUAL_KEYS: u64 = 8;
 /// Who has been in reach for longer is known.
 const KNOWN_MS: u64 = 1_000;
 
+/// A choice rests on an INFO of at most this age: replicas of a master that is down are asked ten times a second.
+const FRESH_MS: u64 = 100;
+
 /// Since when each node has been able to learn what each server holds.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
@@ -39,6 +42,10 @@ pub(crate) struct Reach {
     chained: BTreeSet<(u64, u64)>,
     /// The id that each process was last seen to write.
     written: BTreeMap<u64, u64>,
+    /// When the priority of a server was last raised from 0.
+    pub(crate) allowed: BTreeMap<usize, u64>,
+    /// When the choice of the open plan was committed.
+    pub(super) chosen_at: u64,
 }
 
 impl Reach {
@@ -85,6 +92,17 @@ impl World {
             .answering(node, server)
             .filter(|_| self.nodes[node].runs(now));
         process.is_some_and(|p| !p.is_busy(now) && !p.is_loading(now))
+    }
+
+    /// An entry was committed just now.
+    pub(super) fn note_choice(&mut self) {
+        let chosen = |back: usize| {
+            let group = self.log.states[self.log.len() - back].groups.get(&self.master)?;
+            group.plan.as_deref()?.phase.replica()
+        };
+        if chosen(0) != chosen(1) {
+            self.invariants.reach.chosen_at = self.now;
+        }
     }
 
     /// Ten times a second.
@@ -191,7 +209,8 @@ impl World {
             let is_copied = |p: &Process| p.is_master() && p.id == process.id;
             server == other || self.servers.process(server).is_some_and(is_copied)
         };
-        let is_deposed = deposed.any(|d| d.is_astray && is_it(d.server));
+        let is_deposed = deposed.any(|d| d.is_astray && is_it(d.server))
+            || process.is_master() && self.followed_unrecorded(other);
         // It did not do what it was told in this failover.
         let group = self.log.last().groups.get(&self.master);
         let plan = group.and_then(|group| group.plan.as_deref());
@@ -207,7 +226,15 @@ impl World {
             && !has_failed
             && !is_strange
             && of.settings.priority > 0
+            && !self.was_just_allowed(other)
             && is_heeded
+    }
+
+    /// Whether its priority was 0 until a moment before the choice: the INFO that the choice rests on is older.
+    fn was_just_allowed(&self, server: usize) -> bool {
+        let reach = &self.invariants.reach;
+        let allowed = reach.allowed.get(&server);
+        allowed.is_some_and(|at| (*at..*at + FRESH_MS).contains(&reach.chosen_at))
     }
 
     /// Whether it follows a master that came back from an append-only file, and that the log does not know yet.

@@ -20,6 +20,11 @@ use super::{Kind, Order};
 /// What came this short before an order nobody could see.
 const UNSEEN_MS: u64 = 10;
 
+/// A sentinel connects again within this time.
+const REDIALLED_MS: u64 = 100;
+/// An append-only file is synced this often.
+const UNSYNCED_MS: u64 = 1_000;
+
 /// A master that a committed plan replaced.
 #[derive(Debug, Clone)]
 pub(crate) struct Deposed {
@@ -54,6 +59,10 @@ pub(crate) struct Destruction {
     turned_unseen: Vec<u64>,
     /// ... and that have lost every trace of whom they had followed by the time of an order.
     untraceable: Vec<u64>,
+    /// ... or in the moment after they started with nothing.
+    turned_at_start: Vec<u64>,
+    /// Servers, and processes of them that ended while the log still had them as replaced masters.
+    ended_unrecorded: Vec<(usize, u64)>,
     /// Strangers that copied something: what they have from then on is not theirs alone.
     copied: Vec<usize>,
     /// Replicas that a master wiped which came back, and what they had: their own replicas lose that next.
@@ -183,6 +192,14 @@ impl World {
             deposed.died_with.push(last);
         }
         let of = &self.servers.list[server];
+        let group = self.log.last().groups.get(&self.master);
+        let record = group.and_then(|group| group.lineage.servers.get(&of.address));
+        if record.is_some_and(|record| record.was_master && !record.in_sync) {
+            self.invariants
+                .destruction
+                .ended_unrecorded
+                .push((server, of.last_run));
+        }
         // Nor is anything recorded of a group whose master is down.
         let master = self.committed_master();
         let nobody = self.log.leader.is_none() || self.servers.process(master).is_none();
@@ -430,6 +447,10 @@ impl World {
         if self.log.leader.is_none() {
             self.invariants.destruction.turned_unseen.extend(run);
         }
+        let is_new = |p: &Process| p.keys_loaded == 0 && self.now - p.started < REDIALLED_MS;
+        if self.servers.process(server).is_some_and(is_new) {
+            self.invariants.destruction.turned_at_start.extend(run);
+        }
     }
 
     /// It was told to follow: what it shows of its past is known from here on. Who stood alone for longer than its backlog lives has
@@ -453,6 +474,36 @@ impl World {
         is_aof && self.servers.process(server).is_some_and(has_it)
     }
 
+    /// Whether a master lacks nothing of some data but the last second before one of its ends, which it had not synced.
+    fn is_last_second_of(&self, end: Point, data: Point, master: usize) -> bool {
+        let history = &self.servers.history;
+        let synced = history.as_of(data, history.step(end).at.saturating_sub(UNSYNCED_MS));
+        self.has_all_writes(end, data) && self.has_all_writes(self.data_of(master), synced)
+    }
+
+    /// Whether a master that a failover replaced is back as a master, from an append-only file, and the log never learnt that it had
+    /// followed in between. It is that old master for all that anybody can see.
+    pub(super) fn followed_unrecorded(&self, server: usize) -> bool {
+        let of = &self.servers.list[server];
+        let mut deposed = self.invariants.destruction.deposed.iter();
+        of.settings.persistence == Persistence::Aof
+            && !of.was_master
+            && self
+                .invariants
+                .destruction
+                .ended_unrecorded
+                .contains(&(server, of.last_run))
+            && deposed.any(|d| d.server == server)
+    }
+
+    /// Whether it loaded nothing, and was made a master before any sentinel could ask it.
+    fn was_turned_at_its_start(&self, server: usize) -> bool {
+        let turned = &self.invariants.destruction.turned_at_start;
+        self.servers
+            .process(server)
+            .is_some_and(|p| turned.contains(&p.run))
+    }
+
     /// Why no sentinel could know of these writes.
     fn what_hid_it(&self, server: usize, master: usize, old: Point) -> Option<&'static str> {
         let unseen = &self.invariants.destruction.unseen;
@@ -467,6 +518,17 @@ impl World {
         let mut ends = self.servers.list[master].ends.iter();
         if of.settings.persistence == Persistence::Aof && ends.any(|end| self.has_all_writes(*end, old)) {
             return Some("writes that the master had lost itself, hidden by a file");
+        }
+        let appends = self.servers.list[master].settings.persistence == Persistence::Aof;
+        let mut ends = self.servers.list[master].ends.iter();
+        if appends && of.settings.priority == 0 && ends.any(|end| self.is_last_second_of(*end, old, master)) {
+            return Some("the last second that an append-only file lacks discarded");
+        }
+        if self.followed_unrecorded(server) {
+            return Some("writes of a later process of a deposed master discarded");
+        }
+        if self.was_turned_at_its_start(server) {
+            return Some("a master by hand taken for a cache that came back empty");
         }
         self.is_copied_from_a_stranger(old)
             .then_some("a copy of a stranger's data discarded")

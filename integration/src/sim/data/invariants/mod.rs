@@ -111,8 +111,8 @@ pub(crate) struct Invariants {
     events: events::Events,
     destruction: destruction::Destruction,
     masterless: masterless::Masterless,
-    reach: best_data::Reach,
-    unawaited: unawaited::Unawaited,
+    pub(crate) reach: best_data::Reach,
+    pub(crate) unawaited: unawaited::Unawaited,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
     revocable: BTreeSet<u64>,
     /// What was last counted as the loss of a failover, in bytes: the receipt of an order is on its way to the log.
@@ -234,6 +234,7 @@ impl World {
         let result = self.invariants.addresses.committed(self.log.last());
         self.invariants.check(Kind::Addresses, result);
         self.note_switch();
+        self.note_choice();
         self.judge_opening();
     }
 

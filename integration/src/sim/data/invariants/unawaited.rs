@@ -9,12 +9,23 @@ use super::super::world::World;
 
 /// Servers that were down at such a promotion, and what they would come back with.
 #[derive(Debug, Default)]
-pub(crate) struct Unawaited(Vec<(usize, Point)>);
+pub(crate) struct Unawaited {
+    with_more: Vec<(usize, Point)>,
+    /// Old masters that came back with no more than who was promoted. No sentinel can know that of an append-only file, or of a master that
+    /// was written to since: an operator is asked, and to wait would have saved nothing.
+    with_less: Vec<usize>,
+}
 
 impl Unawaited {
     /// It has followed somebody since.
     pub(super) fn forget(&mut self, server: usize) {
-        self.0.retain(|(away, _)| *away != server);
+        self.with_more.retain(|(away, _)| *away != server);
+        self.with_less.retain(|away| *away != server);
+    }
+
+    /// Whether a replica was promoted from its disk without a look at this server, and was right.
+    pub(crate) fn had_no_more(&self, server: usize) -> bool {
+        self.with_less.contains(&server)
     }
 }
 
@@ -49,12 +60,20 @@ impl World {
             .map(|server| (server, self.data_of(server)))
             .filter(has_more)
             .collect();
-        self.invariants.unawaited.0.extend(away);
+        let (old, history) = (self.committed_master(), &self.servers.history);
+        let came_back_with = match self.servers.process(old) {
+            Some(back) => history.as_of(back.data, back.started),
+            None => self.data_of(old),
+        };
+        let has_less = history.excess(came_back_with, process.data).0 == 0;
+        let unawaited = &mut self.invariants.unawaited;
+        unawaited.with_more.extend(away);
+        unawaited.with_less.extend(has_less.then_some(old));
     }
 
     /// Whether a server has all that it had on its disk then.
     pub(super) fn was_not_awaited(&self, server: usize, data: Point) -> bool {
-        let mut away = self.invariants.unawaited.0.iter();
+        let mut away = self.invariants.unawaited.with_more.iter();
         away.any(|(away, had)| *away == server && self.servers.history.excess(*had, data).0 == 0)
     }
 }
