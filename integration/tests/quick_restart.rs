@@ -126,7 +126,11 @@ fn restart(cluster: &mut Cluster, is_empty: bool, written: &mut i64) -> Result<b
         }
         Ok(())
     })?;
-    holds_for("it stays like this", Duration::from_millis(500), || Ok(()))?;
-    let master = cluster.master_port()?;
-    Ok(keys(cluster, master)? == all)
+    let held = keys(cluster, cluster.master_port()?)?;
+    holds_for("the master keeps what it has", Duration::from_millis(500), || {
+        let now = keys(cluster, cluster.master_port()?)?;
+        ensure!(now >= held, "{now} keys, were {held}");
+        Ok(())
+    })?;
+    Ok(keys(cluster, cluster.master_port()?)? == all)
 }
