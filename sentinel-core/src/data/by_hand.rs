@@ -5,7 +5,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::attach::{AttachRow, Attachment};
-use super::line::Position;
+use super::line::{Branch, Position};
 use super::room::Room;
 use super::server::{Shown, Standing, same_id};
 use crate::replicated::{Plan, Step};
@@ -122,9 +122,24 @@ impl<'a> Room<'a> {
         !is_adopted() && (self.line.is_by_hand(&shown.id) || is_seen() || self.went_on_unseen(y))
     }
 
-    /// ... and still receives from it.
+    /// ... and still receives from it, and no operator has given that up.
     pub(super) fn is_copying_one_by_hand(&self, y: &HostPort) -> bool {
-        self.shown(y).is_some_and(|shown| shown.is_linked) && self.has_copied_one_by_hand(y)
+        let is_linked = self.shown(y).is_some_and(|shown| shown.is_linked);
+        is_linked && !self.is_given_up(y) && self.has_copied_one_by_hand(y)
+    }
+
+    /// Marks for the ids of replicas that were masters by hand when they were last seen, all but the one that is `promoted`. Little is
+    /// recorded while the master is in doubt, and such a one may be gone before the group is calm again.
+    pub(crate) fn marks_by_hand(&self, promoted: &HostPort) -> Vec<Branch> {
+        let mark = |y: &HostPort| {
+            let shown = self.instances.get(y)?.shown.as_ref()?;
+            let record = self
+                .record(y)
+                .filter(|r| !r.was_master && r.run_id == shown.run_id);
+            let is_turned = record.is_some() && shown.role == ReportedRole::Master && !self.was_ordered(y);
+            (is_turned && !shown.id.is_empty()).then(|| Branch::by_hand(&shown.id))
+        };
+        self.others(promoted).filter_map(mark).collect()
     }
 
     /// Whether it came back from a snapshot of a master that nobody saw ([`super::later`]).

@@ -131,3 +131,20 @@ fn who_is_catching_up_with_a_master_by_hand_is_left_alone() {
     assert_eq!(attach("up"), Attachment::Ask);
     assert_eq!(attach("down"), Attachment::Do, "it got nothing of it");
 }
+
+#[test]
+fn who_copies_a_master_by_hand_follows_once_an_operator_has_given_that_up() {
+    let mut scene = copy_of_one_by_hand(1_200, "up");
+    accept_loss(&mut scene, &[(6380, "hhhh"), (6381, "hhhh")]);
+    assert_eq!(scene.attach(6380), (Attachment::Do, AttachRow::Contained));
+}
+
+#[test]
+fn a_master_by_hand_that_is_gone_is_marked_unless_it_is_promoted() {
+    let mut scene = scene();
+    scene.put(facts(6380, None, &by_hand(5_000, 9)));
+    scene.lose(6380, 1_500);
+    let marks = |promoted| scene.room(0).marks_by_hand(&at(promoted));
+    assert_eq!(marks(6381), [Branch::by_hand("nnnn")]);
+    assert_eq!(marks(6380), []);
+}

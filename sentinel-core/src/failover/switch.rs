@@ -119,6 +119,9 @@ fn switch_to(
     if let Some(branch) = shown.branch(&line) {
         line.enter(branch);
     }
+    for mark in scene.room(soft).marks_by_hand(replica) {
+        line.enter(mark);
+    }
     Conclusion::SwitchTo {
         address,
         steps,

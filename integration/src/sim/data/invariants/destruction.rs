@@ -233,9 +233,19 @@ impl World {
         self.servers.history.excess(part, whole).0 == 0
     }
 
-    /// Who follows the committed master again is a deposed one no longer.
+    /// Who follows the committed master again is a deposed one no longer. A stranger that does so without a copy had nothing that the
+    /// master lacks: an operator named its replica, and both are the group's from then on.
     pub(crate) fn reattached(&mut self) {
         let master = self.committed_master();
+        for server in 0..self.servers.list.len() {
+            let follows = |p: &Process| p.is_linked() && p.upstream.is_some_and(|u| u.master == master);
+            let is_strange = self.servers.list[server].is_foreign()
+                && !self.invariants.destruction.copied.contains(&server);
+            if is_strange && self.servers.process(server).is_some_and(follows) {
+                self.stranger_goes(server);
+                self.invariants.destruction.copied.push(server);
+            }
+        }
         for deposed in &mut self.invariants.destruction.deposed {
             let follows = self.servers.list[deposed.server]
                 .process
