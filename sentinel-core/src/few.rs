@@ -5,6 +5,12 @@ use std::collections::BTreeMap;
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// Among a few, comparing costs less than ordering.
+pub(crate) fn find<'a, K: PartialEq, V>(map: &'a LiteMap<K, V>, key: &K) -> Option<&'a V> {
+    map.iter()
+        .find_map(|(other, value)| (other == key).then_some(value))
+}
+
 pub(crate) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
     map: &LiteMap<K, V>,
     to: S,

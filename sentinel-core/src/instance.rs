@@ -295,7 +295,7 @@ impl Instances {
     /// `None` = no monitor has told of it.
     #[must_use]
     pub fn get(&self, address: &HostPort) -> Option<&InstanceFacts> {
-        self.0.get(address).map(Arc::as_ref)
+        crate::few::find(&self.0, address).map(Arc::as_ref)
     }
 
     /// A copy of the holder's own from then on.

@@ -232,7 +232,7 @@ impl Group {
     /// Whether the master or a replica has this address.
     #[must_use]
     pub fn has_server(&self, address: &HostPort) -> bool {
-        self.address == *address || self.replicas.contains_key(address)
+        self.servers().any(|server| server == address)
     }
 
     /// Whether only more was learned of the group since `earlier`: who never hears of that misses no step.

@@ -244,7 +244,7 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(number: usize, settings: Settings) -> Self {
         Self {
-            address: HostPort::new(format!("10.2.0.{}", number + 1), 6379),
+            address: HostPort::new(format!("10.2.0.{}", number + 1), 6379 + number as u16),
             settings,
             disk: Disk {
                 snapshot: None,
@@ -331,7 +331,8 @@ pub(crate) struct Surroundings<'a> {
 
 /// An id as it is shown.
 pub(crate) fn shown(id: u64) -> String {
-    format!("{id:040x}")
+    // Padding by `format!` takes a call for each zero.
+    format!("000000000000000000000000{id:016x}")
 }
 
 impl Server {
