@@ -137,15 +137,35 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
         if arguments.stale && noticed_where_known(mutant).is_some() {
             continue;
         }
-        match first_noticed(arguments.from..arguments.from + limit, mutant, kinds) {
-            Some(failure) => println!("{name:22} {:6}  {}", failure.seed, failure.what),
-            None => {
-                println!("{name:22}   none in {limit}");
-                all = false;
-            }
-        }
+        let Some(first) = first_noticed(arguments.from..arguments.from + limit, mutant, kinds) else {
+            println!("{name:22}   none in {limit}");
+            all = false;
+            continue;
+        };
+        let median = median_search(arguments.from, first.seed, limit, mutant, kinds);
+        let median = median.map_or(format!("over {limit}"), |seeds| seeds.to_string());
+        println!("{name:22} {:6}  median {median:9}  {}", first.seed, first.what);
     }
     all
+}
+
+/// How many seeds it takes to notice it: the median of five searches, each from where the last one ended. `None` = more than `limit`.
+fn median_search(
+    from: u64,
+    first: u64,
+    limit: u64,
+    mutant: DataMutant,
+    kinds: &[InvariantKind],
+) -> Option<u64> {
+    let (mut took, mut next) = (vec![first + 1 - from], first + 1);
+    for _ in 1..5 {
+        let found = first_noticed(next..next + limit, mutant, kinds);
+        let seeds = found.map(|failure| failure.seed + 1 - next);
+        took.extend(seeds);
+        next += seeds.unwrap_or(limit);
+    }
+    took.sort_unstable();
+    took.get(2).copied()
 }
 
 /// Each where it was noticed before.
