@@ -189,8 +189,10 @@ impl Servers {
         if let Some(error) = self.error_to(server, Asked::ScriptKill) {
             return refused(error);
         }
+        let now = self.now;
         if let Some(process) = self.process_mut(server) {
-            process.busy_until = 0;
+            // When it ended still counts.
+            process.busy_until = now;
         }
         answer(NOTHING)
     }

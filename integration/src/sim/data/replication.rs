@@ -375,6 +375,24 @@ impl Servers {
         });
     }
 
+    /// The order that a server has just obeyed left at that time: a master that was started since is not the one that it meant.
+    pub(crate) fn ordered_at(&mut self, server: usize, order: u64, at: u64) {
+        let upstream = self
+            .process(server)
+            .and_then(|p| p.upstream)
+            .filter(|u| u.by == By::Order(order));
+        let is_later = upstream
+            .and_then(|u| self.process(u.master))
+            .is_some_and(|p| p.started > at);
+        if let Some(upstream) = self
+            .process_mut(server)
+            .and_then(|p| p.upstream.as_mut())
+            .filter(|_| is_later)
+        {
+            upstream.master_run = 0;
+        }
+    }
+
     /// `CONFIG REWRITE`.
     pub(crate) fn rewrite_config(&mut self, server: usize) {
         let follows = self.process(server).and_then(|p| p.upstream).map(|u| u.master);

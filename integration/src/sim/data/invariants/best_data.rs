@@ -148,7 +148,7 @@ impl World {
         groups.get(&self.master).map(Box::as_ref)
     }
 
-    fn facts(&self, node: usize, server: usize) -> Option<&InstanceFacts> {
+    pub(super) fn facts(&self, node: usize, server: usize) -> Option<&InstanceFacts> {
         let address = &self.servers.list[server].address;
         self.soft(node)?.instances.get(address)
     }
@@ -227,7 +227,15 @@ impl World {
             && !is_strange
             && of.settings.priority > 0
             && !self.was_just_allowed(other)
+            && !self.hides_its_priority(node, other, process)
             && is_heeded
+    }
+
+    /// Whether its priority was 0 when it was last a replica: the INFO of a master has none.
+    fn hides_its_priority(&self, node: usize, server: usize, process: &Process) -> bool {
+        process.is_master()
+            && self.invariants.reach.allowed.contains_key(&server)
+            && self.facts(node, server).is_some_and(|facts| facts.priority == 0)
     }
 
     /// Whether its priority was 0 until a moment before the choice: the INFO that the choice rests on is older.
@@ -249,7 +257,7 @@ impl World {
     fn holds_more(&self, node: usize, promoted: usize, other: usize) -> Option<u64> {
         let chosen = self.servers.process(promoted)?.data;
         let process = self.answering(node, other)?;
-        if !self.was_candidate(node, other, process) {
+        if !self.was_candidate(node, other, process) || self.is_earlier_loss(process.data, chosen) {
             return None;
         }
         let history = &self.servers.history;

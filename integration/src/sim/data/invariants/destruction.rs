@@ -9,6 +9,8 @@
 //!
 //! Source: docs/DATA.md, "What is promised".
 
+use std::collections::BTreeMap;
+
 use sentinel_core::replicated::PlanCause;
 
 use super::super::history::Point;
@@ -22,6 +24,8 @@ const UNSEEN_MS: u64 = 10;
 
 /// A sentinel connects again within this time.
 const REDIALLED_MS: u64 = 100;
+/// A replica is asked this often what it is.
+const ROLE_EVERY_MS: u64 = 1_000;
 /// An append-only file is synced this often.
 const UNSYNCED_MS: u64 = 1_000;
 
@@ -55,6 +59,8 @@ pub(crate) struct Destruction {
     /// What servers with an append-only file ended with while no sentinel acted: nobody saw whom they followed, and the file does not
     /// tell.
     unseen: Vec<Point>,
+    /// When somebody made a process a master by hand.
+    turned_at: BTreeMap<u64, u64>,
     /// Processes that somebody made masters by hand while no sentinel ran.
     turned_unseen: Vec<u64>,
     /// ... and that have lost every trace of whom they had followed by the time of an order.
@@ -205,10 +211,26 @@ impl World {
         let nobody = self.log.leader.is_none() || self.servers.process(master).is_none();
         // A master made by hand shows an id that nobody has recorded.
         let is_hidden = of.settings.persistence == Persistence::Aof || of.was_master;
-        let was_seen = !of.was_master || self.invariants.reach.saw_master(of.last_run);
+        let was_seen = !of.was_master
+            || self.invariants.reach.saw_master(of.last_run) && !self.was_master_between_probes(server);
         if (nobody || !was_seen) && is_hidden && server != master {
             self.invariants.destruction.unseen.push(of.last);
         }
+    }
+
+    /// Whether a process that has just ended was a master by hand for less than the time between two ROLEs, and the raft_leader missed it.
+    fn was_master_between_probes(&self, server: usize) -> bool {
+        let turned_at = self
+            .invariants
+            .destruction
+            .turned_at
+            .get(&self.servers.list[server].last_run);
+        let shown = self
+            .log
+            .leader
+            .and_then(|node| self.facts(node, server)?.shown.as_ref());
+        turned_at.is_some_and(|at| self.now - at < ROLE_EVERY_MS)
+            && shown.is_some_and(|shown| shown.follows.is_some())
     }
 
     /// An operator says that what a server has is the truth.
@@ -268,7 +290,7 @@ impl World {
         }
         self.invariants.reach.forget(news.server);
         // An operator had the group's server copy it: it is the group's from then on.
-        if news.by == By::Hand && self.servers.list[news.master].is_foreign() {
+        if news.by == By::Hand && !news.other_process && self.servers.list[news.master].is_foreign() {
             self.stranger_goes(news.master);
             self.invariants.destruction.copied.push(news.master);
         }
@@ -277,6 +299,9 @@ impl World {
             if deposed.server == news.server && deposed.is_astray {
                 deposed.died_with.push(news.old);
             }
+        }
+        if self.followed_unrecorded(news.server) && !is_strange {
+            self.invariants.destruction.unseen.push(news.old);
         }
         let wiped = &mut self.invariants.destruction.wiped;
         wiped.retain(|(server, _)| *server != news.server);
@@ -388,6 +413,16 @@ impl World {
         given_up.any(|(of, by, what)| *of == server && Some(*by) == run || self.has_all_writes(*what, data))
     }
 
+    /// Whether all that `data` has beyond `chosen` is what an earlier failover lost.
+    pub(super) fn is_earlier_loss(&self, data: Point, chosen: Point) -> bool {
+        let mut deposed = self.invariants.destruction.deposed.iter();
+        deposed.any(|d| {
+            self.has_all_writes(d.data, data)
+                && self.has_all_writes(chosen, d.successor)
+                && !self.has_all_writes(data, chosen)
+        })
+    }
+
     /// Whether another server of the group runs that has all of it.
     fn has_another_copy(&self, server: usize, data: Point) -> bool {
         let has_it = |other: usize| {
@@ -454,6 +489,10 @@ impl World {
     /// Somebody makes it a master.
     pub(crate) fn note_made_master(&mut self, server: usize) {
         let run = self.servers.process(server).map(|process| process.run);
+        self.invariants
+            .destruction
+            .turned_at
+            .extend(run.map(|run| (run, self.now)));
         if self.log.leader.is_none() {
             self.invariants.destruction.turned_unseen.extend(run);
         }
@@ -491,12 +530,13 @@ impl World {
         self.has_all_writes(end, data) && self.has_all_writes(self.data_of(master), synced)
     }
 
-    /// Whether a master that a failover replaced is back as a master, from an append-only file, and the log never learnt that it had
+    /// Whether a master that a failover replaced is back as a master, from an append-only file or empty, and the log never learnt that it had
     /// followed in between. It is that old master for all that anybody can see.
     pub(super) fn followed_unrecorded(&self, server: usize) -> bool {
         let of = &self.servers.list[server];
         let mut deposed = self.invariants.destruction.deposed.iter();
-        of.settings.persistence == Persistence::Aof
+        let is_reborn = of.process.as_ref().is_some_and(|p| p.keys_loaded == 0);
+        (of.settings.persistence == Persistence::Aof || is_reborn)
             && !of.was_master
             && self
                 .invariants

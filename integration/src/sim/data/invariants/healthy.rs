@@ -6,6 +6,7 @@
 //! `replica-witness` is off, nobody asks the replicas.
 
 use sentinel_core::replicated::{Command, PlanCause};
+use sentinel_proto::evidence::EvidenceClass;
 
 use super::super::redis::{Process, shown};
 use super::super::world::World;
@@ -66,7 +67,12 @@ impl World {
                 self.servers.cut[server] == 0 && self.now >= self.whole_since[server] + NOTICED_MS
             };
             let whole = is_whole(*replica) && is_whole(master);
-            let heard = node.is_some_and(|node| self.answering(node, *replica).is_some());
+            // The end of a load is nothing that it received.
+            let has_loaded = |node| {
+                self.facts(node, *replica)
+                    .is_none_or(|f| f.class != EvidenceClass::Loading)
+            };
+            let heard = node.is_some_and(|node| self.answering(node, *replica).is_some() && has_loaded(node));
             let told = since.max(self.silent_since(node, master) + TOLD_IN_MS);
             // One that runs a script says nothing but BUSY.
             let process = self.servers.process(*replica).filter(|p| !p.is_busy(self.now));
@@ -88,7 +94,8 @@ impl World {
             .invariants
             .unhealthy
             .take_if(|(epoch, _)| Some(*epoch) == open);
-        if let Some((_, what)) = unhealthy {
+        let still_runs = self.servers.process(self.committed_master()).is_some();
+        if let Some((_, what)) = unhealthy.filter(|_| still_runs) {
             self.invariants.fail(Kind::Healthy, what);
         }
     }

@@ -18,10 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_core::failover::{Expected, Guard, Operation};
 use sentinel_core::replicated::State;
+use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 
 use super::orders::Came;
-use super::redis::shown;
+
 use super::world::World;
 
 /// Names of the invariants.
@@ -185,12 +186,9 @@ impl World {
         if !changes_state(what) {
             return;
         }
-        let run_id = self.servers.process(server).map(|p| shown(p.run));
         let is_obeyed = |expected: &Expected| {
-            expected
-                .run_id
-                .as_deref()
-                .is_none_or(|id| Some(id) == run_id.as_deref())
+            let info = self.servers.info(server, true).map(InstanceReport::parse);
+            info.is_some_and(|info| expected.judge(&info).is_ok())
         };
         if matches!(what, Operation::Promote { expected, .. } if !expected.is_named && is_obeyed(expected)) {
             self.note_who_is_away(server);
