@@ -146,6 +146,43 @@ fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
 }
 
 #[test]
+fn a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more() {
+    let name = "a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more";
+    scenario(name, parking(30_000), |cluster| {
+        let old = cluster.master_port()?;
+        let best = *cluster.ports_but(old).first().context("no replica")?;
+        write(cluster, old, "group", KEYS)?;
+        wait_for("the log knows who holds keys", PATIENCE, || {
+            let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+            let servers = master["lineage"]["servers"].as_array().context("no servers")?;
+            ensure!(
+                servers.len() == 3 && servers.iter().all(|s| s["keys"] != 0),
+                "{servers:?}"
+            );
+            Ok(())
+        })?;
+        let nodes = cluster.end_sentinels()?;
+        save(cluster, old)?;
+        write(cluster, old, "later", KEYS)?;
+        holds(cluster, best, 2 * KEYS)?;
+        save(cluster, best)?;
+        for port in cluster.ports_but(0) {
+            kill(cluster, port)?;
+        }
+
+        cluster.start_sentinels(&nodes)?;
+        cluster.server_at_mut(old)?.restart()?;
+        wait_for("it is parked", PATIENCE, || {
+            ensure!(cluster.server_at(old)?.role()? == "slave", "it serves");
+            Ok(())
+        })?;
+        cluster.server_at_mut(best)?.restart()?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        holds(cluster, old, 2 * KEYS)
+    });
+}
+
+#[test]
 fn a_replica_that_came_back_first_is_not_wiped_either() {
     let name = "a_replica_that_came_back_first_is_not_wiped_either";
     scenario(name, parking(10_000), |cluster| {

@@ -194,8 +194,11 @@ fn one(
             true => tally.hidden_by_append_only_files += 1,
             false => {
                 tally.wiped_by_the_returning_master += 1;
-                // The log learns once in a while what each server would come back with, not at every write.
                 let was_watched = holder.is_some_and(|holder| starts.were_watched([holder, master]));
+                ensure!(
+                    !was_watched || waits != Waits::Parked,
+                    "parking did not save it: {told}"
+                );
                 tally.of_these_in_sight_of_a_majority += usize::from(was_watched);
             }
         }

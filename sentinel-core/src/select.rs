@@ -80,8 +80,12 @@ impl Selection {
 
     /// The same for a replica that was chosen before.
     pub(crate) fn is_early_for(&self, chosen: &HostPort, room: &Room<'_>) -> bool {
-        use RefusalReason::{Disconnected, StalePing, StaleReport};
-        let is_late = |r: &&Refusal| matches!(r.reason, StaleReport | Disconnected | StalePing);
+        use RefusalReason::{Disconnected, StalePing, StaleReport, Syncing};
+        // One that waits for a copy, and was not read on its new connection, may have its data yet.
+        let is_late = |r: &&Refusal| {
+            matches!(r.reason, StaleReport | Disconnected | StalePing)
+                || r.reason == Syncing && room.server(&r.replica).shown.is_none()
+        };
         let mut late = self.refused.iter().filter(is_late);
         late.any(|r| r.replica != *chosen && room.is_late_with_more(&r.replica, chosen))
     }
@@ -157,8 +161,8 @@ fn release(verdicts: &mut [Verdict], room: &Room<'_>) {
         if *verdict != Err(RefusalReason::Awaiting) {
             continue;
         }
-        if let Some((is_taken, _)) = lesser.next() {
-            *verdict = Ok(*is_taken);
+        if let Some((is_taken, other)) = lesser.next() {
+            *verdict = Ok(*is_taken || room.is_from_elsewhere(address, other));
         }
     }
 }
@@ -181,6 +185,7 @@ fn is_successor(replica: &InstanceFacts, context: &SelectContext<'_>) -> bool {
 
 /// Lower is better.
 type Rank<'a> = (
+    bool,
     bool,
     (u64, u64),
     bool,
@@ -209,6 +214,7 @@ fn rank<'a>(replica: &'a InstanceFacts, candidates: &[&HostPort], context: &Sele
     let by_hand = replica.role() == Some(ReportedRole::Master) && !context.room.is_deposed(&replica.address);
     (
         !is_successor(replica, context),
+        context.room.is_outdone(&replica.address, candidates),
         if is_near { (0, 0) } else { (lacks, lacks_in_all()) },
         !(by_hand && is_near),
         replica.priority,

@@ -5,10 +5,11 @@ use sentinel_proto::types::HostPort;
 
 use super::line::Position;
 use super::record::Record;
-use super::relation::are_pings;
+use super::relation::{FEW_BYTES, are_pings};
 use super::room::{RECORD_AGE_S, Room};
 use super::server::{Blankness, Server, Standing};
 use crate::instance::InstanceFacts;
+use crate::lineage::Kinship;
 use crate::time::MonoTime;
 
 /// Redis tells in whole seconds of its clock since when a link is down: it may be this much less.
@@ -71,6 +72,25 @@ impl<'a> Room<'a> {
         };
         self.missing(but)
             .any(|(address, record)| record.persists && (record.keys > 0 || seen(address, record)))
+    }
+
+    /// Whether a master that may be parked came back from a snapshot, and nobody runs who saw its stream end. That it has the recorded
+    /// positions says little then: they are up to 30 s old, and who is away may have saved later.
+    pub(super) fn may_lack_the_end(&self, m: &HostPort) -> bool {
+        // Parked, a stranger that replicas have copied would pass for one of the group's.
+        let is_ours = |facts: &InstanceFacts| facts.kinship == Kinship::Ours;
+        self.group.options.data_park
+            && self.instances.get(m).is_some_and(is_ours)
+            && self.shown(m).is_some_and(|shown| !shown.has_aof)
+            && self.missing_persists(m)
+            && !self.has_survivor(m)
+    }
+
+    /// Whether a process that was in sync with the master still runs: it shows where the stream ended.
+    pub(super) fn has_survivor(&self, m: &HostPort) -> bool {
+        let was_in_sync = |y: &HostPort| self.record(y).is_some_and(|record| record.in_sync);
+        self.others(m)
+            .any(|y| was_in_sync(y) && self.is_recorded_process(y))
     }
 
     /// For whom a held candidate is held.
@@ -155,7 +175,8 @@ impl<'a> Room<'a> {
         };
         let own = self.record(x).and_then(|r| r.position.as_ref());
         let is_sound = matches!(server.standing, Standing::Sound(_));
-        let has_own = is_sound && own.is_none_or(|own| self.has(server, own));
+        let has_own =
+            is_sound && own.is_none_or(|own| self.has(server, own) || self.copied_since(server, own));
         if !has_own && !self.copied_the_master(server) {
             return false;
         }
@@ -188,6 +209,15 @@ impl<'a> Room<'a> {
         let judged = self.record(&self.group.address).and_then(|r| r.position.as_ref());
         let places = server.position().zip(judged);
         places.is_some_and(|(own, judged)| self.line.reach(own, &judged.id).is_none())
+    }
+
+    /// Whether a server has copied the judged master, which came back from an append-only file after the server was `recorded`. Nobody
+    /// can see that such a file contains a position.
+    fn copied_since(&self, server: &Server<'_>, recorded: &Position) -> bool {
+        let master = self.record(&self.group.address).filter(|master| master.has_aof);
+        let judged = master.and_then(|master| master.position.as_ref());
+        judged.is_some_and(|judged| self.line.reach(recorded, &judged.id).is_none())
+            && !self.missed_a_restart(server)
     }
 
     /// Whether a server shows an id that is not recorded yet, of the recorded process of the master: Redis gives that another one with
@@ -256,9 +286,15 @@ impl<'a> Room<'a> {
     ) -> bool {
         let is_master = *address == self.group.address;
         let facts = self.instances.get(address);
-        let was_seen = facts.is_some_and(|f| f.report.is_some());
+        // What a later process shows, while it loads, says nothing of how far this one got.
+        let is_later = |f: &InstanceFacts| f.shown.as_ref().is_some_and(|s| s.run_id != record.run_id);
+        let was_seen = facts.is_some_and(|f| f.report.is_some() && !is_later(f));
         if is_master && !was_seen && !self.is_only_heir(x, server) {
             // What the log remembers of it is not its last word.
+            return false;
+        }
+        if is_master && self.is_from_disk(x) && facts.is_some_and(was_in_use) && self.missing_persists(x) {
+            // It went on after the last probe, and who comes from a disk has not seen for how long.
             return false;
         }
         let last = facts.and_then(|facts| self.last_place(facts, record));
@@ -313,4 +349,13 @@ impl<'a> Room<'a> {
         let unseen = rate.saturating_mul(unseen_ms).div_ceil(1_000);
         Some(lacks.bytes.saturating_add(unseen).saturating_add(BURST_BYTES))
     }
+}
+
+/// Whether more than PINGs went into its stream when it was last seen.
+fn was_in_use(facts: &InstanceFacts) -> bool {
+    let last = facts.shown.as_ref().zip(facts.report.as_ref());
+    last.is_some_and(|(shown, probed)| {
+        let since = probed.offset.saturating_sub(shown.offset.unwrap_or(0));
+        shown.memory.rate.max(since) > FEW_BYTES
+    })
 }

@@ -38,6 +38,16 @@ impl<'a> Room<'a> {
         is_turned && !self.is_recorded_process(y) && !self.was_ordered(y)
     }
 
+    /// Whether this node saw an earlier process as a master by hand. The log learns nothing while the master is in doubt.
+    pub(super) fn was_turned_before_restart(&self, y: &HostPort) -> bool {
+        let master = self.server(&self.group.address).position();
+        let is_apart = |id: &str| master.is_some_and(|own| self.line.reach(own, id).is_none());
+        let turned = self.shown(y).and_then(|shown| shown.memory.turned());
+        turned.is_some_and(|id| is_apart(id))
+            && !self.is_recorded_process(y)
+            && self.record(y).is_some_and(|record| !record.was_master)
+    }
+
     /// Whether this node saw the process in sync with the present master since a failover last replaced it, or told it to be the master.
     pub(super) fn was_seen_following(&self, y: &HostPort) -> bool {
         let in_sync = self.shown(y).and_then(|shown| shown.memory.in_sync.as_ref());
@@ -80,7 +90,11 @@ impl<'a> Room<'a> {
 
     /// When a failover last replaced it, by the wall clocks of executors.
     fn deposed_at(&self, y: &HostPort) -> Option<WallTime> {
-        let last = |plan: &Plan| plan.timeline.iter().map(|(_, at)| *at).max();
+        // It may follow, and be made a master again, before the plan is closed.
+        let last = |plan: &Plan| {
+            let steps = plan.timeline.iter().filter(|(step, _)| *step != Step::Closed);
+            steps.map(|(_, at)| *at).max()
+        };
         self.depositions(y).filter_map(last).max()
     }
 
@@ -88,8 +102,12 @@ impl<'a> Room<'a> {
     #[must_use]
     pub fn master_by_hand_since(&self, y: &HostPort) -> Option<MonoTime> {
         let shown = self.shown(y).filter(|s| s.role == ReportedRole::Master)?;
-        let record = self.record(y).filter(|r| r.in_sync && r.run_id == shown.run_id)?;
-        let was_replica = !record.was_master && !self.is_classic();
+        let was_replica = !self.is_classic()
+            && match self.record(y) {
+                Some(record) => record.in_sync && record.run_id == shown.run_id && !record.was_master,
+                // It has come a moment ago.
+                None => shown.followed() == Some(&self.group.address) && !self.was_ordered(y),
+            };
         let report = self.instances.get(y)?.report.as_ref().filter(|_| was_replica)?;
         Some(report.role_since)
     }
@@ -165,6 +183,8 @@ impl<'a> Room<'a> {
         // With something of what its successor wrote it followed since it was replaced. Clocks of hosts may be far apart.
         let followed = reaches(place, successor);
         let is_newer = followed || self.deposed_at(y).is_none_or(|at| record.seen > at);
-        *y != self.group.address && !reaches(successor, place) && is_newer
+        // Its own replica may have become the master.
+        let is_marked = place.is_some_and(|place| self.line.is_by_hand(&place.id));
+        *y != self.group.address && (is_marked || !reaches(successor, place)) && is_newer
     }
 }

@@ -1,7 +1,10 @@
 //! What a server was before: its earlier processes, whom it followed, and when its keys were counted.
 
+use std::sync::Arc;
+
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
 
 use super::line::{Branch, Fork, Line, Position};
 use super::relation::{are_pings, hello_bytes};
@@ -18,16 +21,43 @@ const MAX_EARLIER: usize = 4;
 pub(super) struct Past {
     /// Ids of earlier processes, and where they forked off: the log may not know them yet.
     earlier: Vec<Branch>,
-    /// How far it had got when its connection ended while it was in sync. Not once it is in sync again.
-    left_at: Option<Position>,
+    /// How far a replica had got when its connection ended. Not once it is in sync again.
+    left_at: Option<LeftAt>,
+    /// The id of an earlier process that was made a master, and may have been written to until its end. Not once it is in sync again.
+    turned: Option<SmolStr>,
+    /// The id that somebody else's server showed there last.
+    strange: Option<SmolStr>,
+}
+
+/// Where a replica was last seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct LeftAt {
+    pub(super) place: Position,
+    /// It still received, so it got somewhat further.
+    pub(super) was_linked: bool,
 }
 
 impl Memory {
-    pub(super) fn left_at(&self) -> Option<&Position> {
+    pub(super) fn left_at(&self) -> Option<&LeftAt> {
         self.past.as_ref()?.left_at.as_ref()
     }
 
-    pub(super) fn set_left_at(&mut self, place: Option<Position>) {
+    pub(super) fn turned(&self) -> Option<&SmolStr> {
+        self.past.as_ref()?.turned.as_ref()
+    }
+
+    pub(super) fn strange(&self) -> Option<&SmolStr> {
+        self.past.as_ref()?.strange.as_ref()
+    }
+
+    /// It is in sync: what it had before does not matter any more.
+    pub(super) fn forget_data(&mut self) {
+        if let Some(past) = &mut self.past {
+            (past.left_at, past.turned) = (None, None);
+        }
+    }
+
+    fn set_left_at(&mut self, place: Option<LeftAt>) {
         if place.as_ref() != self.left_at() {
             self.past.get_or_insert_default().left_at = place;
         }
@@ -43,6 +73,9 @@ impl Memory {
             ..Self::default()
         };
         memory.keep_id_of(before);
+        if before.role == ReportedRole::Master && before.memory.followed.is_some() {
+            memory.past.get_or_insert_default().turned = Some(before.id.clone());
+        }
         memory
     }
 
@@ -69,9 +102,25 @@ impl Memory {
 impl Shown {
     /// Its connection has ended. `probed`: its offset at the last probe, if it received from its master then.
     pub(crate) fn leave(&mut self, probed: Option<u64>) {
-        let place = self.place().filter(|_| self.is_linked).zip(probed);
+        let has_read = self.role == ReportedRole::Replica && self.replica_offset != Some(1);
+        let is_known = has_read && self.is_linked == probed.is_some();
+        let left_at = |place: Position| LeftAt {
+            place: Position {
+                offset: probed.unwrap_or(place.offset),
+                ..place
+            },
+            was_linked: self.is_linked,
+        };
         self.memory
-            .set_left_at(place.map(|(place, offset)| Position { offset, ..place }));
+            .set_left_at(self.place().filter(|_| is_known).map(left_at));
+    }
+
+    /// Remembers whether its id is a stranger's: replicas that copied it still show that when it is gone.
+    pub(crate) fn note_stranger(shown: &mut Arc<Self>, is_strange: bool) {
+        if is_strange != (shown.memory.strange() == Some(&shown.id)) {
+            let id = is_strange.then(|| shown.id.clone());
+            Arc::make_mut(shown).memory.past.get_or_insert_default().strange = id;
+        }
     }
 
     /// It shows another id than before. A replica does so because it copied somebody: only a master goes on with what it had.
@@ -122,8 +171,14 @@ impl Shown {
 
     /// Whether a replica was in sync between two looks: only a whole copy moves it on, and leaves no former id.
     pub(super) fn has_copied_since(&self, before: &Self) -> bool {
-        let stayed = [self.role, before.role] == [ReportedRole::Replica; 2];
-        stayed && self.replica_offset > Some(1) && self.former.is_none() && self.place() != before.place()
+        before.role == ReportedRole::Replica
+            && match self.role {
+                ReportedRole::Replica => {
+                    self.replica_offset > Some(1) && self.former.is_none() && self.place() != before.place()
+                }
+                // It was made a master at another place than where it was seen.
+                ReportedRole::Master => self.former.is_some() && self.former != before.place(),
+            }
     }
 
     /// The branch of an earlier process at its address, if that is new.
@@ -140,6 +195,14 @@ impl Shown {
         self.keys.filter(|_| !self.memory.has_old_count)
     }
 
+    /// Whether it has neither loaded nor received anything: its keys were written to it after it had started empty.
+    pub(super) fn has_only_its_own(&self) -> bool {
+        self.loaded_keys == Some(0)
+            && self.offset == Some(0)
+            && !self.memory.has_old_count
+            && self.memory.in_sync.is_none()
+    }
+
     /// Whether something came since its keys were counted.
     pub(super) fn has_grown(&self) -> bool {
         self.memory.has_old_count || self.offset > self.all_offset
@@ -151,7 +214,7 @@ impl Shown {
     }
 
     /// Whether somebody made it a master in this process, and clients wrote to it.
-    pub(super) fn was_made_master(&self) -> bool {
+    pub(crate) fn was_made_master(&self) -> bool {
         self.role == ReportedRole::Master && self.memory.followed.is_some() && !self.is_unwritten()
     }
 

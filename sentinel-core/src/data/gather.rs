@@ -7,6 +7,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::line::{Branch, Line};
+use super::record::Record;
 use super::room::Room;
 use super::server::{Server, Shown, Standing, Surroundings, standing};
 use crate::instance::{InstanceFacts, Instances, ReplicationLink};
@@ -43,11 +44,15 @@ impl<'a> Room<'a> {
             .collect();
         for branch in later {
             room.line.to_mut().enter(branch);
+            enter_shown(&mut room.line, group, instances);
         }
         let judged = |(address, server): &(&HostPort, Server<'_>)| {
             let mut standing = standing(server.shown, room.surroundings(address, server.shown));
             if let (Standing::Sound(place), Some(shown)) = (&mut standing, server.shown) {
                 place.offset = place.offset.max(room.probed(address, shown).unwrap_or(0));
+            }
+            if let (Standing::Kin { at_least }, Some(source)) = (&mut standing, room.stray_source(server)) {
+                at_least.clone_from(&source.position);
             }
             standing
         };
@@ -105,6 +110,17 @@ impl<'a> Room<'a> {
         shown.followed().is_some_and(is_ours) || self.members().any(streams) && !was_strange()
     }
 
+    /// The record of a master that was replaced, if a server has copied that one: what it was known to have itself is gone.
+    fn stray_source(&self, server: &Server<'_>) -> Option<&'a Record> {
+        let shown = server.shown.filter(|shown| shown.follows.is_some())?;
+        let (source, _) = shown.memory.in_sync.as_ref()?;
+        let is_copy = self
+            .shown(source)
+            .is_some_and(|s| s.has_aof && s.id == shown.id && s.follows.is_none());
+        self.record(source)
+            .filter(|record| is_copy && record.was_master && !record.in_sync)
+    }
+
     /// The offset of a later probe: INFO is asked for less often, and late at times. It is one of the same stream as long as the replica
     /// is linked to the same process.
     fn probed(&self, address: &HostPort, shown: &Shown) -> Option<u64> {
@@ -136,15 +152,20 @@ pub(crate) fn shown_line<'a>(group: &'a Group, instances: &Instances) -> Cow<'a,
             });
         }
     }
+    enter_shown(&mut line, group, instances);
+    line
+}
+
+/// Adds the ids that go back to the line by what the servers show.
+fn enter_shown(line: &mut Cow<'_, Line>, group: &Group, instances: &Instances) {
     let shown = || {
         let known = instances.iter().filter(|(address, _)| group.has_server(address));
         known.filter_map(|(_, facts)| facts.shown.as_deref())
     };
     // One may show the id that another one's goes back to.
     while let Some(branch) =
-        shown().find_map(|shown| shown.branch(&line).or_else(|| shown.earlier_branch(&line)))
+        shown().find_map(|shown| shown.branch(line).or_else(|| shown.earlier_branch(line)))
     {
         line.to_mut().enter(branch);
     }
-    line
 }

@@ -24,9 +24,28 @@ impl Room<'_> {
             self.recorded_for_s(y),
             self.master_for_ms(y).map(|ms| ms.div_ceil(1_000)),
             self.ended_apart_s(x, y),
-            self.ended_in_use(y).then_some(0),
+            (self.ended_in_use(y) || self.was_seen_written(y) || self.has_keys_beyond(y, x)).then_some(0),
         ];
         bounds.into_iter().flatten().fold(IDLE_S, u64::min)
+    }
+
+    /// Whether a replica was made a master, and more than PINGs came between two looks at it.
+    fn was_seen_written(&self, y: &HostPort) -> bool {
+        self.shown(y)
+            .is_some_and(|shown| shown.was_made_master() && shown.has_writes())
+    }
+
+    /// Whether Y came back with more keys than X did: PINGs bring none. Only a master drops what has expired.
+    fn has_keys_beyond(&self, y: &HostPort, x: &HostPort) -> bool {
+        let loaded = |address| {
+            let shown = self.shown(address).filter(|shown| !shown.has_aof)?;
+            Some(
+                shown
+                    .loaded_keys?
+                    .saturating_add(shown.expired_at_load.unwrap_or(0)),
+            )
+        };
+        loaded(y).zip(loaded(x)).is_some_and(|(y, x)| y > x) && self.is_from_disk(x) && self.is_from_disk(y)
     }
 
     /// Whether a server that a failover did not wait for came back with writes that the log had no time to record: clients were at
@@ -35,7 +54,8 @@ impl Room<'_> {
         let has_writes = || {
             let recorded = self.record(y)?.position.as_ref()?;
             let since = self.line.excess(self.server(y).position()?, recorded, false)?;
-            Some(!are_pings(since.bytes, self.recorded_for_s(y)?))
+            let has_more_keys = self.shown(y)?.keys > Some(self.record(y)?.keys);
+            Some(has_more_keys || !are_pings(since.bytes, self.recorded_for_s(y)?))
         };
         // A master that is held for them is recorded anew, as it is.
         let came_back = || !self.is_recorded_process(y) && has_writes() == Some(true) || self.was_by_hand(y);

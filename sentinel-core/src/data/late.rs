@@ -48,6 +48,15 @@ impl Room<'_> {
             }
             // The candidate may just have copied a master that came back with less.
             (Some(_), None) => told.and_then(|shown| shown.keys) > Some(self.keys_of_kin(candidate)),
+            // It has copied the master since its last INFO: probes have told how far.
+            (None, Some(own))
+                if told.is_some_and(|shown| shown.offset == Some(0))
+                    && facts
+                        .and_then(|f| f.report.as_ref())
+                        .is_some_and(|r| r.offset > own.offset.saturating_add(self.window())) =>
+            {
+                true
+            }
             // An append-only file tells nothing but its keys.
             (None, _) => {
                 let keys = told

@@ -105,6 +105,11 @@ impl Branch {
 }
 
 impl Fork {
+    /// Whether the stream began to count anew there, as it does after a start from an append-only file.
+    pub(super) fn is_of_a_file(&self) -> bool {
+        self.is_fuzzy && (self.start == 0 || self.start != self.parent.offset)
+    }
+
     /// Whether it is the end of an id, and nobody knows where that was.
     pub(super) fn is_end(&self) -> bool {
         self.parent.offset == u64::MAX
@@ -237,6 +242,12 @@ impl Line {
     pub(super) fn reach(&self, position: &Position, id: &str) -> Option<u64> {
         let mut way = self.ancestry(position);
         way.find(|place| place.id == id).map(|place| place.offset)
+    }
+
+    /// Where the way to `position` leaves this id.
+    pub(super) fn fork_off(&self, position: &Position, id: &str) -> Option<&Fork> {
+        let mut forks = self.ancestry(position).filter_map(|place| self.fork_of(&place));
+        forks.find(|fork| fork.parent.id == id)
     }
 
     /// The ids of which `own` has more than `other`: mostly its last one, or none.

@@ -33,12 +33,12 @@ impl Room<'_> {
     /// Whether it holds keys of a master that was started again without any of that id. Offsets need not tell: those of a master
     /// without a backlog stand still.
     fn is_of_ended(&self, master: &Server<'_>, other: &Server<'_>) -> bool {
-        let (Standing::Sound(own), Standing::Sound(place)) = (&master.standing, &other.standing) else {
+        let (Some(own), Standing::Sound(place)) = (master.position(), &other.standing) else {
             return false;
         };
+        let is_lost = |id| self.line.has_ended(id) && self.line.reach(own, id).is_none();
         other.holds_keys()
-            && self.line.has_ended(&place.id)
-            && self.line.reach(own, &place.id).is_none()
+            && self.line.ids_beyond(place, Some(own)).into_iter().any(is_lost)
             && master.shown.is_some_and(|shown| !shown.has_aof)
     }
 

@@ -3,9 +3,9 @@
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
-use super::line::Position;
-use super::record::Record;
-use super::relation::are_more_keys;
+use super::line::Fork;
+
+use super::relation::{Relation, are_more_keys};
 use super::room::Room;
 use super::server::{Shown, Standing};
 use crate::lineage::Kinship;
@@ -27,8 +27,10 @@ impl Room<'_> {
         let lack = |other: &&HostPort| match (
             self.hides_more(other, candidate) || self.has_copied_less(candidate, other),
             self.has_more_keys_than(candidate, other)
+                || self.has_copied_less(other, candidate)
                 || self.has_passed(candidate, other)
-                || self.has_outgrown(candidate, other),
+                || self.has_outgrown(candidate, other)
+                || self.has_succeeded(candidate, other),
         ) {
             (true, _) => u64::MAX,
             (_, true) => 0,
@@ -52,40 +54,49 @@ impl Room<'_> {
     /// Whether a replica has copied a master that came back with less than another server: it is no better than that master.
     fn has_copied_less(&self, x: &HostPort, other: &HostPort) -> bool {
         let master = &self.group.address;
-        let came_back =
-            |shown: &&Shown| shown.role == ReportedRole::Master && !self.is_recorded_process(master);
+        let came_back = |shown: &&Shown| {
+            (shown.role == ReportedRole::Master || self.follows_itself()) && !self.is_recorded_process(master)
+        };
         let ids = self.shown(x).zip(self.shown(master).filter(came_back));
         let keys = self.shown(other).and_then(Shown::counted);
         ids.is_some_and(|(own, master)| own.id == master.id && keys > master.keys)
             && self.holds_more(self.server(master), master, other)
     }
 
-    /// Whether a server goes on from an append-only file that had as many keys as another one, which stopped before that was loaded.
-    /// Where the file ended is not known, and was recorded too early; that keys were deleted since makes the older copy no better.
+    /// Whether the group went on from an append-only file of the stream in which another server stopped. Where the file ended is not known,
+    /// and was recorded too early; that keys were deleted since makes the older copy no better.
     fn has_outgrown(&self, x: &HostPort, other: &HostPort) -> bool {
         let (Standing::Sound(own), Standing::Sound(place)) =
             (&self.server(x).standing, &self.server(other).standing)
         else {
             return false;
         };
-        let keys = self
-            .shown(other)
-            .filter(|shown| !shown.has_grown())
-            .and_then(|shown| shown.keys);
-        let had_as_many = |record: &&Record| record.has_aof && keys.is_some_and(|keys| record.keys >= keys);
-        let lies_between = |recorded: &Position| {
-            let is_concluded = self
-                .line
-                .excess(recorded, place, false)
-                .is_some_and(|e| !e.is_exact);
-            is_concluded
-                && self.line.reach(recorded, &place.id).is_some()
-                && self.line.reach(own, &recorded.id) >= Some(recorded.offset)
-        };
-        let records = self.group.lineage.servers.values().filter(had_as_many);
-        records
-            .filter_map(|record| record.position.as_ref())
-            .any(lies_between)
+        self.line.fork_off(own, &place.id).is_some_and(Fork::is_of_a_file)
+    }
+
+    /// Whether another candidate has all that this one has, and more than a second of writes beside. That is certain, and goes before
+    /// whatever is guessed about third ones.
+    #[must_use]
+    pub fn is_outdone(&self, candidate: &HostPort, candidates: &[&HostPort]) -> bool {
+        let is_ahead = |other: &&HostPort| matches!(self.relation(candidate, other), Relation::Ahead { bytes: Some(bytes) } if bytes > self.window());
+        !self.is_classic()
+            && matches!(self.server(candidate).standing, Standing::Sound(_))
+            && candidates
+                .iter()
+                .any(|other| is_ahead(other) && self.contains(other, candidate))
+    }
+
+    /// Whether a server goes on from the very place at which a master was replaced, and nobody can say what that one has beyond it:
+    /// whatever it is, the failover has lost it.
+    fn has_succeeded(&self, x: &HostPort, old: &HostPort) -> bool {
+        let is_counted =
+            || self.is_deposed(old) && !self.was_not_awaited(old) && !self.holds_what_was_lost(x, old);
+        let successor = self
+            .record(&self.group.address)
+            .and_then(|record| record.position.as_ref());
+        successor.is_some_and(|place| self.has(self.server(x), place))
+            && self.lack(x, old).is_none()
+            && is_counted()
     }
 
     /// Where nobody saw how one of them forked off, who has as many keys lacks less.
@@ -119,9 +130,7 @@ impl Room<'_> {
         let is_smaller = self
             .shown(m)
             .is_some_and(|s| !s.has_aof && had(s) < self.keys_of_kin(y));
-        // Who went on running shows where the stream ended: nothing has to be guessed.
-        let saw_the_end = |z: &HostPort| was_in_sync(z) && self.is_recorded_process(z);
-        was_in_sync(y) && is_smaller && !self.others(m).any(saw_the_end) && self.hides_more(y, m)
+        was_in_sync(y) && is_smaller && !self.has_survivor(m) && self.hides_more(y, m)
     }
 
     /// Whether it is a master by hand that nobody wrote to, or a replica that was gone, and the other one received for longer: it has no
@@ -137,9 +146,17 @@ impl Room<'_> {
         // Its last probe may have been up to two seconds before its end.
         let left_before = |shown: &Shown| {
             let places = self.server(other).position().zip(shown.memory.left_at());
-            let beyond = places.and_then(|(place, left_at)| self.line.excess(place, left_at, false));
             shown.role == ReportedRole::Replica
-                && beyond.is_some_and(|beyond| beyond.bytes > self.window().saturating_mul(2))
+                && places.is_some_and(|(place, left_at)| {
+                    let unseen = if left_at.was_linked {
+                        self.window().saturating_mul(2)
+                    } else {
+                        0
+                    };
+                    self.line
+                        .excess(place, &left_at.place, false)
+                        .is_some_and(|beyond| beyond.bytes > unseen)
+                })
         };
         goes_on
             && self
@@ -161,7 +178,10 @@ impl Room<'_> {
     pub(super) fn has_more_keys_than(&self, x: &HostPort, other: &HostPort) -> bool {
         let (server, own) = (self.server(x), self.shown(other));
         let goes_on = |shown: &&Shown| {
-            matches!(server.standing, Standing::Kin { .. }) && !self.line.knows(&shown.id) && !shown.has_aof
+            matches!(server.standing, Standing::Kin { .. })
+                && !self.line.knows(&shown.id)
+                && !shown.has_aof
+                && !shown.has_only_its_own()
         };
         let Some(shown) = server.shown.filter(goes_on) else {
             return false;
@@ -188,7 +208,10 @@ impl Room<'_> {
                 Standing::Unread => matches!(facts.kinship, Kinship::Foreign(_)),
                 ref standing => *standing == Standing::Foreign,
             };
-            is_foreign && facts.shown.as_ref().is_some_and(|shown| shown.id == id)
+            facts.shown.as_ref().is_some_and(|shown| match shown.id == id {
+                true => is_foreign,
+                false => shown.memory.strange().is_some_and(|strange| strange == id),
+            })
         })
     }
 
@@ -239,6 +262,11 @@ impl Room<'_> {
         self.contains(x, other) || self.server(x).holds_keys() && (hides_more() || has_more())
     }
 
+    /// Whether a server comes from a snapshot that went another way than a witness: what that one saw of the end does not speak for it.
+    pub(crate) fn is_from_elsewhere(&self, x: &HostPort, witness: &HostPort) -> bool {
+        self.is_from_disk(x) && self.is_traced(x) && self.is_behind(x, witness)
+    }
+
     /// Whether a server went on where nobody saw it, and got further than another one: offsets go on over a promotion.
     fn went_further(&self, x: &HostPort, other: &HostPort) -> bool {
         let places = self.server(x).position().zip(self.server(other).position());
@@ -249,7 +277,7 @@ impl Room<'_> {
     /// Whether two servers have nothing in common, for the group began anew in between, and this one has more keys.
     fn has_more_of_before(&self, x: &HostPort, other: &HostPort) -> bool {
         let (own, other) = (self.server(x), self.server(other));
-        let (Standing::Sound(own_place), Standing::Sound(place)) = (&own.standing, &other.standing) else {
+        let (Some(own_place), Standing::Sound(place)) = (own.position(), &other.standing) else {
             return false;
         };
         let keys = own

@@ -70,7 +70,7 @@ impl<'a> Room<'a> {
     }
 
     pub(super) fn record(&self, address: &HostPort) -> Option<&'a Record> {
-        self.group.lineage.servers.get(address)
+        crate::few::find(&self.group.lineage.servers, address)
     }
 
     /// What it shows on its present connection.
@@ -81,8 +81,7 @@ impl<'a> Room<'a> {
     /// What a server is, and what it shows.
     #[must_use]
     pub fn server(&self, address: &HostPort) -> &Server<'a> {
-        let place = self.servers.binary_search_by(|(other, _)| (*other).cmp(address));
-        let known = place.ok().and_then(|place| self.servers.get(place));
+        let known = self.servers.iter().find(|(other, _)| *other == address);
         known.map_or(&UNREAD, |(_, server)| server)
     }
 
@@ -196,8 +195,11 @@ impl<'a> Room<'a> {
             Standing::Unread => MasterStands::Unread,
             Standing::Foreign => MasterStands::Foreign,
             Standing::Blank(_) => MasterStands::Blank,
+            Standing::Kin { .. } if self.may_lack_the_end(m) => MasterStands::Behind,
             Standing::Kin { .. } => MasterStands::Kin,
-            Standing::Sound(_) if self.is_complete(m, server) => MasterStands::Complete,
+            Standing::Sound(_) if self.is_complete(m, server) && !self.may_lack_the_end(m) => {
+                MasterStands::Complete
+            }
             Standing::Sound(_) => MasterStands::Behind,
         };
         // Against nothing a stranger is not given up: an operator may have put it there.
@@ -282,14 +284,14 @@ impl<'a> Room<'a> {
         }
     }
 
-    /// Whether two servers have nothing in common, and the master has as many keys.
+    /// Whether two servers have nothing in common, and the master has more keys.
     fn began_anew_with_more(&self, m: &Server<'_>, y: &Server<'_>) -> bool {
         let (own, place) = (m.position(), y.position());
         let is_related = own
             .zip(place)
             .is_none_or(|(own, place)| self.line.excess(place, own, false).is_some());
         let keys = |server: &Server<'_>| server.shown.and_then(|shown| shown.keys);
-        !is_related && keys(m).zip(keys(y)).is_some_and(|(m, y)| m >= y)
+        !is_related && keys(m).zip(keys(y)).is_some_and(|(m, y)| m > y)
     }
 
     /// Where nobody persists, the keys of a server that restarted are those of an old dump.
@@ -431,7 +433,11 @@ impl<'a> Room<'a> {
             !r.run_id.is_empty() && r.run_id != shown.run_id && !was_written && !shown.was_made_master()
         });
         let was_told = shown.role == ReportedRole::Replica || restarted || self.was_ordered(y);
-        was_told && !self.was_by_hand(y) && !self.was_turned(y) && !self.has_copied_one_by_hand(y)
+        was_told
+            && !self.was_by_hand(y)
+            && !self.was_turned(y)
+            && !self.was_turned_before_restart(y)
+            && !self.has_copied_one_by_hand(y)
             || server.standing == Standing::Blank(Blankness::Reborn)
     }
 }

@@ -10,6 +10,8 @@ use crate::replicated::RefusalReason;
 mod anew;
 #[path = "by_hand_tests.rs"]
 mod by_hand;
+#[path = "ends_tests.rs"]
+mod ends;
 
 const NOW: MonoTime = MonoTime(1_000_000);
 const WALL: WallTime = WallTime(9_000_000);

@@ -4,9 +4,18 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::promote::{PromoteCase, Promotion, promote};
+use super::returned::Return;
 use super::room::Room;
+use super::server::Standing;
 
 impl Room<'_> {
+    /// Whether the master came back, is to stay, and certainly has all that a candidate has.
+    pub(crate) fn is_back_with_all_of(&self, x: &HostPort) -> bool {
+        let master = self.server(&self.group.address);
+        matches!(self.returned(), Some((Return::Keep, _)))
+            && matches!(&self.server(x).standing, Standing::Sound(place) if self.has(master, place))
+    }
+
     /// Whether it is to be a master again, rather than `chosen` in its place: it holds more, or nobody else can be promoted.
     ///
     /// Not where an operator told the process that was judged to follow another master: that one is to be the next.

@@ -203,7 +203,7 @@ impl Shown {
         if self.is_linked && self.replica_offset != Some(1) {
             self.memory.is_hollow = false;
             self.memory.has_saved = true;
-            self.memory.set_left_at(None);
+            self.memory.forget_data();
             self.memory.in_sync = self.follows.clone().map(|master| (master, self.at));
         } else if self.all_at == self.at && self.is_broken_off() {
             self.memory.is_hollow = true;

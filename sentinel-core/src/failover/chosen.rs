@@ -4,9 +4,10 @@ use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
 use super::fitness::Expected;
-use super::work::Work;
+use super::work::{Scene, Work};
 use crate::groups::GroupSoft;
 use crate::instance::InstanceFacts;
+use crate::lineage::Kinship;
 use crate::replicated::{Plan, PlanCause};
 use crate::time::MonoTime;
 
@@ -57,7 +58,7 @@ impl GroupSoft {
             .as_ref()
             .filter(|chosen| chosen.replica == *replica);
         let holds = |f: &InstanceFacts| {
-            let is_ours = !matches!(f.kinship, crate::lineage::Kinship::Foreign(_));
+            let is_ours = !matches!(f.kinship, Kinship::Foreign(_));
             is_ours && f.is_reachable(now, 1_000) && f.keys.is_some_and(|keys| keys > 0)
         };
         // Who may not be promoted himself bars nobody: the choice has counted what is lost by that.
@@ -102,4 +103,16 @@ impl Work {
         let run_id = chosen.and_then(|chosen| chosen.run_id.as_ref());
         run_id.is_some_and(|run_id| !facts.is_shown || *run_id != facts.run_id)
     }
+}
+
+/// Whether somebody else's server answers there. Its monitor knows the log's ids only; the choice went by those that any server showed.
+pub(super) fn is_stranger(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> bool {
+    let facts = soft.instances.get(replica);
+    facts.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_))) && !scene.room(soft).is_traced(replica)
+}
+
+/// A server that was promoted a moment ago may look like a stranger, but shows a former id.
+pub(super) fn was_never_promoted(facts: &InstanceFacts) -> bool {
+    let shown = facts.shown.as_ref().filter(|_| facts.is_shown);
+    shown.is_some_and(|shown| shown.former.is_none() && shown.followed().is_none())
 }

@@ -398,9 +398,16 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
     let chosen = soft.instances.get(replica);
     let is_down = chosen.is_some_and(|f| f.sdown_since.is_some());
     // One that took over says so at once, if only to its monitor: a connection for orders may wait for what got no answer.
-    let still_follows = |f: &InstanceFacts| answers(f, scene.now) && f.role() == Some(ReportedRole::Replica);
-    let is_late =
-        matches!(attempt.handover, Handover::Handed { since } if scene.now.ms_since(since) > EAGER_MS);
+    let still_follows = |f: &InstanceFacts| {
+        let Handover::Handed { since } = attempt.handover else {
+            return false;
+        };
+        let says_so = f
+            .report
+            .as_ref()
+            .is_some_and(|r| r.role == ReportedRole::Replica && r.at > since);
+        says_so && answers(f, scene.now) && scene.now.ms_since(since) > EAGER_MS
+    };
     let is_other = matches!(
         attempt.handover,
         Handover::Accepted {
@@ -410,7 +417,7 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
     );
     // These two are this node's own trouble, and may last.
     let is_judged = |f: &InstanceFacts| !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault);
-    let is_nobody = is_late && chosen.is_some_and(still_follows);
+    let is_nobody = chosen.is_some_and(still_follows);
     let sight = Sight {
         master_reachable,
         master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),

@@ -5,6 +5,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
+use super::chosen::{is_stranger, was_never_promoted};
 use super::coordinated::Handover;
 use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
 use super::park::skip_revocation;
@@ -14,7 +15,7 @@ use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
 use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::lineage::Kinship;
+
 use crate::replicated::{Command, Conclusion, Phase, Plan, PlanCause, PlanOutcome, RefusalReason};
 use crate::time::MonoTime;
 
@@ -117,13 +118,18 @@ impl GroupsCore {
         };
         skip_revocation(soft, scene, plan, replica);
         let facts = soft.instances.get(replica);
-        let facts = facts.filter(|facts| !soft.work.may_be_other(plan, facts));
+        let is_usurped =
+            may_choose(plan) && is_stranger(soft, scene, replica) && facts.is_some_and(was_never_promoted);
+        let facts = facts.filter(|facts| !is_usurped && !soft.work.may_be_other(plan, facts));
         let old = soft.instances.get(&plan.old_address);
         let old_says_master = old.is_some_and(|old| old.role() == Some(ReportedRole::Master));
         let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
         notice_promotion(attempt, facts, scene);
+        if is_usurped && attempt.target.promoted_at.is_none() {
+            (attempt.target.is_unfit, attempt.target.is_unresolved) = (true, false);
+        }
         let revokes = plan.cause.revokes();
         let promoted = attempt.target.promoted_at.is_some();
         // A master that was gone in the middle of its hand-over may answer again before the switch is committed.
@@ -184,7 +190,7 @@ impl GroupsCore {
             return true;
         }
         let alternative = may_choose(plan) && has_alternative(soft, scene, plan, replica);
-        let is_foreign = facts.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_)));
+        let is_foreign = is_stranger(soft, scene, replica);
         let is_master = facts.is_some_and(|f| f.role() == Some(ReportedRole::Master));
         let Some(attempt) = soft.work.promoting_mut() else {
             return true;

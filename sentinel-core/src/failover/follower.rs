@@ -38,7 +38,10 @@ pub(super) fn judged(soft: &GroupSoft, scene: &Scene<'_>, server: &HostPort) -> 
     let shown = soft.instances.get(server)?.shown.as_ref()?;
     let room = scene.room(soft);
     let is_master = shown.role == ReportedRole::Master;
-    let is_counted = room.is_deposed(server) || is_master && room.attach(server).0 == Attachment::DoWithLoss;
+    // One that follows another server by now can only be written to as a master by hand.
+    let is_as_left = shown.follows.as_ref().is_none_or(|followed| followed == server);
+    let is_counted =
+        is_as_left && room.is_deposed(server) || is_master && room.attach(server).0 == Attachment::DoWithLoss;
     let may_be_written = room.is_classic() || room.is_given_up(server) || is_counted;
     (!shown.run_id.is_empty()).then(|| Judged {
         run_id: shown.run_id.clone(),
@@ -57,8 +60,9 @@ impl Judged {
         }
         // What a replica gets, its master has.
         let is_master = now.role == Some(ReportedRole::Master);
-        match self.until.as_ref().filter(|_| is_master) {
-            Some(until) if !until.holds(now) => Err(Unfit::Written),
+        match &self.until {
+            Some(until) if is_master && !until.holds(now) => Err(Unfit::Written),
+            Some(until) if until.is_replaced(now) => Err(Unfit::OtherData),
             _ => Ok(()),
         }
     }
@@ -71,6 +75,14 @@ impl Until {
             place: Position { id, offset },
             change: shown.change,
         })
+    }
+
+    /// Whether it has copied somebody since, who is gone: it may have the last of that.
+    fn is_replaced(&self, now: &InstanceReport) -> bool {
+        let judged = Some(&self.place.id);
+        now.master_link_up == Some(false)
+            && now.replid.is_some()
+            && ![now.replid.as_ref(), now.replid2.as_ref()].contains(&judged)
     }
 
     /// Whether a master was given nothing since.

@@ -5,7 +5,7 @@ use sentinel_proto::types::HostPort;
 
 use super::reconf::{Need, need_by_report};
 use super::work::Scene;
-use crate::data::{AttachRow, Attachment, Return, Room};
+use crate::data::{AttachRow, Attachment, Room};
 use crate::groups::GroupSoft;
 use crate::lineage::{Kinship, Sign};
 
@@ -55,7 +55,7 @@ pub(super) fn may_follow_at_once(soft: &GroupSoft, scene: &Scene<'_>, old: &Host
         AHEAD_OF_UNREAD => was_equal(),
         need => !matches!(need, Need::Foreign | Need::Held(_)),
     };
-    is_permitted && !room.has_stepped_up(old) && matches!(room.returned(), None | Some((Return::Keep, _)))
+    is_permitted && !room.has_stepped_up(old) && room.returned().is_none()
 }
 
 /// By its own history alone it is somebody else's; another server, or an earlier process, showed the id between.

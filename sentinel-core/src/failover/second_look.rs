@@ -13,10 +13,16 @@ use super::revoke::ASK_AGAIN_MS;
 use super::types::Operation;
 use super::work::{Scene, wake_at};
 use crate::groups::{GroupsCore, GroupsEffect};
-use crate::replicated::{Plan, Refusal, RefusalReason, Step};
+use crate::replicated::{Plan, PlanOutcome, Refusal, RefusalReason, Step};
+use crate::time::MonoTime;
 
 /// A choice stands for this long.
 const STANDS_MS: u64 = 300;
+
+fn is_just_chosen(plan: &Plan, scene: &Scene<'_>) -> bool {
+    let chosen = plan.timeline.iter().rfind(|(step, _)| *step == Step::Chosen);
+    chosen.is_some_and(|(_, at)| scene.wall.0.abs_diff(at.0) <= STANDS_MS)
+}
 
 /// What stands in the way of a replica that was well when it was chosen: it is not that server any more, or an operator took it out.
 fn is_another(reason: RefusalReason) -> bool {
@@ -49,15 +55,11 @@ impl GroupsCore {
             return false;
         };
         let started = attempt.tenure.started;
-        let mut chosen = plan
-            .timeline
-            .iter()
-            .rev()
-            .filter(|(step, _)| *step == Step::Chosen);
-        let is_new = chosen
-            .next()
-            .is_some_and(|(_, at)| scene.wall.0.abs_diff(at.0) <= STANDS_MS);
-        if is_new || !may_choose(plan) {
+        if may_choose(plan) && self.has_waited_for_nobody(scene, plan, replica, started) {
+            self.abandon(scene, plan, replica, effects);
+            return true;
+        }
+        if is_just_chosen(plan, scene) || !may_choose(plan) {
             return false;
         }
         if !self.ask_afresh(scene, effects) {
@@ -69,16 +71,7 @@ impl GroupsCore {
         let selection = scene.choose(soft, &plan.old_address, &plan.failed, started);
         let mut refused = selection.refused.iter().filter(|r| r.replica == *replica);
         let refused = refused.next().map(|r| r.reason);
-        // It was started again since, and this node does not know which process was chosen: the plan has waited for nobody.
-        let is_awaited = |r: &Refusal| {
-            r.reason == RefusalReason::NotAwaited
-                || r.reason == RefusalReason::Awaiting && r.replica == *replica
-        };
-        let has_restarted = selection.refused.iter().any(is_awaited)
-            && !plan.refused.iter().any(is_awaited)
-            && soft.work.chosen_run(replica).is_none()
-            && !scene.room(soft).is_recorded_process(replica);
-        if has_restarted || refused.is_some_and(is_another) {
+        if refused.is_some_and(is_another) {
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.target.is_unfit = true;
             }
@@ -93,21 +86,65 @@ impl GroupsCore {
         // Who is late, and told a moment ago that it holds more, is still the best.
         let is_away =
             |other: &HostPort| refused.is_some_and(is_unheard) && !room.is_late_with_more(replica, other);
-        let is_better = |other: &HostPort| is_away(other) || room.lack(replica, other) != Some(0);
+        let is_better = |other: &HostPort| {
+            is_away(other) || room.lack(replica, other) != Some(0) || !room.rank(replica, &[other]).0
+        };
         let best = selection.chosen.as_ref();
         if best.is_some_and(|best| best != replica && is_better(best)) {
             self.choose(scene, plan, Some(replica), effects);
             return true;
         }
-        let is_early = selection.is_early_for(replica, &room);
+        let is_held_with_more =
+            |r: &Refusal| r.reason == RefusalReason::Awaiting && !room.rank(replica, &[&r.replica]).0;
+        if best.is_none() && selection.refused.iter().any(is_held_with_more) {
+            self.abandon(scene, plan, replica, effects);
+            return true;
+        }
+        // The order would be bound to no process, and nobody has seen what this one holds.
+        let is_unknown =
+            refused.is_some_and(is_unheard) && soft.work.chosen_run(replica).is_none() && !room.is_classic();
+        let is_early = is_unknown || selection.is_early_for(replica, &room);
         if let Some(soft) = self.groups.get_mut(scene.name).filter(|_| is_early) {
             wake_at(soft, scene.now.plus(ASK_AGAIN_MS));
         }
         is_early
     }
-}
 
-impl GroupsCore {
+    /// Ends the plan: the next one decides with all that is known by now.
+    fn abandon(
+        &mut self,
+        scene: &Scene<'_>,
+        plan: &Plan,
+        replica: &HostPort,
+        effects: &mut Vec<GroupsEffect>,
+    ) {
+        if let Some(attempt) = self.promoting_mut(scene.name) {
+            attempt.way_back = Some(PlanOutcome::NoGoodReplica);
+        }
+        self.go_back(scene, plan, replica, &PlanOutcome::NoGoodReplica, effects);
+    }
+
+    /// Whether the replica comes from its disk while others are away, and the plan knows nothing of that: it was started again since the
+    /// choice, or who chose it had not applied yet what the log remembers.
+    fn has_waited_for_nobody(
+        &self,
+        scene: &Scene<'_>,
+        plan: &Plan,
+        replica: &HostPort,
+        since: MonoTime,
+    ) -> bool {
+        let is_awaited = |r: &Refusal| {
+            r.reason == RefusalReason::NotAwaited
+                || r.reason == RefusalReason::Awaiting && r.replica == *replica
+        };
+        self.groups.get(scene.name).is_some_and(|soft| {
+            let refused = || scene.choose(soft, &plan.old_address, &plan.failed, since).refused;
+            !plan.refused.iter().any(is_awaited)
+                && !scene.room(soft).is_recorded_process(replica)
+                && refused().iter().any(is_awaited)
+        })
+    }
+
     /// Asks a replica that may have been promoted already, by a predecessor or by an order that got no answer, whether it is still one.
     /// Returns whether to wait for that. Nothing that was sent before can arrive any more. A master is told again, for the order looks
     /// at who it is.

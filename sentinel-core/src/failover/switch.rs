@@ -89,9 +89,10 @@ fn switch_to(
     // not have been promoted. Where another one answers by now, maybe without its data, that is none that the group has chosen: it is
     // judged as a master that came back.
     let facts = soft.instances.get(replica);
-    let is_shown = facts.is_some_and(|f| f.is_shown);
-    let same = |run_id: &str| soft.work.is_chosen(replica, run_id).unwrap_or(is_shown);
     let shown = facts.and_then(|facts| facts.shown.as_ref());
+    let may_be =
+        || facts.is_some_and(|f| f.is_shown) && shown.is_some_and(|s| ran_at_the_choice(s, scene, replica));
+    let same = |run_id: &str| soft.work.is_chosen(replica, run_id).unwrap_or_else(may_be);
     let Some(shown) = shown.filter(|shown| !shown.run_id.is_empty() && same(&shown.run_id)) else {
         return match as_promoted(soft, scene, replica) {
             Some((branch, process)) => Conclusion::SwitchTo {
@@ -128,6 +129,19 @@ fn switch_to(
         branches: line.beyond(&scene.group.lineage.line),
         process: Box::new(shown.record(&line, true, scene.wall)),
     }
+}
+
+/// Whether a process can be the chosen one, for an executor that has not seen the choice. One that was started as a master has no former id.
+fn ran_at_the_choice(shown: &Shown, scene: &Scene<'_>, replica: &HostPort) -> bool {
+    let record = scene.group.lineage.servers.get(replica);
+    let is_recorded = record.is_none_or(|record| record.run_id == shown.run_id);
+    let age_s = scene
+        .group
+        .plan
+        .as_deref()
+        .map_or(0, |plan| plan.age_ms(scene.wall) / 1_000);
+    let is_older = shown.uptime_s.is_none_or(|uptime_s| uptime_s >= age_s);
+    is_recorded || shown.followed().is_some() || shown.former.is_some() && is_older
 }
 
 /// What a process that is gone had when it was promoted, by its answer to that. Without it nobody could tell that the old master holds

@@ -79,7 +79,14 @@ impl GroupsCore {
         let are_cut_off = is_doubted
             && is_seen_serving(scene.group, soft, scene.now)
             && !plan.evidence.iter().any(|e| is_other(e.class));
-        if !are_cut_off && !self.is_heard_again(soft, plan) {
+        // It came back with less, and the log has accepted it since.
+        let is_accepted = || {
+            let room = scene.room(soft);
+            plan.evidence.iter().any(|e| e.class == EvidenceClass::Foreign)
+                && !room.is_classic()
+                && room.is_recorded_process(&plan.old_address)
+        };
+        if !are_cut_off && !self.is_heard_again(soft, plan) && !is_accepted() {
             return false;
         }
         // One that follows itself was started so, to be compared, or is parked: it is let serve when the plan has ended.

@@ -196,6 +196,7 @@ impl MonitorCore {
                 self.probed(&ping, now);
                 self.take_role(role, may_be_news, now, effects);
             }
+            MonitorInput::Info(report) if self.is_of_another_process(&report) => self.ask_who_it_is(now),
             MonitorInput::Info(mut report) => {
                 self.share_texts(&mut report);
                 self.note_origin(&report, false);

@@ -32,6 +32,26 @@ impl MonitorCore {
         self.facts.kinship = Kinship::Unknown;
     }
 
+    /// `INFO replication` does not say who answers, and has a connection of its own. No master goes back in its stream.
+    pub(super) fn is_of_another_process(&self, info: &InstanceReport) -> bool {
+        let offset = info
+            .master_repl_offset
+            .and_then(|offset| u64::try_from(offset).ok());
+        let shown = self.facts.shown.as_ref().filter(|_| self.facts.is_shown);
+        let was_further = |shown: &Arc<Shown>| {
+            shown.role == ReportedRole::Master
+                && offset < shown.offset
+                && info.replid.as_ref() != Some(&shown.id)
+        };
+        info.role == Some(ReportedRole::Master) && offset.is_some() && shown.is_some_and(was_further)
+    }
+
+    pub(super) fn ask_who_it_is(&mut self, now: MonoTime) {
+        self.forget_origin();
+        self.wants_all = true;
+        self.schedule.next_info = now;
+    }
+
     /// What INFO says again is the text that is there: a dozen places keep each id, and compare it without reading it.
     pub(super) fn share_texts(&self, info: &mut InstanceReport) {
         let Some(shown) = &self.facts.shown else { return };
@@ -126,6 +146,9 @@ impl MonitorCore {
             lineage: &self.assignment.lineage,
             names: &self.names,
         });
+        if let Some(shown) = &mut self.facts.shown {
+            Shown::note_stranger(shown, matches!(self.facts.kinship, Kinship::Foreign(_)));
+        }
         let role = self.facts.report.as_ref().map(|report| report.role);
         let in_place = in_sync || is_master && role == Some(ReportedRole::Master);
         if in_place && self.facts.kinship == Kinship::Ours && !known {

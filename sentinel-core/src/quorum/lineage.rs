@@ -13,6 +13,7 @@ use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use smol_str::SmolStr;
 
+use super::has_stranger;
 use crate::data::{Branch, Fork, Line, Position, Record, Return, ReturnRow, Shown, Standing, are_pings};
 use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
@@ -61,7 +62,9 @@ pub(super) fn record(
         // Only who ran while the master restarted may know that it is no stranger, and the others are about to replace it.
         let may_tell = may_tell && soft.proposing.busy(now).is_none();
         let news = may_tell.then(|| traced(group, soft, now, wall)).flatten();
-        if let Some(news) = news.filter(|_| soft.room(group, now, wall).is_traced(&group.address)) {
+        let news = news.filter(|_| soft.room(group, now, wall).is_traced(&group.address));
+        let is_idle = may_tell && records && soft.odown_since.is_none();
+        if let Some(news) = news.or_else(|| is_idle.then(|| turned(group, soft)).flatten()) {
             soft.propose(name, news.command(group), now, effects);
         }
         return;
@@ -108,6 +111,14 @@ struct News {
 }
 
 impl News {
+    fn urgent(branches: Vec<Branch>) -> Self {
+        Self {
+            branches,
+            servers: Vec::new(),
+            is_urgent: true,
+        }
+    }
+
     /// `None` = there is more to it than how far the servers have got.
     fn positions(&self, group: &Group, wall: WallTime) -> Option<Positions> {
         let can_wait = |(address, record): &(HostPort, Record)| {
@@ -207,11 +218,18 @@ fn traced(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Opt
     let is_sound = matches!(room.server(&group.address).standing, Standing::Sound(_));
     let branches = room.line().beyond(&group.lineage.line);
     let is_kept = matches!(room.returned(), None | Some((Return::Keep, _)));
-    (is_sound && is_kept && !branches.is_empty()).then_some(News {
-        branches,
-        servers: Vec::new(),
-        is_urgent: true,
-    })
+    (is_sound && is_kept && !branches.is_empty()).then(|| News::urgent(branches))
+}
+
+/// Ids of replicas that were made masters while the master is in doubt: unrecorded, their snapshots would look like anybody's.
+fn turned(group: &Group, soft: &GroupSoft) -> Option<News> {
+    let replicas = group
+        .replicas
+        .keys()
+        .filter_map(|r| soft.instances.get(r)?.shown.as_ref());
+    let turned = replicas.filter(|shown| shown.was_made_master());
+    let branches: Vec<Branch> = turned.filter_map(|s| s.branch(&group.lineage.line)).collect();
+    (!branches.is_empty()).then(|| News::urgent(branches))
 }
 
 /// What is new of the servers: those in place, those that left, and masters that were made by hand.
@@ -308,45 +326,6 @@ fn masters_by_hand<'a>(
         .into_iter()
         .filter(|(address, _)| room.is_master_by_hand(address))
         .collect()
-}
-
-/// Whether somebody else's server is at an address of the group's, or was when it was replaced.
-pub(crate) fn has_stranger(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> bool {
-    let room = soft.room(group, now, wall);
-    let facts = |address: &HostPort| soft.instances.get(address);
-    let is_foreign = |address: &HostPort| {
-        let looks_foreign = |f: &InstanceFacts| matches!(f.kinship, Kinship::Foreign(_));
-        room.server(address).standing == Standing::Foreign || facts(address).is_some_and(looks_foreign)
-    };
-    // Nobody here knows who answers there: it is cut off, or the switch has just closed its connections.
-    let is_unread = |address: &HostPort| {
-        let may_answer = facts(address).is_some_and(|f| f.class != EvidenceClass::Refused);
-        may_answer && room.server(address).standing == Standing::Unread
-    };
-    // The master has its data from whom it followed before.
-    let promoted = facts(&group.address).and_then(|f| f.shown.as_ref());
-    let source = promoted.and_then(|shown| shown.followed());
-    // The same evidence speaks of a master that came back with less than its replicas have. That one can be seen to be ours.
-    let is_cleared = |plan: &Plan| {
-        let facts = soft.instances.get(&plan.old_address);
-        let shown = facts.filter(|f| is_sound(f)).and_then(|f| f.shown.as_ref());
-        shown.is_some_and(|shown| {
-            let asked_ms = now.ms_since(shown.all_at);
-            // Whole seconds, rounded down: a master is replaced a moment after it came back.
-            let up_ms = shown
-                .uptime_s
-                .map(|s| s.saturating_add(1).saturating_mul(1_000).saturating_add(asked_ms));
-            up_ms.is_some_and(|up_ms| up_ms > plan.age_ms(wall)) && !is_foreign(&plan.old_address)
-        })
-    };
-    let was_foreign = |plan: &&Plan| plan.evidence.iter().any(|n| n.class == EvidenceClass::Foreign);
-    let replaced = room.last_switch().filter(was_foreign);
-    replaced.is_some_and(|plan| !is_cleared(plan))
-        || room
-            .last_switch()
-            .is_some_and(|plan| is_unread(&plan.old_address))
-        || source.is_some_and(is_unread)
-        || soft.instances.values().any(|facts| is_foreign(&facts.address))
 }
 
 /// By which ids the master's belongs to the line.
@@ -469,7 +448,7 @@ fn is_about_to_tell(facts: &InstanceFacts, now: MonoTime) -> bool {
     facts.sdown_since.is_none() && !facts.is_shown && is_back
 }
 
-fn is_sound(facts: &InstanceFacts) -> bool {
+pub(super) fn is_sound(facts: &InstanceFacts) -> bool {
     let answers = facts.connected && facts.class == EvidenceClass::Alive;
     answers && facts.kinship == Kinship::Ours && facts.is_shown
 }

@@ -306,11 +306,22 @@ pub(super) fn decide(
     if is_early(group, soft, &selection, odown_since, (now, wall)) {
         return Err(Hold::Reports);
     }
-    if soft
-        .room(group, now, wall)
-        .is_to_serve_again(selection.chosen.as_ref())
-    {
+    let room = soft.room(group, now, wall);
+    if room.is_to_serve_again(selection.chosen.as_ref()) {
         return Err(Hold::ServesAgain);
+    }
+    // The others want it replaced for what it holds, and have not seen yet what this node has.
+    let is_doubted = soft
+        .opinions
+        .values()
+        .any(|(o, _)| o.class == EvidenceClass::Foreign);
+    if is_doubted
+        && selection
+            .chosen
+            .as_ref()
+            .is_some_and(|x| room.is_back_with_all_of(x))
+    {
+        return Err(Hold::Reports);
     }
     if selection.chosen.is_some() && council.watches {
         return Ok((council.me, Some(selection)));
@@ -397,7 +408,12 @@ fn is_early(
     } else {
         TURN_MS
     };
+    // An order has closed the connection on which the master said that it is a replica: it may have been the order to serve again.
+    let has_old_role = |f: &InstanceFacts| {
+        f.connected && f.shown.is_some() && !f.is_shown && f.role() == Some(ReportedRole::Replica)
+    };
     is_stale && odown_ms < patience_ms
+        || odown_ms < RECENT_REPORT_MS && soft.instances.get(&group.address).is_some_and(has_old_role)
         || odown_ms < PLACE_PATIENCE_MS && soft.replicas(group).iter().any(has_old_place)
         || selection.is_early(&soft.room(group, now, wall))
 }

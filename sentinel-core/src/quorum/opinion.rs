@@ -48,7 +48,8 @@ pub(super) fn own_opinion(
     let wrong_role = is_alive && says_replica;
     let replaced = matches!(returned, Some((Return::Replace, _)));
     // Once the log knows it like that, the group goes on with what it has.
-    let is_settled = !room.is_classic() && room.is_recorded_process(&group.address);
+    let recorded = group.lineage.servers.get(&group.address);
+    let is_settled = !room.is_classic() && recorded.is_none_or(|record| record.run_id == facts.run_id);
     let is_empty = facts.emptied_since.is_some() && !is_settled;
     let emptied = is_empty && soft.replicas(group).into_iter().any(holds_data);
     // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.

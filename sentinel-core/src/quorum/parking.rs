@@ -4,7 +4,8 @@
 use sentinel_proto::types::{MasterName, WallTime};
 use smol_str::SmolStr;
 
-use super::lineage::{branches, has_stranger};
+use super::has_stranger;
+use super::lineage::branches;
 use crate::data::{Branch, Return, ReturnRow, Shown};
 use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
