@@ -75,14 +75,14 @@ impl<'a> Room<'a> {
     }
 
     /// Whether a master that may be parked came back from a snapshot, and nobody runs who saw its stream end. That it has the recorded
-    /// positions says little then: they are up to 30 s old, and who is away may have saved later.
+    /// positions says little then: they are up to 30 s old, and who is away may have saved later, even its first keys.
     pub(super) fn may_lack_the_end(&self, m: &HostPort) -> bool {
         // Parked, a stranger that replicas have copied would pass for one of the group's.
         let is_ours = |facts: &InstanceFacts| facts.kinship == Kinship::Ours;
         self.group.options.data_park
             && self.instances.get(m).is_some_and(is_ours)
             && self.shown(m).is_some_and(|shown| !shown.has_aof)
-            && self.missing_persists(m)
+            && self.missing(m).any(|(_, record)| record.persists)
             && !self.has_survivor(m)
     }
 

@@ -86,6 +86,22 @@ fn a_snapshot_beyond_all_records_is_parked_unless_somebody_saw_the_end() {
     assert_eq!(scene.room(0).returned(), Some((Return::Park, ReturnRow::Parked)));
 }
 
+#[test]
+fn an_empty_master_is_parked_although_the_log_knows_of_no_key_yet() {
+    let mut scene = scene();
+    scene.group.options.data_park = true;
+    for port in [6380, 6381] {
+        Arc::make_mut(&mut scene.group.lineage)
+            .servers
+            .get_mut(&at(port))
+            .unwrap()
+            .keys = 0;
+        scene.put(InstanceFacts::new(at(port), NOW));
+    }
+    scene.restarted(6379, None, "master_replid:bbbb\nmaster_repl_offset:0\nkeys:0");
+    assert_eq!(scene.room(0).returned(), Some((Return::Park, ReturnRow::Parked)));
+}
+
 /// 6380 ends, and starts from an append-only file with more keys than anybody.
 fn restart_from_a_file(scene: &mut Scene) {
     let mut before = Shown::clone(scene.instances.get(&at(6380)).unwrap().shown.as_ref().unwrap());

@@ -215,7 +215,7 @@ impl<'a> Room<'a> {
                 .others(m)
                 .any(|x| self.instances.get(x).is_some() && candidate(x)),
             other_holds_more: self.others(m).any(|y| self.holds_more(server, m, y)),
-            missing_persists: self.missing_persists(m),
+            missing_persists: self.missing_persists(m) || self.may_lack_the_end(m),
             is_over: self.is_over(),
             may_park: self.group.options.data_park,
         }))

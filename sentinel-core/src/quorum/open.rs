@@ -310,17 +310,7 @@ pub(super) fn decide(
     if room.is_to_serve_again(selection.chosen.as_ref()) {
         return Err(Hold::ServesAgain);
     }
-    // The others want it replaced for what it holds, and have not seen yet what this node has.
-    let is_doubted = soft
-        .opinions
-        .values()
-        .any(|(o, _)| o.class == EvidenceClass::Foreign);
-    if is_doubted
-        && selection
-            .chosen
-            .as_ref()
-            .is_some_and(|x| room.is_back_with_all_of(x))
-    {
+    if is_doubted_in_vain(soft, &room, &selection) {
         return Err(Hold::Reports);
     }
     if selection.chosen.is_some() && council.watches {
@@ -339,6 +329,13 @@ pub(super) fn decide(
         _ if held_by_others(soft, group, is_eligible) => Err(Hold::AwaitingElsewhere),
         _ => Err(nobody(&selection)),
     }
+}
+
+/// Whether the others want the master replaced for what it holds, and have not seen yet what this node has.
+fn is_doubted_in_vain(soft: &GroupSoft, room: &Room<'_>, selection: &Selection) -> bool {
+    let (mut opinions, chosen) = (soft.opinions.values(), selection.chosen.as_ref());
+    opinions.any(|(o, _)| o.class == EvidenceClass::Foreign)
+        && chosen.is_some_and(|x| room.is_back_with_all_of(x))
 }
 
 /// Whether a replica that receives from the master speaks against the failover, or may do so in a moment.
