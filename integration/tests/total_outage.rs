@@ -158,6 +158,8 @@ fn one(
         disks.push((server.port(), on_disk(&dir, server.port())?));
     }
     let starts = start_all(cluster, rng)?;
+    let best = disks.iter().map(|(_, last)| *last).max().unwrap_or(0);
+    await_replacement(cluster, best);
     let (named, last) = wait_for(
         "there is a master that takes writes",
         PATIENCE + grace(cluster),
@@ -170,7 +172,7 @@ fn one(
             Ok((named, last))
         },
     )?;
-    let best = disks.iter().map(|(_, last)| *last).max().unwrap_or(0);
+
     let of_old = disks
         .iter()
         .find(|(port, _)| *port == master)
@@ -209,6 +211,18 @@ fn one(
         anyhow::bail!("better data was lost: {told}");
     }
     Ok(())
+}
+
+/// A master that starts last, and with less, serves for the moment that its replacement takes: that is not the end yet.
+fn await_replacement(cluster: &Cluster, best: u64) {
+    let _ = wait_for(
+        "the best data are served",
+        Duration::from_millis(SETTLING_MS),
+        || {
+            ensure!(last_of(&mut cluster.server_at(agreed(cluster)?)?.client()?)? >= best);
+            Ok(())
+        },
+    );
 }
 
 /// Who comes too late with more is left alone with it, and that is said. Events are those since the sentinels were started.
@@ -262,6 +276,12 @@ fn whole(cluster: &mut Cluster) -> Result<()> {
         println!("  ACCEPT-LOSS: {reply}");
         Ok::<(), anyhow::Error>(())
     });
+    // Outages that follow each other at once share one `data-grace`.
+    wait_for("the master is back for good", PATIENCE, || {
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        ensure!(master["lineage"]["held_ms"] == 0, "{}", master["lineage"]);
+        Ok(())
+    })?;
     cluster.wait_ready()
 }
 
