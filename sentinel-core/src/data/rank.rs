@@ -262,9 +262,11 @@ impl Room<'_> {
         self.contains(x, other) || self.server(x).holds_keys() && (hides_more() || has_more())
     }
 
-    /// Whether a server comes from a snapshot that went another way than a witness: what that one saw of the end does not speak for it.
+    /// Whether a server comes from a disk with data that went another way than a witness: what that one saw of the end does not speak for it.
     pub(crate) fn is_from_elsewhere(&self, x: &HostPort, witness: &HostPort) -> bool {
-        self.is_from_disk(x) && self.is_traced(x) && self.is_behind(x, witness)
+        self.is_from_disk(x)
+            && (self.is_traced(x) || self.has_more_of_before(x, witness))
+            && self.is_behind(x, witness)
     }
 
     /// Whether a server went on where nobody saw it, and got further than another one: offsets go on over a promotion.

@@ -8,6 +8,10 @@ use super::work::Scene;
 use crate::data::{AttachRow, Attachment, Room};
 use crate::groups::GroupSoft;
 use crate::lineage::{Kinship, Sign};
+use crate::replicated::Step;
+
+/// No server is started again sooner; a switch is mostly committed in a tenth of it.
+const RESTART_MS: u64 = 50;
 
 /// What becomes of an order, by what it does to the data.
 pub(super) fn permitted(room: &Room<'_>, replica: &HostPort, need: Need) -> Need {
@@ -55,7 +59,17 @@ pub(super) fn may_follow_at_once(soft: &GroupSoft, scene: &Scene<'_>, old: &Host
         AHEAD_OF_UNREAD => was_equal(),
         need => !matches!(need, Need::Foreign | Need::Held(_)),
     };
-    is_permitted && !room.has_stepped_up(old) && room.returned().is_none()
+    is_permitted
+        && !may_have_restarted(&room, scene)
+        && !room.has_stepped_up(old)
+        && room.returned().is_none()
+}
+
+/// Whether the new master has not been read on its present connection, and its promotion is long enough ago for another process to be there.
+fn may_have_restarted(room: &Room<'_>, scene: &Scene<'_>) -> bool {
+    let mut steps = scene.group.plan.iter().flat_map(|plan| &plan.timeline);
+    room.server(&scene.group.address).shown.is_none()
+        && steps.any(|(step, at)| *step == Step::Promoted && scene.wall.0.abs_diff(at.0) > RESTART_MS)
 }
 
 /// By its own history alone it is somebody else's; another server, or an earlier process, showed the id between.
