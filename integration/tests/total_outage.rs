@@ -152,11 +152,7 @@ fn one(
     let master = cluster.master_port()?;
     fill(cluster, master, kept, written, rng)?;
     kill_all(cluster, rng)?;
-    let mut disks = Vec::new();
-    for server in &cluster.servers {
-        let dir = server.config_path().with_file_name("");
-        disks.push((server.port(), on_disk(&dir, server.port())?));
-    }
+    let disks = disks(cluster)?;
     let starts = start_all(cluster, rng)?;
     let best = disks.iter().map(|(_, last)| *last).max().unwrap_or(0);
     await_replacement(cluster, best);
@@ -211,6 +207,15 @@ fn one(
         anyhow::bail!("better data was lost: {told}");
     }
     Ok(())
+}
+
+/// The last write on each server's disk, by port.
+fn disks(cluster: &Cluster) -> Result<Vec<(u16, u64)>> {
+    let last = |server: &RedisServer| {
+        let dir = server.config_path().with_file_name("");
+        Ok((server.port(), on_disk(&dir, server.port())?))
+    };
+    cluster.servers.iter().map(last).collect()
 }
 
 /// A master that starts last, and with less, serves for the moment that its replacement takes: that is not the end yet.

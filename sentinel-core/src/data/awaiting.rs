@@ -297,6 +297,15 @@ impl<'a> Room<'a> {
             // It went on after the last probe, and who comes from a disk has not seen for how long.
             return false;
         }
+        let master = &self.group.address;
+        if record.persists
+            && self.is_from_disk(x)
+            && self.is_from_disk(master)
+            && self.may_lack_the_end(master)
+        {
+            // The master is parked for this one, and another snapshot proves no more than the master's.
+            return false;
+        }
         let last = facts.and_then(|facts| self.last_place(facts, record));
         let places = [record.position.clone(), last];
         let known = places.iter().flatten().count() > 0;

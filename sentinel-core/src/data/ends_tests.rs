@@ -87,6 +87,17 @@ fn a_snapshot_beyond_all_records_is_parked_unless_somebody_saw_the_end() {
 }
 
 #[test]
+fn who_is_better_than_a_parked_master_waits_for_the_third() {
+    let mut scene = scene();
+    scene.restarted(6379, None, "master_replid:bbbb\nmaster_repl_offset:0\nkeys:0");
+    scene.restarted(6380, Some(6379), &down(2_000, -1));
+    scene.lose(6381, 9_000);
+    assert_eq!(scene.promote(6380).0, Promotion::Do { is_taken: true });
+    scene.group.options.data_park = true;
+    assert_eq!(scene.promote(6380), (Promotion::Hold, PromoteRow::Awaiting));
+}
+
+#[test]
 fn an_empty_master_is_parked_although_the_log_knows_of_no_key_yet() {
     let mut scene = scene();
     scene.group.options.data_park = true;
