@@ -8,7 +8,8 @@
 //!
 //! A master is chosen before all others if the group's master says that it follows it (an operator's `FAILOVER`), or if none of
 //! the candidates has anything that it lacks: somebody made it that by hand, and clients may have written to it since.
-//! Order: whoever lacks no more than half a second of writes; of these the lowest priority, then the highest offset, then the
+//! Order: last comes who certainly lacks more than a second of what another candidate has, and has nothing beside.
+//! First comes whoever lacks no more than half a second of writes; of these the lowest priority, then the highest offset, then the
 //! smallest run id (without case; unknown last), then address. Beyond that, who lacks least.
 //!
 //! Deviation from Sentinel: how long a link has been down excludes nobody, unless nobody's data can be compared (`data-grace 0`,

@@ -38,7 +38,7 @@ impl<'a> Room<'a> {
         is_turned && !self.is_recorded_process(y) && !self.was_ordered(y)
     }
 
-    /// Whether this node saw an earlier process as a master by hand. The log learns nothing while the master is in doubt.
+    /// Whether this node saw an earlier process as a master by hand. While the master is in doubt the log learns its id at most.
     pub(super) fn was_turned_before_restart(&self, y: &HostPort) -> bool {
         let master = self.server(&self.group.address).position();
         let is_apart = |id: &str| master.is_some_and(|own| self.line.reach(own, id).is_none());

@@ -4,7 +4,6 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::line::Fork;
-
 use super::relation::{Relation, are_more_keys};
 use super::room::Room;
 use super::server::{Shown, Standing};

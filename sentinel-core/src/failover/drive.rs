@@ -15,7 +15,6 @@ use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
 use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-
 use crate::replicated::{Command, Conclusion, Phase, Plan, PlanCause, PlanOutcome, RefusalReason};
 use crate::time::MonoTime;
 

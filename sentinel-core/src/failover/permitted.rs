@@ -10,7 +10,7 @@ use crate::groups::GroupSoft;
 use crate::lineage::{Kinship, Sign};
 use crate::replicated::Step;
 
-/// No server is started again sooner; a switch is mostly committed in a tenth of it.
+/// A switch is mostly committed well within this, and paused clients do not wait for another look then. A faster restart goes unnoticed.
 const RESTART_MS: u64 = 50;
 
 /// What becomes of an order, by what it does to the data.

@@ -22,7 +22,6 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 
 use super::orders::Came;
-
 use super::world::World;
 
 /// Names of the invariants.
