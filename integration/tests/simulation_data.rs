@@ -73,7 +73,7 @@ fn rules_out_of_force_are_noticed() {
         .filter(|(_, mutant)| {
             let is_drawn = matches!(mutant.known(), Some(Known::Seed(_)));
             let is_found = || first_noticed(1..SOON, *mutant, mutant.noticed_by()).is_some();
-            noticed_where_known(*mutant).is_none() && !(is_drawn && is_found())
+            noticed_where_known(*mutant, 0).is_none() && !(is_drawn && is_found())
         })
         .map(|(name, _)| name)
         .collect();

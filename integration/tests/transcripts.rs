@@ -22,7 +22,11 @@ fn scenarios_go_as_written() {
         let name = file.file_name().unwrap().to_string_lossy().into_owned();
         let scenario = Scenario::parse(&std::fs::read_to_string(file).unwrap()).expect(&name);
         let (transcript, broken) = scenario.run();
-        wrong.extend(broken.into_iter().map(|(_, what)| format!("{name}: {what}")));
+        wrong.extend(
+            broken
+                .into_iter()
+                .map(|failure| format!("{name}: {}", failure.what)),
+        );
         if transcript == scenario.expected() {
             continue;
         }

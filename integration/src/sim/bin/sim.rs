@@ -17,6 +17,8 @@ usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories
 
   --data                  the world of data and failovers, not that of members
   --invariants all|A,B    with --data: what is checked (default: all)
+  --variations N          with --data --seed or --script: the same faults at other times, N times
+  --variation K           ... one of those
   --mutant NAME           a rule out of force, in one history or in many";
 
 #[derive(Default)]
@@ -26,6 +28,8 @@ struct Arguments {
     histories: u64,
     threads: u64,
     trace: bool,
+    variation: u64,
+    variations: Option<u64>,
     without: Vec<usize>,
     mutant: Option<AnyMutant>,
     mutants: Option<u64>,
@@ -58,6 +62,8 @@ fn arguments() -> Result<Arguments, String> {
             "--threads" => parsed.threads = number(value()?)?,
             "--known-mutants" => parsed.known = true,
             "--stale" => parsed.stale = true,
+            "--variation" => parsed.variation = number(value()?)?,
+            "--variations" => parsed.variations = Some(number(value()?)?),
             "--trace" => parsed.trace = true,
             "--without" => {
                 let list = value()?;

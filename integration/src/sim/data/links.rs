@@ -239,7 +239,7 @@ impl World {
         let allowed = self.authority(node) && standstill(self.log.last(), &self.master).is_none();
         if allowed {
             let guard = self.no_plan_guard();
-            let sending = Sent {
+            let sending = Box::new(Sent {
                 number: 0,
                 at: self.now,
                 body: Body::Operate {
@@ -247,7 +247,7 @@ impl World {
                     guard,
                 },
                 again: false,
-            };
+            });
             let boot = self.nodes[node].boot;
             if self.net.there(node, server) {
                 self.at(
@@ -443,12 +443,12 @@ impl World {
             },
         };
         if there {
-            let sending = Sent {
+            let sending = Box::new(Sent {
                 number,
                 at: now,
                 body,
                 again: false,
-            };
+            });
             self.at(
                 now + delay,
                 Event::Arrives {
@@ -461,7 +461,7 @@ impl World {
         }
     }
 
-    fn arrives(&mut self, node: usize, boot: u64, server: usize, sending: Sent) {
+    fn arrives(&mut self, node: usize, boot: u64, server: usize, sending: Box<Sent>) {
         let now = self.now;
         let Some(process) = self.servers.process(server) else {
             return;
@@ -495,10 +495,10 @@ impl World {
             Body::Operate { what, guard } => match self.execute(node, server, what, guard, &sending) {
                 Some(result) => Answer::Operated(result),
                 None => {
-                    let sending = Sent {
+                    let sending = Box::new(Sent {
                         again: true,
-                        ..sending
-                    };
+                        ..*sending
+                    });
                     return self.at(
                         now + 2,
                         Event::Arrives {

@@ -20,6 +20,7 @@ mod log;
 mod mutants;
 mod net;
 mod node;
+mod noticing;
 mod operator;
 mod orders;
 mod out_of_force;
@@ -33,14 +34,14 @@ mod schedule;
 mod script;
 mod side_by_side;
 mod transcript;
+mod variation;
 mod world;
 
 pub use coverage::DataCoverage;
 pub use invariants::Kind as InvariantKind;
 pub use mutants::{DataMutant, Known};
+pub use noticing::{first_noticed, median_seeds, median_variations, noticed_where_known};
 pub use redis::Persistence;
-pub use run::{
-    Failure, History, Many, Options, first_noticed, noticed, noticed_where_known, run, run_many, shrink,
-};
+pub use run::{Failure, History, Many, Options, run, run_many, shrink};
 pub use side_by_side::ModelServers;
 pub use transcript::Scenario;

@@ -1,14 +1,12 @@
-//! Runs histories: one, many, until a mutant is noticed, and a failed one with as few events as possible.
+//! Runs histories: one, many, and a failed one with as few events as possible.
 
 use std::collections::BTreeMap;
 
 use super::coverage::DataCoverage;
 use super::invariants::Kind;
-use super::mutants::{DataMutant, Known};
+use super::mutants::DataMutant;
 use super::schedule::Schedule;
-use super::transcript::Scenario;
 use super::world::World;
-use crate::search::first;
 
 /// How histories are run.
 #[derive(Debug, Clone, Default)]
@@ -19,11 +17,16 @@ pub struct Options {
     pub mutant: Option<DataMutant>,
     /// Print what happens.
     pub trace: bool,
+    /// Which variation of the history; 0 = itself.
+    pub variation: u64,
 }
 
 impl Options {
-    fn counts(&self, kind: Kind) -> bool {
-        self.kinds.is_empty() || self.kinds.contains(&kind)
+    /// Those of the broken invariants that count.
+    pub(super) fn failures(&self, seed: u64, broken: BTreeMap<Kind, String>) -> Vec<Failure> {
+        let counts = |kind: &Kind| self.kinds.is_empty() || self.kinds.contains(kind);
+        let broken = broken.into_iter().filter(|(kind, _)| counts(kind));
+        broken.map(|(kind, what)| Failure { seed, kind, what }).collect()
     }
 }
 
@@ -60,16 +63,14 @@ pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
         number += 1;
         !without.contains(&(number - 1))
     });
+    let (schedule, world_seed) = schedule.varied(seed, options.variation);
     if options.trace {
-        println!("{schedule:#?}");
+        println!("{schedule:?}");
     }
-    let mut world = World::new(schedule, seed, options.mutant, options.trace);
+    let mut world = World::new(schedule, world_seed, options.mutant, options.trace);
     let broken = world.run();
-    let failures = broken.into_iter().filter(|(kind, _)| options.counts(*kind));
     History {
-        failures: failures
-            .map(|(kind, what)| Failure { seed, kind, what })
-            .collect(),
+        failures: options.failures(seed, broken),
         digest: world.digest.0,
         coverage: world.coverage,
         virtual_ms: world.now,
@@ -156,49 +157,6 @@ pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, options: &Options) ->
         }
     });
     sum
-}
-
-/// What a history breaks with a rule out of force, and does not with all rules in force.
-#[must_use]
-pub fn noticed(seed: u64, mutant: DataMutant, kinds: &[Kind]) -> Vec<Failure> {
-    let mut options = Options {
-        kinds: kinds.to_vec(),
-        mutant: Some(mutant),
-        trace: false,
-    };
-    let mut failures = run(seed, &[], &options).failures;
-    if !failures.is_empty() {
-        options.mutant = None;
-        let without = run(seed, &[], &options).failures;
-        failures.retain(|failure| without.iter().all(|other| other.kind != failure.kind));
-    }
-    failures
-}
-
-/// What a rule out of force breaks where that is known. `None` = it is known of no place.
-///
-/// # Panics
-///
-/// If a scenario cannot be read.
-#[must_use]
-pub fn noticed_where_known(mutant: DataMutant) -> Option<String> {
-    let kinds = mutant.noticed_by();
-    match mutant.known()? {
-        Known::Seed(seed) => noticed(seed, mutant, kinds).into_iter().next().map(|f| f.what),
-        Known::Scenario(text) => {
-            let scenario = Scenario::parse(text).unwrap_or_else(|why| panic!("{mutant:?}: {why}"));
-            let holds = scenario.play(None, false).1.is_empty();
-            let broken = scenario.play(Some(mutant), false).1;
-            let mut noticed = broken.into_iter().filter(|(kind, _)| kinds.contains(kind));
-            noticed.next().filter(|_| holds).map(|(_, what)| what)
-        }
-    }
-}
-
-/// The first of these seeds in which a rule out of force is noticed.
-#[must_use]
-pub fn first_noticed(seeds: std::ops::Range<u64>, mutant: DataMutant, kinds: &[Kind]) -> Option<Failure> {
-    first(seeds, |seed| noticed(seed, mutant, kinds).into_iter().next())
 }
 
 /// Events of a failed history without which it breaks the same invariant: those that are left explain it.

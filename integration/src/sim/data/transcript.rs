@@ -6,8 +6,7 @@ use std::fmt::Write as _;
 use sentinel_core::failover::Operation;
 use sentinel_proto::event::Event;
 
-use super::invariants::Kind;
-use super::mutants::DataMutant;
+use super::run::{Failure, Options};
 use super::schedule::Schedule;
 use super::script;
 use super::world::World;
@@ -46,18 +45,19 @@ impl Scenario {
 
     /// What comes of it, and which invariants it breaks.
     #[must_use]
-    pub fn run(&self) -> (String, Vec<(Kind, String)>) {
-        self.play(None, false)
+    pub fn run(&self) -> (String, Vec<Failure>) {
+        self.play(&Options::default())
     }
 
-    /// The same with a rule out of force; with `trace`, everything that happens is printed as well.
+    /// The same with a rule out of force, or in a variation.
     #[must_use]
-    pub fn play(&self, mutant: Option<DataMutant>, trace: bool) -> (String, Vec<(Kind, String)>) {
-        let mut world = World::new(self.schedule.clone(), 1, mutant, trace);
+    pub fn play(&self, options: &Options) -> (String, Vec<Failure>) {
+        let (schedule, seed) = self.schedule.clone().varied(1, options.variation);
+        let mut world = World::new(schedule, seed, options.mutant, options.trace);
         world.told = Some(String::new());
         let broken = world.run();
         world.tell_the_end();
-        (world.told.unwrap_or_default(), broken.into_iter().collect())
+        (world.told.unwrap_or_default(), options.failures(1, broken))
     }
 
     /// The file with this transcript.

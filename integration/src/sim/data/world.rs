@@ -77,7 +77,7 @@ pub(crate) enum Event {
         node: usize,
         boot: u64,
         server: usize,
-        sending: super::links::Sent,
+        sending: Box<super::links::Sent>,
     },
     Answer {
         node: usize,

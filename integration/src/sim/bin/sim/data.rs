@@ -2,11 +2,14 @@
 //! `--invariants a,b` for some of what must hold.
 
 use simulator::data::{
-    DataMutant, Failure, InvariantKind, Many, Options, Scenario, first_noticed, noticed_where_known, run,
-    run_many, shrink,
+    DataMutant, Failure, InvariantKind, Many, Options, Scenario, first_noticed, median_seeds,
+    median_variations, noticed_where_known, run, run_many, shrink,
 };
 
 use super::Arguments;
+
+/// A rule out of force is noticed within so many variations, on the median.
+const SOON: u64 = 50;
 
 fn options(arguments: &Arguments) -> Result<Options, String> {
     let kinds: Vec<InvariantKind> = match arguments.invariants.as_deref() {
@@ -25,6 +28,7 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
         kinds,
         mutant,
         trace: arguments.trace,
+        variation: arguments.variation,
     })
 }
 
@@ -38,19 +42,39 @@ pub(super) fn script(file: &str, arguments: &Arguments) -> bool {
             return false;
         }
     };
-    let mutant = match options(arguments) {
-        Ok(options) => options.mutant,
+    let options = match options(arguments) {
+        Ok(options) => options,
         Err(why) => {
             eprintln!("{why}");
             return false;
         }
     };
-    let (transcript, broken) = scenario.play(mutant, arguments.trace);
+    if let Some(count) = arguments.variations {
+        return variations(count, &options, |options| scenario.play(options).1);
+    }
+    let (transcript, broken) = scenario.play(&options);
     print!("{transcript}");
-    for (_, what) in &broken {
-        println!("{what}");
+    for failure in &broken {
+        println!("{}", failure.what);
     }
     broken.is_empty()
+}
+
+/// Says which of so many variations of a history or a scenario break something.
+fn variations(count: u64, options: &Options, play: impl Fn(&Options) -> Vec<Failure>) -> bool {
+    let mut broken = 0;
+    for variation in 1..=count {
+        let failures = play(&Options {
+            variation,
+            ..options.clone()
+        });
+        for failure in &failures {
+            println!("--variation {variation}: {}", failure.what);
+        }
+        broken += u64::from(!failures.is_empty());
+    }
+    println!("{count} variations, {broken} broken");
+    broken == 0
 }
 
 pub(super) fn data(arguments: &Arguments) -> bool {
@@ -61,7 +85,11 @@ pub(super) fn data(arguments: &Arguments) -> bool {
             return false;
         }
     };
-    if let Some(seed) = arguments.seed {
+    if let Some((seed, count)) = arguments.seed.zip(arguments.variations) {
+        variations(count, &options, |options| {
+            run(seed, &arguments.without, options).failures
+        })
+    } else if let Some(seed) = arguments.seed {
         one(seed, arguments, &options)
     } else if let Some(limit) = arguments.mutants {
         mutants(limit, arguments)
@@ -83,7 +111,8 @@ fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
         if arguments.without.is_empty() && !arguments.trace {
             let (without, left) = shrink(seed, *kind, options);
             println!(
-                "  {left} events are enough: --data --seed {seed} --invariants {} --trace{}",
+                "  {left} events are enough: --data --seed {seed} --variation {} --invariants {} --trace{}",
+                options.variation,
                 kind.name(),
                 super::without_option(&without)
             );
@@ -134,7 +163,7 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
         } else {
             &kinds
         };
-        if arguments.stale && noticed_where_known(mutant).is_some() {
+        if arguments.stale && noticed_where_known(mutant, 0).is_some() {
             continue;
         }
         let Some(first) = first_noticed(arguments.from..arguments.from + limit, mutant, kinds) else {
@@ -142,41 +171,23 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
             all = false;
             continue;
         };
-        let median = median_search(arguments.from, first.seed, limit, mutant, kinds);
+        let median = median_seeds(arguments.from, limit, mutant, kinds);
         let median = median.map_or(format!("over {limit}"), |seeds| seeds.to_string());
         println!("{name:22} {:6}  median {median:9}  {}", first.seed, first.what);
     }
     all
 }
 
-/// How many seeds it takes to notice it: the median of five searches, each from where the last one ended. `None` = more than `limit`.
-fn median_search(
-    from: u64,
-    first: u64,
-    limit: u64,
-    mutant: DataMutant,
-    kinds: &[InvariantKind],
-) -> Option<u64> {
-    let (mut took, mut next) = (vec![first + 1 - from], first + 1);
-    for _ in 1..5 {
-        let found = first_noticed(next..next + limit, mutant, kinds);
-        let seeds = found.map(|failure| failure.seed + 1 - next);
-        took.extend(seeds);
-        next += seeds.unwrap_or(limit);
-    }
-    took.sort_unstable();
-    took.get(2).copied()
-}
-
-/// Each where it was noticed before.
+/// Each where it was noticed before, and in how many variations of that on the median.
 fn known_mutants() -> bool {
     let mut all = true;
     for (name, mutant) in DataMutant::all() {
         let Some(known) = mutant.known() else { continue };
-        let what = noticed_where_known(mutant);
-        all &= what.is_some();
+        let (what, median) = (noticed_where_known(mutant, 0), median_variations(SOON, mutant));
+        all &= what.is_some() && median.is_some();
         println!(
-            "{name:22} {known:>6}  {}",
+            "{name:22} {known:>6}  median {:7}  {}",
+            median.map_or(format!("over {SOON}"), |count| count.to_string()),
             what.as_deref().unwrap_or("NOT NOTICED")
         );
     }

@@ -1,0 +1,59 @@
+//! The same faults at slightly other times, with other delays on the way.
+//!
+//! What breaks one history in a hundred thousand breaks many of its variations. So they show whether a repair holds for the kind, or
+//! has only moved that one history out of the way.
+
+use super::super::rng::Rng;
+use super::schedule::Schedule;
+
+/// All faults come later by up to the time between two probes ...
+const SHIFT_MS: u64 = 1_000;
+/// ... and in every other variation the gaps between them differ by up to a tenth.
+const GAP_PARTS: u64 = 10;
+
+impl Schedule {
+    /// With the seed of the world that it is played in. Variation 0 is the original.
+    pub(crate) fn varied(mut self, seed: u64, variation: u64) -> (Self, u64) {
+        if variation == 0 {
+            return (self, seed);
+        }
+        let mut rng = Rng::new(seed ^ variation.rotate_right(24));
+        let stretches = rng.chance(5_000);
+        let (mut before, mut moved) = (None, rng.range(0, SHIFT_MS));
+        self.events.sort_by_key(|(at, _)| *at);
+        for (at, _) in &mut self.events {
+            let gap = *at - before.unwrap_or(0);
+            let play = if stretches && before.is_some() {
+                gap / GAP_PARTS
+            } else {
+                0
+            };
+            before = Some(*at);
+            moved += rng.range(gap - play, gap + play + 1);
+            *at = moved;
+        }
+        let follow = |at: u64| at.saturating_add(moved).saturating_sub(before.unwrap_or(0));
+        self.heal_at = follow(self.heal_at);
+        self.ends_at = self.ends_at.map(follow);
+        (self, rng.next())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_variation_has_the_same_faults_in_the_same_order_at_other_times() {
+        for seed in 1..50 {
+            let original = Schedule::draw(seed);
+            let (varied, world) = original.clone().varied(seed, 7);
+            let faults = |of: &Schedule| of.events.iter().map(|(_, fault)| *fault).collect::<Vec<_>>();
+            assert_eq!(faults(&varied), faults(&original));
+            assert!(varied.events.is_sorted_by_key(|(at, _)| *at));
+            assert!(varied.events.iter().all(|(at, _)| *at < varied.heal_at));
+            assert_ne!(world, seed);
+            assert_eq!(original.clone().varied(seed, 0).0.events, original.events);
+        }
+    }
+}
