@@ -74,6 +74,7 @@ impl World {
             Fault::CrashNodes { .. }
             | Fault::CrashExecutor { .. }
             | Fault::StandStill { .. }
+            | Fault::SetClock { .. }
             | Fault::MoveLeader => self.sentinel_fault(fault),
             Fault::HandMaster { .. }
             | Fault::HandReplica { .. }
@@ -113,6 +114,7 @@ impl World {
                 }
             }
             Fault::StandStill { node, lasts } => self.nodes[node].stands_until = self.now + lasts,
+            Fault::SetClock { node, by } => self.nodes[node].set_by += by,
             Fault::MoveLeader => {
                 let others: Vec<usize> = (0..self.nodes.len())
                     .filter(|n| Some(*n) != self.log.leader && self.has_contact(*n))

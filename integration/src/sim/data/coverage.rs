@@ -151,6 +151,7 @@ impl DataCoverage {
             Fault::CutNodes { .. } => "fault: cut nodes",
             Fault::CrashNodes { .. } | Fault::CrashExecutor { .. } => "fault: crash nodes",
             Fault::StandStill { .. } => "fault: stand still",
+            Fault::SetClock { .. } => "fault: clock set",
             Fault::MoveLeader => "fault: raft_leader moves",
             Fault::HandMaster { .. } => "fault: master by hand",
             Fault::HandReplica { .. } => "fault: replica by hand",
@@ -174,7 +175,7 @@ fn closed(outcome: &PlanOutcome) -> &'static str {
 }
 
 /// What every run of some hundred histories must have in it.
-const MUST: [&str; 66] = [
+const MUST: [&str; 68] = [
     "monitor: connect",
     "monitor: disconnect",
     "monitor: probe",
@@ -220,6 +221,7 @@ const MUST: [&str; 66] = [
     "log: committed after the answer unknown",
     "log: answer lost",
     "log: applied late",
+    "log: snapshot instead of entries",
     "log: proposal lost",
     "operation lost with its connection",
     "write acknowledged",
@@ -236,6 +238,7 @@ const MUST: [&str; 66] = [
     "fault: cut nodes",
     "fault: crash nodes",
     "fault: stand still",
+    "fault: clock set",
     "fault: raft_leader moves",
     "fault: master by hand",
     "fault: replica by hand",

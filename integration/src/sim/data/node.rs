@@ -92,6 +92,8 @@ pub(crate) struct Node {
     /// Thousandths of real time.
     pub(crate) rate: u64,
     pub(crate) offset: u64,
+    /// Milliseconds by which its wall clock was set.
+    pub(crate) set_by: i64,
     pub(crate) stands_until: u64,
     /// Entries that its cores were told of.
     pub(crate) applied: usize,
@@ -114,7 +116,7 @@ impl Node {
     }
 
     pub(crate) fn wall(&self, now: u64) -> WallTime {
-        WallTime(1_700_000_000_000 + self.mono(now).0)
+        WallTime((1_700_000_000_000 + self.mono(now).0).saturating_add_signed(self.set_by))
     }
 
     pub(crate) fn runs(&self, now: u64) -> bool {

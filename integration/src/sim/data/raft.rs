@@ -1,11 +1,12 @@
 //! Raft as the nodes see it: who leads, who is connected, what is committed, and when each of them is told.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use sentinel_core::events::{Seen, of_entry};
 use sentinel_core::groups::{GroupsInput, Proposer};
-use sentinel_core::replicated::{Change, Command};
+use sentinel_core::replicated::{Command, State};
 use sentinel_proto::event::EventName;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::NodeId;
@@ -21,6 +22,8 @@ const BREAKS_MS: u64 = 2_000;
 const PROPOSE_WITHIN_MS: u64 = 1_600;
 /// The longest that trouble of the log lasts.
 const TROUBLE_MS: u64 = 3_000;
+/// Who is so many entries behind may get a snapshot.
+const SNAPSHOT_FROM: usize = 2;
 
 /// A command on its way into the log.
 #[derive(Debug)]
@@ -199,30 +202,40 @@ impl World {
             return self.at(stands_until, Event::Applied { node, boot, entries });
         }
         while self.nodes[node].applied < entries {
-            let index = self.nodes[node].applied;
-            self.nodes[node].applied += 1;
-            self.publish(node, index);
+            let of = &mut self.nodes[node];
+            let (index, is_news) = (of.applied, of.applied >= of.published);
+            of.applied = if self.schedule.snapshots && is_news && index + SNAPSHOT_FROM <= entries {
+                entries
+            } else {
+                index + 1
+            };
+            let reached = of.applied;
+            self.publish(node, index..reached);
             self.reassign(node);
-            let state = Arc::clone(&self.log.states[index + 1]);
+            let state = Arc::clone(&self.log.states[reached]);
             self.inbox
                 .push_back((node, Inbound::Groups(GroupsInput::State(state))));
         }
     }
 
-    /// The events of an entry that this node had not applied before.
-    fn publish(&mut self, node: usize, index: usize) {
-        let replayed = index < self.nodes[node].published;
-        self.nodes[node].published = self.nodes[node].published.max(index + 1);
+    /// The events of an entry that this node had not applied before, or of a snapshot in the place of several.
+    fn publish(&mut self, node: usize, entries: Range<usize>) {
+        let replayed = entries.start < self.nodes[node].published;
+        self.nodes[node].published = self.nodes[node].published.max(entries.end);
         if replayed && self.mutant != Some(DataMutant::ReplayTells) {
             return;
         }
         let me = node_id(node);
-        let (before, after) = (&self.log.states[index], &self.log.states[index + 1]);
-        let changes = &self.log.entries[index].changes;
-        let switches = changes
-            .iter()
-            .filter(|c| matches!(c, Change::Switched { .. }))
-            .count();
+        let (before, after) = (&self.log.states[entries.start], &self.log.states[entries.end]);
+        let changes = match &self.log.entries[entries.clone()] {
+            [entry] => entry.changes.as_slice(),
+            _ => {
+                self.coverage.note("log: snapshot instead of entries");
+                &[]
+            }
+        };
+        let address = |state: &State| state.groups.get(&self.master).map(|group| group.address.clone());
+        let switches = usize::from(address(before) != address(after));
         let events = of_entry(changes, Seen { state: before, me }, Seen { state: after, me });
         let said = events
             .iter()
@@ -231,7 +244,7 @@ impl World {
         for event in &events {
             self.event(node, event);
         }
-        self.invariants.published(node, index, (switches, said));
+        self.invariants.published(node, entries, (switches, said));
         if switches > 0 {
             self.clients_hear();
         }

@@ -4,7 +4,7 @@ use super::super::rng::Rng;
 use super::redis::{Denied, Persistence, Settings};
 
 /// Sentinels, at most.
-pub(crate) const NODES: usize = 5;
+pub(crate) const NODES: usize = 7;
 
 /// A server of the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +76,11 @@ pub(crate) enum Fault {
     StandStill {
         node: usize,
         lasts: u64,
+    },
+    /// Somebody sets the wall clock of a node, forwards or back.
+    SetClock {
+        node: usize,
+        by: i64,
     },
     MoveLeader,
     HandMaster {
@@ -153,6 +158,8 @@ pub(crate) struct Schedule {
     pub(crate) witness: bool,
     /// `data-park`.
     pub(crate) park: bool,
+    /// A node that is several entries behind gets a snapshot in their place.
+    pub(crate) snapshots: bool,
     /// Milliseconds between writes of each client.
     pub(crate) clients: Vec<u64>,
     /// Expiries in ten thousand looks of a master without writes.
@@ -182,10 +189,11 @@ impl Schedule {
             Profile::Partition,
         ]);
         let ordinary = profile == Profile::Ordinary;
-        let nodes = if ordinary {
-            3
-        } else {
-            rng.pick(&[1, 2, 3, 3, 3, 3, 5])
+        // What few histories have is drawn apart: the others stay as they are when more of that is added.
+        let rare = &mut Rng::new(seed ^ 0x7a7e_0000);
+        let nodes = match (!ordinary).then(|| rng.pick(&[1, 2, 3, 3, 3, 3, 5])) {
+            Some(5) if rare.chance(2_000) => rare.pick(&[4, 6, 7]),
+            nodes => nodes.unwrap_or(3),
         };
         let servers = draw_servers(rng, profile);
         let down_after = rng.pick(&[500, 1_000, 2_000, 5_000]);
@@ -220,6 +228,7 @@ impl Schedule {
             failover_timeout: rng.pick(&[5_000, 10_000, 30_000]),
             witness: !rng.chance(1_000),
             park: false,
+            snapshots: false,
             clients: vec![busy, busy * 3],
             expiry: if rng.chance(2_000) { 300 } else { 0 },
             servers,
@@ -231,7 +240,21 @@ impl Schedule {
         };
         schedule.draw_events(rng);
         schedule.park = rng.chance(1_250);
+        schedule.snapshots = rare.chance(1_000);
+        if rare.chance(500) {
+            schedule.set_a_clock(rare);
+        }
         schedule
+    }
+
+    fn set_a_clock(&mut self, rng: &mut Rng) {
+        let at = rng.range(2_000, self.heal_at);
+        let (node, by) = (
+            rng.index(self.nodes),
+            rng.pick(&[-3_600_000, -5_000, 5_000, 3_600_000]),
+        );
+        let place = self.events.partition_point(|(other, _)| *other <= at);
+        self.events.insert(place, (at, Fault::SetClock { node, by }));
     }
 
     fn draw_events(&mut self, rng: &mut Rng) {

@@ -32,6 +32,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         failover_timeout: 10_000,
         witness: true,
         park: false,
+        snapshots: false,
         clients: Vec::new(),
         expiry: 0,
         travel: Travel {
@@ -219,6 +220,10 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
             node: sentinel(node)?,
             lasts: ms(lasts)?,
         },
+        ["set", "clock", "of", node, way @ ("forward" | "back"), by] => Fault::SetClock {
+            node: sentinel(node)?,
+            by: i64::try_from(ms(by)?).unwrap_or(i64::MAX) * if way == "back" { -1 } else { 1 },
+        },
         ["move", "raft_leader"] => Fault::MoveLeader,
         _ => by_hand(words)?,
     })
@@ -294,6 +299,10 @@ impl Fault {
             Self::CrashNodes { nodes, lasts } => format!("crash {} for {lasts}ms", sentinel_words(nodes)),
             Self::CrashExecutor { lasts } => format!("crash executor for {lasts}ms"),
             Self::StandStill { node, lasts } => format!("freeze s{} for {lasts}ms", node + 1),
+            Self::SetClock { node, by } => {
+                let way = if by < 0 { "back" } else { "forward" };
+                format!("set clock of s{} {way} {}ms", node + 1, by.abs())
+            }
             Self::MoveLeader => "move raft_leader".to_owned(),
             Self::HandMaster { at, clients } => {
                 format!(
@@ -412,6 +421,7 @@ mod tests {
             "split s2 for 5ms",
             "crash executor for 5ms",
             "freeze s1 for 5ms",
+            "set clock of s1 back 5ms",
             "flush",
             "make r2 master with clients",
             "make r1 replica of r2",

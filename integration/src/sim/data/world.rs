@@ -163,6 +163,7 @@ impl World {
             boot: 0,
             rate: *rate,
             offset: *offset,
+            set_by: 0,
             stands_until: 0,
             applied: 0,
             published: 0,

@@ -15,6 +15,7 @@ mod permit;
 mod unawaited;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use sentinel_core::failover::{Expected, Guard, Operation};
 use sentinel_core::replicated::State;
@@ -162,8 +163,8 @@ impl Invariants {
         self.check(Kind::Permit, permit::sent(node, what, guard, committed, to));
     }
 
-    pub(crate) fn published(&mut self, node: usize, index: usize, counts: (usize, usize)) {
-        let result = self.events.published(node, index, counts);
+    pub(crate) fn published(&mut self, node: usize, entries: Range<usize>, counts: (usize, usize)) {
+        let result = self.events.published(node, entries, counts);
         self.check(Kind::Events, result);
     }
 }
