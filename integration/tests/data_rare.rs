@@ -457,3 +457,30 @@ fn a_new_master_that_comes_back_with_less_before_the_switch_is_not_followed() {
         holds(cluster, master, KEYS + 11)
     });
 }
+
+/// The majority is lost between a promotion and its switch. The old master wakes, serves, and dies.
+#[test]
+fn a_promotion_that_another_replica_has_overtaken_is_not_switched_to() {
+    let name = "a_promotion_that_another_replica_has_overtaken_is_not_switched_to";
+    scenario(name, short_grace(), |cluster| {
+        let (old, promoted, other) = filled(cluster, false)?;
+        ask(cluster, promoted, &["CONFIG", "SET", "replica-priority", "1"])?;
+        let executor = cluster.raft_leader()?;
+        let away = (executor + 1) % 3;
+        cluster.node_mut(away)?.process()?.kill9()?;
+        let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"];
+        cluster.node(executor)?.command(&arm)?;
+        cluster.server_at_mut(old)?.process()?.freeze()?;
+        cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+        cluster.server_at_mut(old)?.process()?.thaw()?;
+
+        write(cluster, old, "later", KEYS)?;
+        holds(cluster, other, 2 * KEYS)?;
+        ensure!(keys(cluster, promoted)? == KEYS, "{promoted} was not promoted");
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        cluster.start_sentinels(&[away, executor])?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        ensure!(new == other, "{new} is the master, and {other} has more");
+        holds(cluster, promoted, 2 * KEYS)
+    });
+}

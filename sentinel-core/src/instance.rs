@@ -138,6 +138,8 @@ pub struct InstanceFacts {
     pub origin: Option<Arc<Origin>>,
     /// Whether that is this group.
     pub kinship: Kinship,
+    /// ... by a monitor that knew of no record for this address, and so took whoever answers for a member.
+    pub is_taken_on_trust: bool,
     /// What it last showed of its data, maybe as an earlier process.
     pub shown: Option<Arc<Shown>>,
     /// ... and it did so on the present connection.
@@ -167,6 +169,7 @@ impl InstanceFacts {
             script_kill_sent: false,
             origin: None,
             kinship: Kinship::Unknown,
+            is_taken_on_trust: false,
             shown: None,
             is_shown: false,
         }

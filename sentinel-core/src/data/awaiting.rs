@@ -220,13 +220,14 @@ impl<'a> Room<'a> {
             && !self.missed_a_restart(server)
     }
 
-    /// Whether a server shows an id that is not recorded yet, of the recorded process of the master: Redis gives that another one with
-    /// its first replica.
+    /// Whether a server shows an id that is not recorded yet, of the recorded process of the master: Redis gives one without a backlog another
+    /// one with its first replica. Beside one that had a backlog, it is the id of whoever came in its place.
     fn copied_the_master(&self, server: &Server<'_>) -> bool {
         let master = &self.group.address;
         let last = self.instances.get(master).and_then(|m| m.shown.as_ref());
         let run_id = self.record(master).map(|record| &record.run_id);
-        let is_judged = last.is_some_and(|last| Some(&last.run_id) == run_id);
+        let is_judged =
+            last.is_some_and(|last| Some(&last.run_id) == run_id && last.has_backlog != Some(true));
         let in_sync = server.shown.and_then(|shown| shown.memory.in_sync.as_ref());
         server.standing == Standing::Kin { at_least: None }
             && is_judged
@@ -293,8 +294,8 @@ impl<'a> Room<'a> {
             // What the log remembers of it is not its last word.
             return false;
         }
-        if is_master && self.is_from_disk(x) && facts.is_some_and(was_in_use) && self.missing_persists(x) {
-            // It went on after the last probe, and who comes from a disk has not seen for how long.
+        if is_master && self.is_from_disk(x) && facts.is_some_and(was_in_use) {
+            // It went on after the last probe, and who comes from a disk has not seen for how long, nor whether it saved in the end.
             return false;
         }
         let master = &self.group.address;

@@ -42,7 +42,11 @@ impl<'a> Room<'a> {
     pub(super) fn was_turned_before_restart(&self, y: &HostPort) -> bool {
         let master = self.server(&self.group.address).position();
         let is_apart = |id: &str| master.is_some_and(|own| self.line.reach(own, id).is_none());
-        let turned = self.shown(y).and_then(|shown| shown.memory.turned());
+        // Also one that it never saw following, if the server is back with what it wrote then.
+        let wrote = |shown: &'a Shown| Some(&shown.id).filter(|id| shown.memory.had_id(id));
+        let turned = self
+            .shown(y)
+            .and_then(|shown| shown.memory.turned().or_else(|| wrote(shown)));
         turned.is_some_and(|id| is_apart(id))
             && !self.is_recorded_process(y)
             && self.record(y).is_some_and(|record| !record.was_master)
@@ -140,10 +144,22 @@ impl<'a> Room<'a> {
         !is_adopted() && (self.line.is_by_hand(&shown.id) || is_seen() || self.went_on_unseen(y))
     }
 
-    /// ... and still receives from it, and no operator has given that up.
+    /// ... and still receives from it, or is about to, and no operator has given that up.
     pub(super) fn is_copying_one_by_hand(&self, y: &HostPort) -> bool {
         let is_linked = self.shown(y).is_some_and(|shown| shown.is_linked);
-        is_linked && !self.is_given_up(y) && self.has_copied_one_by_hand(y)
+        let is_by_hand = |x: &HostPort| {
+            *x != self.group.address
+                && self
+                    .shown(x)
+                    .is_some_and(|s| s.follows.is_none() && self.line.is_by_hand(&s.id))
+                && !self.is_given_up(x)
+        };
+        let dials = || {
+            self.shown(y)
+                .and_then(|shown| shown.follows.as_ref())
+                .is_some_and(is_by_hand)
+        };
+        !self.is_given_up(y) && (is_linked && self.has_copied_one_by_hand(y) || dials())
     }
 
     /// Marks for the ids of replicas that were masters by hand when they were last seen, all but the one that is `promoted`. Little is

@@ -15,6 +15,8 @@ const FIRST_LOOK_S: u64 = 60;
 
 /// So many restarts without a majority are remembered.
 const MAX_EARLIER: usize = 4;
+/// A new key takes at least this much of a stream, also as one of many in an MSET. A PING takes less.
+const LEAST_KEY_BYTES: u64 = 15;
 
 /// What is remembered of an address, whichever process is there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,8 +27,8 @@ pub(super) struct Past {
     left_at: Option<LeftAt>,
     /// The id of an earlier process that was made a master, and may have been written to until its end. Not once it is in sync again.
     turned: Option<SmolStr>,
-    /// The id that somebody else's server showed there last.
-    strange: Option<SmolStr>,
+    /// The last ids that servers of others showed there.
+    strange: Vec<SmolStr>,
 }
 
 /// Where a replica was last seen.
@@ -42,12 +44,24 @@ impl Memory {
         self.past.as_ref()?.left_at.as_ref()
     }
 
+    /// Whether a master at this address wrote that id, before the one that is shown there now.
+    pub(super) fn had_id(&self, id: &str) -> bool {
+        self.past
+            .iter()
+            .flat_map(|past| &past.earlier)
+            .any(|branch| branch.id == id)
+    }
+
     pub(super) fn turned(&self) -> Option<&SmolStr> {
         self.past.as_ref()?.turned.as_ref()
     }
 
-    pub(super) fn strange(&self) -> Option<&SmolStr> {
-        self.past.as_ref()?.strange.as_ref()
+    /// Whether somebody else's server showed that id there.
+    pub(super) fn was_strange(&self, id: &str) -> bool {
+        self.past
+            .iter()
+            .flat_map(|past| &past.strange)
+            .any(|strange| strange == id)
     }
 
     /// It is in sync: what it had before does not matter any more.
@@ -117,9 +131,12 @@ impl Shown {
 
     /// Remembers whether its id is a stranger's: replicas that copied it still show that when it is gone.
     pub(crate) fn note_stranger(shown: &mut Arc<Self>, is_strange: bool) {
-        if is_strange != (shown.memory.strange() == Some(&shown.id)) {
-            let id = is_strange.then(|| shown.id.clone());
-            Arc::make_mut(shown).memory.past.get_or_insert_default().strange = id;
+        if is_strange != shown.memory.was_strange(&shown.id) {
+            let id = shown.id.clone();
+            let strange = &mut Arc::make_mut(shown).memory.past.get_or_insert_default().strange;
+            strange.retain(|other| *other != id);
+            strange.extend(is_strange.then_some(id));
+            strange.drain(..strange.len().saturating_sub(MAX_EARLIER));
         }
     }
 
@@ -204,8 +221,17 @@ impl Shown {
     }
 
     /// Whether something came since its keys were counted.
-    pub(super) fn has_grown(&self) -> bool {
+    pub(crate) fn has_grown(&self) -> bool {
         self.memory.has_old_count || self.offset > self.all_offset
+    }
+
+    /// The keys that it may have by now; `None` = nobody can say.
+    pub(super) fn most_keys(&self) -> Option<u64> {
+        let since = self
+            .offset
+            .unwrap_or(0)
+            .saturating_sub(self.all_offset.unwrap_or(0));
+        Some(self.counted()?.saturating_add(since / LEAST_KEY_BYTES))
     }
 
     /// Whom it follows, or followed in this process.

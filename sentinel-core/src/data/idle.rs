@@ -3,8 +3,8 @@
 
 use sentinel_proto::types::HostPort;
 
-use super::relation::are_pings;
-use super::room::{RECORD_AGE_S, Room};
+use super::relation::{PING_PERIOD_S, are_pings};
+use super::room::Room;
 use super::server::CLOCKS_APART_MS;
 
 /// Where nothing else is known.
@@ -19,7 +19,7 @@ impl Room<'_> {
             .filter_map(|address| self.record(address)?.position.as_ref());
         let lacks = recorded.any(|place| !self.has(self.server(x), place));
         let bounds = [
-            lacks.then_some(RECORD_AGE_S),
+            lacks.then_some(PING_PERIOD_S),
             // What Y has beyond its recorded place came after that.
             self.recorded_for_s(y),
             self.master_for_ms(y).map(|ms| ms.div_ceil(1_000)),

@@ -43,8 +43,11 @@ impl Room<'_> {
             (Some(place), Some(own)) => {
                 let beyond = self.line.excess(&place, own, server.owns_its_id());
                 // Who was ahead while it still received has got more since.
-                let went_on = told.is_some_and(|s| s.is_linked && self.now.ms_since(s.at) >= UNTOLD_MS);
-                beyond.is_some_and(|excess| excess.bytes > if went_on { 0 } else { self.window() })
+                let went_on_ms = told
+                    .filter(|s| s.is_linked)
+                    .map_or(0, |s| self.now.ms_since(s.at));
+                let since = self.window().saturating_mul(went_on_ms) / 1_000;
+                beyond.is_some_and(|excess| excess.bytes > self.window().saturating_sub(since))
             }
             // The candidate may just have copied a master that came back with less.
             (Some(_), None) => told.and_then(|shown| shown.keys) > Some(self.keys_of_kin(candidate)),

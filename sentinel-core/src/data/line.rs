@@ -148,6 +148,11 @@ impl Line {
         self.is_marked(END_OF, id)
     }
 
+    /// Whether any master was started again from an older state.
+    pub(super) fn has_any_end(&self) -> bool {
+        self.forks().any(Fork::is_end)
+    }
+
     fn is_marked(&self, mark: &str, id: &str) -> bool {
         self.branches
             .iter()

@@ -36,7 +36,9 @@ impl Room<'_> {
         let (Some(own), Standing::Sound(place)) = (master.position(), &other.standing) else {
             return false;
         };
-        let is_lost = |id| self.line.has_ended(id) && self.line.reach(own, id).is_none();
+        let was_unrecorded = |id| master.shown.is_some_and(|shown| shown.memory.had_id(id));
+        let is_lost =
+            |id| (self.line.has_ended(id) || was_unrecorded(id)) && self.line.reach(own, id).is_none();
         other.holds_keys()
             && self.line.ids_beyond(place, Some(own)).into_iter().any(is_lost)
             && master.shown.is_some_and(|shown| !shown.has_aof)
@@ -49,17 +51,20 @@ impl Room<'_> {
         if place.is_none() && !self.is_of_between(self.server(m), y) {
             return false;
         }
-        // Who follows the master, also through others, is about to lose it.
+        let has_all = |server: &HostPort| {
+            let other = self.server(server);
+            place.map_or_else(|| same_id(other, own), |place| self.has(other, place))
+        };
+        // Who follows a master without it, also through others, is about to lose it.
+        let wipes = |above: &HostPort| {
+            above == m || self.shown(above).is_some_and(|s| s.follows.is_none()) && !has_all(above)
+        };
         let is_safe = |server: &HostPort| {
             let followed = |by: &HostPort| self.shown(by)?.follows.as_ref();
             let chain = std::iter::successors(followed(server), |by| followed(by));
-            chain.take(self.servers.len()).all(|above| above != m)
+            !chain.take(self.servers.len()).any(wipes)
         };
-        let has_it = |server: &HostPort| {
-            let other = self.server(server);
-            let has_all = || place.map_or_else(|| same_id(other, own), |place| self.has(other, place));
-            server != m && server < y && is_safe(server) && has_all()
-        };
+        let has_it = |server: &HostPort| server != m && server < y && is_safe(server) && has_all(server);
         !self.others(y).any(has_it)
     }
 
@@ -79,13 +84,16 @@ impl Room<'_> {
         !is_related && self.line.began_before(own, place) && self.has_lost(master, own)
     }
 
-    /// Whether a replica holds keys that it copied from a master which came back empty, and did so once more before anybody could
+    /// Whether a replica holds keys that it copied from a master which came back with less, and did so once more before anybody could
     /// record it. It shows no place for them; that they are not the present master's is known from its id.
     fn is_of_between(&self, master: &Server<'_>, y: &HostPort) -> bool {
         let other = self.server(y);
         let recorded = self.record(y).and_then(|record| record.position.as_ref());
         let began_anew = master.position().zip(recorded).is_some_and(|(place, recorded)| {
-            self.line.excess(recorded, place, false).is_none() && self.line.began_before(recorded, place)
+            match self.line.excess(recorded, place, false) {
+                None => self.line.began_before(recorded, place),
+                Some(_) => self.line.has_any_end() && self.has_lost(master, recorded),
+            }
         });
         let has_copied = |shown: &Shown| shown.follows.is_some() && !shown.is_linked && !shown.has_aof;
         let is_placeless = other.position().is_none_or(|place| place.offset == 0);

@@ -58,4 +58,5 @@ pub(crate) use relation::are_pings;
 pub use relation::{Relation, relation};
 pub use returned::{MasterStands, Return, ReturnCase, ReturnRow, returned};
 pub use room::Room;
+pub(crate) use server::CLOCKS_APART_MS;
 pub use server::{Blankness, ChangeMark, Memory, Server, Shown, Standing, Surroundings, standing};

@@ -4,7 +4,8 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::line::Fork;
-use super::relation::{Relation, are_more_keys};
+use super::promote::Promotion;
+use super::relation::{FEW_BYTES, Relation, are_more_keys};
 use super::room::Room;
 use super::server::{Shown, Standing};
 use crate::lineage::Kinship;
@@ -35,6 +36,7 @@ impl Room<'_> {
             (_, true) => 0,
             _ => self
                 .lack(candidate, other)
+                .or_else(|| self.lacks_of_idle(candidate, other))
                 .or_else(|| self.lacks_at_least(candidate, other))
                 .unwrap_or(u64::MAX),
         };
@@ -98,6 +100,14 @@ impl Room<'_> {
             && is_counted()
     }
 
+    /// A master that lost its backlog, and that nobody has written to since, has what it had then.
+    fn lacks_of_idle(&self, x: &HostPort, y: &HostPort) -> Option<u64> {
+        let is_idle = |shown: &&Shown| shown.has_backlog == Some(false) && !shown.is_frozen();
+        let until = self.shown(y).filter(is_idle)?.memory.former.as_deref()?;
+        let excess = self.line.excess(until, self.server(x).position()?, false)?;
+        excess.is_exact.then_some(excess.bytes)
+    }
+
     /// Where nobody saw how one of them forked off, who has as many keys lacks less.
     fn lacks_at_least(&self, x: &HostPort, y: &HostPort) -> Option<u64> {
         let keys = |address: &HostPort| self.shown(address).and_then(Shown::counted);
@@ -109,9 +119,14 @@ impl Room<'_> {
     /// later one, if nothing else is known of it.
     fn hides_more(&self, other: &HostPort, candidate: &HostPort) -> bool {
         let (kin, own) = (self.keys_of_kin(other), self.shown(candidate));
-        let has_fewer = own.is_some_and(|own| !self.receives(own) && own.keys.is_some_and(|keys| kin > keys));
+        let has_fewer =
+            own.is_some_and(|own| !self.receives(own) && own.most_keys().is_some_and(|keys| kin > keys));
         let hides = |shown: &Shown| shown.has_aof && !shown.is_linked;
-        let is_later = || !self.is_left_behind(other, candidate) && self.shown(other).is_some_and(hides);
+        let is_later = || {
+            !self.is_left_behind(other, candidate)
+                && !self.missed_a_failover(other, candidate)
+                && self.shown(other).is_some_and(hides)
+        };
         has_fewer && is_later() || self.has_more_keys_than(other, candidate)
     }
 
@@ -163,6 +178,21 @@ impl Room<'_> {
                 .is_some_and(|shown| is_idle(shown) && !is_hidden(shown) || left_before(shown))
     }
 
+    /// Whether a replica was gone before a failover, and the other one has writes of the master that came of it. What the replica has
+    /// beside those that failover has lost.
+    fn missed_a_failover(&self, x: &HostPort, other: &HostPort) -> bool {
+        let left_at = self.shown(x).and_then(|shown| shown.memory.left_at());
+        let (Some(left_at), Standing::Sound(place)) = (left_at, &self.server(other).standing) else {
+            return false;
+        };
+        let fork = self
+            .line
+            .fork_off(place, &left_at.place.id)
+            .filter(|fork| !fork.is_fuzzy);
+        let is_lost = |fork: &Fork| left_at.place.offset > fork.parent.offset;
+        fork.is_some_and(|fork| is_lost(fork) && place.offset > fork.start.saturating_add(FEW_BYTES))
+    }
+
     /// Whether a server went on where a master by hand stands still since: also where that has got another id for want of replicas.
     fn has_passed(&self, x: &HostPort, by_hand: &HostPort) -> bool {
         let (own, place) = (self.server(x).position(), self.server(by_hand).position());
@@ -209,7 +239,7 @@ impl Room<'_> {
             };
             facts.shown.as_ref().is_some_and(|shown| match shown.id == id {
                 true => is_foreign,
-                false => shown.memory.strange().is_some_and(|strange| strange == id),
+                false => shown.memory.was_strange(id),
             })
         })
     }
@@ -259,6 +289,16 @@ impl Room<'_> {
                 || was_in_sync() && !self.has_last_of_master(other) && self.hides_more(x, other)
         };
         self.contains(x, other) || self.server(x).holds_keys() && (hides_more() || has_more())
+    }
+
+    /// Whether a candidate has more than a second of writes beyond a replica that was promoted, and to which nobody has written.
+    pub(crate) fn has_overtaken(&self, x: &HostPort, promoted: &HostPort) -> bool {
+        let is_candidate = || matches!(self.promote(x, false).0, Promotion::Do { .. } | Promotion::Hold);
+        x != promoted
+            && self.shown(promoted).is_some_and(Shown::is_unwritten)
+            && self.rank(promoted, &[x]).1 > self.window()
+            && self.is_as_good(x, promoted)
+            && is_candidate()
     }
 
     /// Whether a server comes from a disk with data that went another way than a witness: what that one saw of the end does not speak for it.

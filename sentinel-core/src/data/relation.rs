@@ -8,7 +8,7 @@ use super::server::{Blankness, Server, Shown, Standing};
 /// A master with replicas sends this many bytes ...
 const PING_BYTES: u64 = 14;
 /// ... this often, although nobody writes to it.
-const PING_PERIOD_S: u64 = 10;
+pub(super) const PING_PERIOD_S: u64 = 10;
 
 /// Nobody looks at the keys of who has no more than a minute of them.
 pub(super) const FEW_BYTES: u64 = 6 * PING_BYTES;

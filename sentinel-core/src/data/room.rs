@@ -413,7 +413,7 @@ impl<'a> Room<'a> {
     pub(super) fn was_ordered(&self, y: &HostPort) -> bool {
         let closed = self.group.history.iter().map(|closed| &closed.plan);
         let mut plans = self.group.plan.as_deref().into_iter().chain(closed);
-        let was_given_up = plans.any(|plan| plan.failed.contains(y));
+        let was_given_up = plans.any(|plan| plan.may_have_ordered(y));
         was_given_up && self.record(y).is_none_or(|r| r.was_master)
     }
 
@@ -425,7 +425,7 @@ impl<'a> Room<'a> {
         // was where nobody follows it: its offset stands still, and its keys do not.
         let has_own = matches!(
             relation,
-            Relation::Ahead { bytes: Some(_) } | Relation::Diverged { bytes: Some(_), .. }
+            Relation::Ahead { bytes: Some(_) } | Relation::Diverged { .. }
         ) || shown.is_frozen();
         let restarted = self.record(y).is_some_and(|r| {
             let was_replica = || !r.was_master || self.has_followed_since(y);
@@ -438,6 +438,7 @@ impl<'a> Room<'a> {
             && !self.was_turned(y)
             && !self.was_turned_before_restart(y)
             && !self.has_copied_one_by_hand(y)
+            && !self.is_copying_one_by_hand(y)
             || server.standing == Standing::Blank(Blankness::Reborn)
     }
 }

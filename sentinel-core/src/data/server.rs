@@ -29,7 +29,7 @@ use crate::time::MonoTime;
 const LIKE_KEYS: u64 = 10_000;
 
 /// When the recorded process was seen is said by another host's clock: the two may be this far apart, milliseconds.
-pub(super) const CLOCKS_APART_MS: u64 = 120_000;
+pub(crate) const CLOCKS_APART_MS: u64 = 120_000;
 
 /// `rdb_changes_since_last_save` with the time of that save: together they move with each write, and only then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -28,6 +28,8 @@ pub(super) struct Tenure {
     failover_epoch: u64,
     generation: u32,
     pub(super) started: MonoTime,
+    /// The plan is older than this process: a choice that it applies only now may have been carried out already.
+    is_resumed: bool,
     /// Servers on which the connections of the former executor are closed.
     pub(super) cut: BTreeSet<HostPort>,
     /// Servers with an order of this node that got no answer: it may still be on its way, on a former connection.
@@ -58,11 +60,12 @@ pub(super) struct Releases {
 
 impl Attempt {
     /// In whatever phase the plan is. `opened`: when this node saw it being opened; `None` = that was before it was started.
-    pub(super) fn new(plan: &Plan, opened: Option<MonoTime>, now: MonoTime) -> Self {
+    pub(super) fn new(plan: &Plan, opened: Option<MonoTime>, is_resumed: bool, now: MonoTime) -> Self {
         let tenure = Tenure {
             failover_epoch: plan.failover_epoch,
             generation: plan.executor_generation,
             started: now,
+            is_resumed,
             cut: BTreeSet::new(),
             recut: BTreeSet::new(),
             closing: None,
@@ -86,7 +89,9 @@ impl Attempt {
         match (self, &plan.phase) {
             (same, Phase::Opened) | (same @ Self::Reconfiguring(_), _) => same,
             (Self::Choosing(tenure, pause), Phase::Chosen { replica } | Phase::Switched { replica }) => {
+                let is_inherited = tenure.is_resumed;
                 let chosen = Promoting::new(tenure, pause, plan, replica, now);
+                let chosen = if is_inherited { chosen.inherited() } else { chosen };
                 Self::Promoting(Box::new(chosen)).follow(plan, now)
             }
             (Self::Promoting(mut promoting), Phase::Chosen { replica }) => {

@@ -1,10 +1,13 @@
 //! The chosen replica as it looked when it was chosen, or, by another node, when that was applied here: only that server is promoted.
 
+use std::sync::Arc;
+
 use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
 use super::fitness::Expected;
 use super::work::{Scene, Work};
+use crate::data::Shown;
 use crate::groups::GroupSoft;
 use crate::instance::InstanceFacts;
 use crate::lineage::Kinship;
@@ -18,6 +21,7 @@ pub(super) struct Chosen {
     run_id: Option<SmolStr>,
     id: Option<SmolStr>,
     held_keys: bool,
+    shown: Option<Arc<Shown>>,
 }
 
 impl GroupSoft {
@@ -47,6 +51,7 @@ impl GroupSoft {
                 .map(|shown| shown.id.clone())
                 .filter(|id| !id.is_empty()),
             held_keys: facts.is_some_and(|f| f.keys.is_some_and(|keys| keys > 0)),
+            shown: facts.and_then(|f| f.shown.clone()),
         }
     }
 
@@ -93,6 +98,16 @@ impl Work {
     pub(super) fn chosen_run(&self, replica: &HostPort) -> Option<&SmolStr> {
         let chosen = self.chosen.as_ref().filter(|chosen| chosen.replica == *replica)?;
         chosen.run_id.as_ref()
+    }
+
+    /// What that process showed then.
+    pub(super) fn chosen_shows(&self, replica: &HostPort) -> Option<&Shown> {
+        let run_id = self.chosen_run(replica)?;
+        self.chosen
+            .as_ref()?
+            .shown
+            .as_deref()
+            .filter(|shown| shown.run_id == *run_id)
     }
 
     /// Whether who answers there may be another process than the chosen one.

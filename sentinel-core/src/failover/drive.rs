@@ -16,6 +16,7 @@ use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
 use crate::replicated::{Command, Conclusion, Phase, Plan, PlanCause, PlanOutcome, RefusalReason};
+use crate::select::Selection;
 use crate::time::MonoTime;
 
 /// No eligible replica for this long ends the attempt.
@@ -75,7 +76,8 @@ impl GroupsCore {
             return;
         };
         let failures: Vec<HostPort> = plan.failed.iter().chain(failed).cloned().collect();
-        let selection = scene.choose(soft, &plan.old_address, &failures, started);
+        let mut selection = scene.choose(soft, &plan.old_address, &failures, started);
+        note_untold(&mut selection, soft, plan, failed);
         let waited = scene.now.ms_since(started);
         let incomplete = selection
             .refused
@@ -140,6 +142,9 @@ impl GroupsCore {
         };
         if let Some(outcome) = attempt.way_back.clone().filter(may_go_back) {
             return self.go_back(scene, plan, replica, &outcome, effects);
+        }
+        if self.is_overtaken(scene, plan, replica, effects) {
+            return;
         }
         if promoted {
             if self.release_promoted(scene, replica, effects) {
@@ -333,6 +338,21 @@ pub(super) fn close(
         loss_bound_bytes,
     };
     conclude(scene, plan, conclusion)
+}
+
+/// A replica that was given up before it got any order cannot become a master late: if it is one, somebody made it one by hand.
+fn note_untold(selection: &mut Selection, soft: &GroupSoft, plan: &Plan, failed: Option<&HostPort>) {
+    let is_own = plan.executor_generation <= 1 && soft.work.plan_proposed == Some(plan.failover_epoch);
+    let is_untouched = |a: &Promoting| !a.waiting_announced && !a.target.is_unfit;
+    let untold = failed.filter(|_| is_own && soft.work.promoting().is_some_and(is_untouched));
+    for refusal in &mut selection.refused {
+        let was_untold = plan.failed.contains(&refusal.replica) && !plan.may_have_ordered(&refusal.replica);
+        if refusal.reason == RefusalReason::PromotionFailed
+            && (was_untold || untold == Some(&refusal.replica))
+        {
+            refusal.reason = RefusalReason::RankedLower;
+        }
+    }
 }
 
 fn has_alternative(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> bool {

@@ -77,12 +77,15 @@ impl Until {
         })
     }
 
-    /// Whether it has copied somebody since, who is gone: it may have the last of that.
+    /// Whether it has copied somebody since, or gone on with the stream of somebody, who is gone: it may have the last of that.
     fn is_replaced(&self, now: &InstanceReport) -> bool {
         let judged = Some(&self.place.id);
+        let is_at_the_fork =
+            now.replid2.as_ref() == judged && now.master_repl_offset < now.second_repl_offset;
         now.master_link_up == Some(false)
             && now.replid.is_some()
-            && ![now.replid.as_ref(), now.replid2.as_ref()].contains(&judged)
+            && now.replid.as_ref() != judged
+            && !is_at_the_fork
     }
 
     /// Whether a master was given nothing since.

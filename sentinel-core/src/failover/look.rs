@@ -86,7 +86,9 @@ impl GroupsCore {
             };
             let is_live = is_own || plan.age_ms(scene.wall) <= just_ms;
             let opened = soft.work.plan_opened.filter(|_| is_live);
-            soft.work.attempt = Some(Box::new(Attempt::new(plan, opened.map(|(_, at)| at), scene.now)));
+            let is_resumed = !is_own && plan.age_ms(scene.wall) > scene.now.ms_since(self.started);
+            let attempt = Attempt::new(plan, opened.map(|(_, at)| at), is_resumed, scene.now);
+            soft.work.attempt = Some(Box::new(attempt));
             soft.work.repairs.clear();
         }
         let crash = match (&plan.phase, current) {

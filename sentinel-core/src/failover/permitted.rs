@@ -5,7 +5,7 @@ use sentinel_proto::types::HostPort;
 
 use super::reconf::{Need, need_by_report};
 use super::work::Scene;
-use crate::data::{AttachRow, Attachment, Room};
+use crate::data::{AttachRow, Attachment, Room, Standing};
 use crate::groups::GroupSoft;
 use crate::lineage::{Kinship, Sign};
 use crate::replicated::Step;
@@ -65,10 +65,10 @@ pub(super) fn may_follow_at_once(soft: &GroupSoft, scene: &Scene<'_>, old: &Host
         && room.returned().is_none()
 }
 
-/// Whether the new master has not been read on its present connection, and its promotion is long enough ago for another process to be there.
+/// Whether the new master has not been read on its present connection, or loads, and its promotion is long enough ago for another process to be there.
 fn may_have_restarted(room: &Room<'_>, scene: &Scene<'_>) -> bool {
     let mut steps = scene.group.plan.iter().flat_map(|plan| &plan.timeline);
-    room.server(&scene.group.address).shown.is_none()
+    room.server(&scene.group.address).standing == Standing::Unread
         && steps.any(|(step, at)| *step == Step::Promoted && scene.wall.0.abs_diff(at.0) > RESTART_MS)
 }
 

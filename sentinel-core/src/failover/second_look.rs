@@ -12,7 +12,8 @@ use super::promoting::Promoting;
 use super::revoke::ASK_AGAIN_MS;
 use super::types::Operation;
 use super::work::{Scene, wake_at};
-use crate::groups::{GroupsCore, GroupsEffect};
+use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
+use crate::instance::InstanceFacts;
 use crate::replicated::{Plan, PlanOutcome, Refusal, RefusalReason, Step};
 use crate::time::MonoTime;
 
@@ -108,6 +109,37 @@ impl GroupsCore {
             wake_at(soft, scene.now.plus(ASK_AGAIN_MS));
         }
         is_early
+    }
+
+    /// A promotion that nobody was told of for long is compared again, too: the old master may have served meanwhile, and be gone now.
+    /// Returns whether to wait, as [`Self::look_again`] does. A switch that is on its way is committed before that choice, or is void.
+    pub(super) fn is_overtaken(
+        &mut self,
+        scene: &Scene<'_>,
+        plan: &Plan,
+        replica: &HostPort,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> bool {
+        let is_master = |soft: &GroupSoft| {
+            soft.instances.get(replica).and_then(InstanceFacts::role) == Some(ReportedRole::Master)
+        };
+        let soft = self.groups.get(scene.name).filter(|soft| is_master(soft));
+        let is_overtaken = |soft: &GroupSoft| {
+            let room = scene.room(soft);
+            // An old master that answers is compared itself.
+            let is_gone = room.server(&plan.old_address).shown.is_none();
+            let mut others = scene
+                .group
+                .replicas
+                .keys()
+                .filter(|other| !plan.failed.contains(other));
+            is_gone && others.any(|other| room.has_overtaken(other, replica))
+        };
+        if !may_choose(plan) || is_just_chosen(plan, scene) || !soft.is_some_and(|soft| is_overtaken(soft)) {
+            return false;
+        }
+        self.choose(scene, plan, Some(replica), effects);
+        true
     }
 
     /// Ends the plan: the next one decides with all that is known by now.

@@ -150,12 +150,17 @@ fn as_promoted(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> Optio
     let lineage = &scene.group.lineage;
     let answer = soft.work.promoting()?.target.promoted_shows.as_ref()?;
     let (branch, position) = Branch::of_promoted(answer, &lineage.line)?;
+    // The log has no record yet of a replica that has just come.
+    let as_chosen = soft
+        .work
+        .chosen_shows(replica)
+        .map(|shown| shown.record(&lineage.line, true, scene.wall));
     let record = Record {
         in_sync: true,
         was_master: true,
         run_id: soft.work.chosen_run(replica)?.clone(),
         position: Some(position),
-        ..lineage.servers.get(replica)?.clone()
+        ..as_chosen.or_else(|| lineage.servers.get(replica).cloned())?
     };
     Some((branch, record))
 }

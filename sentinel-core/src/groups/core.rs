@@ -29,6 +29,7 @@ const MANY: usize = 400;
 #[derive(Debug)]
 pub struct GroupsCore {
     pub(crate) me: NodeId,
+    pub(crate) started: MonoTime,
     pub(crate) state: Arc<State>,
     pub(crate) groups: BTreeMap<MasterName, Box<GroupSoft>>,
     pub(crate) raft_leader: Option<NodeId>,
@@ -56,6 +57,7 @@ impl GroupsCore {
     pub fn new(me: NodeId, state: Arc<State>, now: MonoTime) -> Self {
         let mut core = Self {
             me,
+            started: now,
             state: Arc::new(State::default()),
             groups: BTreeMap::new(),
             raft_leader: None,

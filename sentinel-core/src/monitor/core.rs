@@ -296,6 +296,7 @@ impl MonitorCore {
         }
         let pace = |of: &Conditions| (of.periods, of.is_sparing, of.many_are_away);
         let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
+        self.doubt_adopted(&assignment);
         self.assignment = assignment;
         if is_retimed {
             self.schedule.next_info = self.schedule.next_info.min(self.retimed_info(now));

@@ -6,9 +6,9 @@ use sentinel_proto::event::Event;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 
 use super::core::MonitorCore;
-use super::types::{MonitorEffect, MonitorInput};
+use super::types::{Assignment, MonitorEffect, MonitorInput};
 use crate::data::Shown;
-use crate::instance::ReplicationLink;
+use crate::instance::{ReplicationLink, Report};
 use crate::lineage::{Evidence, Kinship, Origin, judge};
 use crate::time::MonoTime;
 
@@ -44,6 +44,15 @@ impl MonitorCore {
                 && info.replid.as_ref() != Some(&shown.id)
         };
         info.role == Some(ReportedRole::Master) && offset.is_some() && shown.is_some_and(was_further)
+    }
+
+    /// Whoever answers is taken for a member as long as the log remembers nobody. A node that has just started may only not have applied
+    /// that yet: with the first record it is judged like any other process.
+    pub(super) fn doubt_adopted(&mut self, next: &Assignment) {
+        let is_recorded = |of: &Assignment| of.lineage.servers.contains_key(&self.facts.address);
+        if !is_recorded(&self.assignment) && is_recorded(next) {
+            self.member_run = None;
+        }
     }
 
     pub(super) fn ask_who_it_is(&mut self, now: MonoTime) {
@@ -132,6 +141,7 @@ impl MonitorCore {
         let record = self.assignment.lineage.servers.get(&self.facts.address);
         // A committed master that the log remembers nothing of is what the group made it.
         let adopted = is_master && self.member_run.is_none() && record.is_none();
+        self.facts.is_taken_on_trust = is_master && record.is_none();
         let recorded = record.is_some_and(|r| r.run_id == origin.run_id);
         let known = recorded || self.member_run.as_ref() == Some(&origin.run_id);
         let in_sync = !is_master && self.is_in_sync();
@@ -149,8 +159,16 @@ impl MonitorCore {
         if let Some(shown) = &mut self.facts.shown {
             Shown::note_stranger(shown, matches!(self.facts.kinship, Kinship::Foreign(_)));
         }
-        let role = self.facts.report.as_ref().map(|report| report.role);
-        let in_place = in_sync || is_master && role == Some(ReportedRole::Master);
+        // A master that follows one of the group may be told to serve again, and has another id from then on.
+        let is_at_home = |report: &Report| {
+            let follows = report
+                .follows
+                .as_ref()
+                .filter(|followed| **followed != self.facts.address);
+            report.role == ReportedRole::Master
+                || follows.is_some_and(|followed| self.assignment.group.contains(followed))
+        };
+        let in_place = in_sync || is_master && self.facts.report.as_ref().is_some_and(is_at_home);
         if in_place && self.facts.kinship == Kinship::Ours && !known {
             self.member_run = Some(origin.run_id.clone());
         }

@@ -210,7 +210,15 @@ impl MonitorCore {
         // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
         let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
         let can_wait = self.conditions().is_sparing && self.facts.shown.as_deref().is_some_and(is_filled);
+        // Candidates may be compared by their keys.
+        let uncounted = self
+            .facts
+            .shown
+            .as_deref()
+            .filter(|shown| self.is_attentive() && shown.has_grown());
         let period_ms = match (self.is_attentive() || self.role_refused, can_wait) {
+            _ if uncounted.is_some_and(|shown| !shown.is_linked) => return true,
+            _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
             (true, _) => usual_ms,
             (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
             (false, false) => return true,

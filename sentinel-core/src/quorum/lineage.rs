@@ -14,7 +14,9 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use smol_str::SmolStr;
 
 use super::has_stranger;
-use crate::data::{Branch, Fork, Line, Position, Record, Return, ReturnRow, Shown, Standing, are_pings};
+use crate::data::{
+    Branch, CLOCKS_APART_MS, Fork, Line, Position, Record, Return, ReturnRow, Shown, Standing, are_pings,
+};
 use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::InstanceFacts;
@@ -162,6 +164,10 @@ fn news(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Optio
     }
     let master = facts.shown.as_ref().filter(|m| m.role == ReportedRole::Master)?;
     let recorded = lineage.servers.get(&group.address);
+    if facts.is_taken_on_trust && recorded.is_some_and(|record| record.run_id != master.run_id) {
+        // Its monitor has not heard of that record yet.
+        return None;
+    }
     let mut branches = branches(group, master, recorded, || has_stranger(group, soft, now, wall));
     branches.extend(lost_end(master, &lineage.line, recorded));
     let by_hand = masters_by_hand(group, soft, now, wall);
@@ -171,7 +177,9 @@ fn news(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Optio
     }
     let is_refresh_due = recorded.is_some_and(|record| {
         let age_ms = wall.0.saturating_sub(record.seen.0);
-        age_ms >= REFRESH_MS && was_written(master, record, age_ms)
+        // A clock that was set back would keep them as they are until it has caught up.
+        let is_set_back = record.seen.0.saturating_sub(wall.0) > CLOCKS_APART_MS;
+        (age_ms >= REFRESH_MS || is_set_back) && was_written(master, record, age_ms)
     });
     let servers = records(group, soft, &branches, by_hand, is_refresh_due, (now, wall));
     if branches.is_empty() && servers.is_empty() {

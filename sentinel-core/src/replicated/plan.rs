@@ -224,6 +224,13 @@ impl Plan {
         self.cause.revokes() && matches!(self.phase, Phase::Chosen { .. })
     }
 
+    /// Whether it went on without a replica that may have been told to be the master.
+    #[must_use]
+    pub fn may_have_ordered(&self, replica: &HostPort) -> bool {
+        let is_untold = |r: &Refusal| r.replica == *replica && r.reason == RefusalReason::RankedLower;
+        self.failed.contains(replica) && !self.refused.iter().any(is_untold)
+    }
+
     /// How far a wall clock is from when it was opened, by its proposer's, in milliseconds.
     #[must_use]
     pub fn age_ms(&self, wall: WallTime) -> u64 {

@@ -572,7 +572,7 @@ impl World {
         let was_replica = self.servers.process(server).is_some_and(|p| !p.is_master());
         let came = self.operate(server, what, guard, sending);
         self.servers.ordered_at(server, number, sent.at);
-        self.after_order(node, (server, was_replica, sent.again), what, &came);
+        self.after_order(node, (server, was_replica), what, sent, &came);
         self.say(|| format!("n{node} -> R{server}: {what:?} {came:?}"));
         self.order(node, server, what);
         match came {

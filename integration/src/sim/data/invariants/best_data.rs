@@ -17,6 +17,7 @@ use sentinel_core::instance::InstanceFacts;
 use sentinel_core::replicated::PlanCause;
 
 use super::super::history::Point;
+use super::super::links::Sent;
 use super::super::redis::{By, Persistence, Process, shown};
 use super::super::world::World;
 use super::Kind;
@@ -32,6 +33,8 @@ const KNOWN_MS: u64 = 1_000;
 
 /// A choice rests on an INFO of at most this age: replicas of a master that is down are asked ten times a second.
 const FRESH_MS: u64 = 100;
+/// An order arrives within this time, unless something holds it up.
+const ON_THE_WIRE_MS: u64 = 5;
 
 /// Since when each node has been able to learn what each server holds.
 #[derive(Debug, Default)]
@@ -46,6 +49,8 @@ pub(crate) struct Reach {
     pub(crate) allowed: BTreeMap<usize, u64>,
     /// When the choice of the open plan was committed.
     pub(super) chosen_at: u64,
+    /// A plan, and the server that obeyed its order long after that was sent.
+    promoted_late: Option<(u64, usize)>,
 }
 
 impl Reach {
@@ -167,7 +172,33 @@ impl World {
         self.facts(node, server).is_some_and(is_late)
     }
 
-    pub(crate) fn judge_promotion(&mut self, node: usize, server: usize) {
+    /// A server that stood still obeys an order that nobody could call back. That is judged when somebody wants to switch to it.
+    pub(super) fn judge_promotion_sent_at(&mut self, node: usize, server: usize, sent: &Sent) {
+        let plan = self
+            .log
+            .last()
+            .groups
+            .get(&self.master)
+            .and_then(|group| group.plan.as_deref());
+        match self.now - sent.at > EQUAL_MS {
+            true => self.invariants.reach.promoted_late = plan.map(|plan| (plan.failover_epoch, server)),
+            false => self.judge_promotion(node, server),
+        }
+    }
+
+    /// A node proposes the switch of that plan.
+    pub(super) fn judge_late_promotion(&mut self, node: usize, failover_epoch: u64) {
+        let late = self
+            .invariants
+            .reach
+            .promoted_late
+            .take_if(|(of, _)| *of == failover_epoch);
+        if let Some((_, server)) = late {
+            self.judge_promotion(node, server);
+        }
+    }
+
+    fn judge_promotion(&mut self, node: usize, server: usize) {
         let group = self.log.last().groups.get(&self.master);
         let plan = group.and_then(|group| group.plan.as_deref());
         if plan.is_some_and(|plan| matches!(plan.cause, PlanCause::Named { .. })) {
@@ -238,11 +269,13 @@ impl World {
             && self.facts(node, server).is_some_and(|facts| facts.priority == 0)
     }
 
-    /// Whether its priority was 0 until a moment before the choice: the INFO that the choice rests on is older.
+    /// Whether its priority was 0 until a moment before the choice, or the order was on its way: the INFO that it rests on is older.
     fn was_just_allowed(&self, server: usize) -> bool {
         let reach = &self.invariants.reach;
         let allowed = reach.allowed.get(&server);
-        allowed.is_some_and(|at| (*at..*at + FRESH_MS).contains(&reach.chosen_at))
+        allowed.is_some_and(|at| {
+            (*at..*at + FRESH_MS).contains(&reach.chosen_at) || self.now - at < ON_THE_WIRE_MS
+        })
     }
 
     /// Whether it follows a master that came back from an append-only file, and that the log does not know yet.

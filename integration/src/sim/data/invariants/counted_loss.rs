@@ -30,6 +30,7 @@ impl World {
         else {
             return;
         };
+        self.judge_late_promotion(node, *failover_epoch);
         let group = self.log.last().groups.get(&self.master);
         let is_planned = group
             .and_then(|group| group.plan.as_deref())

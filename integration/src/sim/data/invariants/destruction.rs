@@ -482,8 +482,12 @@ impl World {
     fn was_told_to_be_master(&self, server: usize) -> bool {
         let address = &self.servers.list[server].address;
         let group = self.log.last().groups.get(&self.master);
-        let mut history = group.into_iter().flat_map(|group| &group.history);
-        history.any(|closed| closed.plan.failed.contains(address))
+        let closed = group
+            .into_iter()
+            .flat_map(|group| &group.history)
+            .map(|closed| &closed.plan);
+        let mut plans = closed.chain(group.and_then(|group| group.plan.as_deref()));
+        plans.any(|plan| plan.may_have_ordered(address))
     }
 
     /// Somebody makes it a master.

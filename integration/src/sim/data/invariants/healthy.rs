@@ -21,7 +21,27 @@ const NOTICED_MS: u64 = 2_000;
 /// Redis tells in whole seconds when a replica last received something: nobody can know that of the first second.
 const TOLD_IN_MS: u64 = 1_000;
 
+/// When each replica last received something, as of the last two looks: sentinels ask ten times a second, too.
+#[derive(Debug, Default)]
+pub(crate) struct Receipts(Vec<[u64; 2]>);
+
+impl Receipts {
+    fn known(&self, replica: usize) -> u64 {
+        self.0.get(replica).map_or(0, |[before, _]| *before)
+    }
+}
+
 impl World {
+    /// Ten times a second.
+    pub(super) fn watch_receipts(&mut self) {
+        let receipts = &mut self.invariants.receipts.0;
+        receipts.resize(self.servers.list.len(), [0; 2]);
+        for (server, [before, last]) in receipts.iter_mut().enumerate() {
+            let upstream = self.servers.process(server).and_then(|p| p.upstream);
+            *before = std::mem::replace(last, upstream.map_or(0, |u| u.last_io));
+        }
+    }
+
     /// Since when a node has not heard the master; 0 = it hears it.
     fn silent_since(&self, node: Option<usize>, master: usize) -> u64 {
         let heard = || {
@@ -76,7 +96,7 @@ impl World {
             let told = since.max(self.silent_since(node, master) + TOLD_IN_MS);
             // One that runs a script says nothing but BUSY.
             let process = self.servers.process(*replica).filter(|p| !p.is_busy(self.now));
-            whole && heard && process.is_some_and(|p| p.upstream.is_some_and(|u| u.last_io > told))
+            whole && heard && process.is_some() && self.invariants.receipts.known(*replica) > told
         });
         if let Some(replica) = receiving.filter(|_| serves && self.schedule.witness) {
             let what = format!(

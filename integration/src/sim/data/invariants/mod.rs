@@ -22,6 +22,7 @@ use sentinel_core::replicated::State;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 
+use super::links::Sent;
 use super::orders::Came;
 use super::world::World;
 
@@ -112,6 +113,7 @@ pub(crate) struct Invariants {
     events: events::Events,
     destruction: destruction::Destruction,
     masterless: masterless::Masterless,
+    receipts: healthy::Receipts,
     pub(crate) reach: best_data::Reach,
     pub(crate) unawaited: unawaited::Unawaited,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
@@ -210,8 +212,9 @@ impl World {
     pub(crate) fn after_order(
         &mut self,
         node: usize,
-        (server, was_replica, again): (usize, bool, bool),
+        (server, was_replica): (usize, bool),
         what: &Operation,
+        sent: &Sent,
         came: &Came,
     ) {
         if matches!(what, Operation::Follow { .. }) {
@@ -219,9 +222,9 @@ impl World {
         }
         if let (Operation::Promote { expected, .. }, true) = (what, came.is_master()) {
             self.judge_going_on();
-            self.judge_promotion(node, server);
+            self.judge_promotion_sent_at(node, server, sent);
             // A master does not tell its priority; and what is sent once more rests on what INFO said just before.
-            if was_replica && !expected.is_named && !again {
+            if was_replica && !expected.is_named && !sent.again {
                 self.judge_priority(server);
             }
         }
@@ -252,6 +255,7 @@ impl World {
         self.invariants.at(self.now);
         self.reattached();
         self.watch_reach();
+        self.watch_receipts();
         self.watch_masterless();
         self.watch_pauses();
         self.watch_convergence();
