@@ -2,14 +2,10 @@
 //! noticed, and that a seed means the same each time.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-use integration::sim::data::{DataMutant, Known, Options, first_noticed, noticed_where_known, run, run_many};
+use integration::sim::data::{DataMutant, Options, noticed_where_known, run, run_many};
 
 /// Some two minutes on two cores. For longer: `make sim-long`.
 const HISTORIES: u64 = 20_000;
-
-/// Where a rule out of force is looked for when its known seed says nothing any more: rules changed, and with them every history.
-/// Which are noticed more rarely than that `make sim` asks for.
-const SOON: u64 = 1_000;
 
 fn threads() -> u64 {
     std::thread::available_parallelism().map_or(1, |n| u64::try_from(n.get()).unwrap_or(1))
@@ -58,25 +54,50 @@ fn rare_histories_stay_repaired() {
         391_542, 391_920, 396_046, 405_476, 420_737, 456_863, 496_149, 501_442, 519_229, 579_289, 602_237,
         613_468, 616_006, 625_664, 650_486, 653_336, 655_446, 680_007, 680_970, 702_742, 717_825, 737_605,
         753_944, 754_676, 790_075, 804_118, 816_747, 881_702, 894_591, 897_442, 929_253, 962_350, 967_019,
-        973_862, 15_021_666, 15_026_807, 16_014_347, 16_021_748, 16_049_233,
+        973_862, 15_021_666, 15_026_807, 16_014_347, 16_021_748, 16_049_233, 165_432, 16_056_219, 16_077_415,
+        16_083_453, 16_093_228, 16_099_193, 16_125_523, 16_132_469, 16_143_340, 16_155_713, 16_182_886,
+        16_187_293,
     ] {
         let failures = run(seed, &[], &Options::default()).failures;
         assert!(failures.is_empty(), "{failures:?}");
     }
 }
 
+/// Histories, and a variation of each, that broke when the history itself had been repaired.
+#[test]
+fn variations_stay_repaired() {
+    for (seed, variation) in [
+        (881_702, 1),
+        (894_591, 13),
+        (7_097_806, 1),
+        (8_002_759, 30),
+        (9_000_854, 1),
+        (12_040_262, 3),
+        (14_166_661, 11),
+        (14_182_641, 6),
+        (15_018_966, 19),
+        (15_026_807, 9),
+        (16_155_713, 94),
+        (16_187_293, 14),
+    ] {
+        let options = Options {
+            variation,
+            ..Options::default()
+        };
+        let failures = run(seed, &[], &options).failures;
+        assert!(failures.is_empty(), "--variation {variation}: {failures:?}");
+    }
+}
+
 #[test]
 fn rules_out_of_force_are_noticed() {
-    let is_soon = |known: &Known| !matches!(known, Known::Seed(seed) if *seed >= SOON);
-    let mutants = DataMutant::all().filter(|(_, mutant)| mutant.known().as_ref().is_some_and(is_soon));
-    let unnoticed: Vec<&str> = mutants
-        .filter(|(_, mutant)| {
-            let is_drawn = matches!(mutant.known(), Some(Known::Seed(_)));
-            let is_found = || first_noticed(1..SOON, *mutant, mutant.noticed_by()).is_some();
-            noticed_where_known(*mutant, 0).is_none() && !(is_drawn && is_found())
-        })
-        .map(|(name, _)| name)
-        .collect();
+    let mut unnoticed = Vec::new();
+    for (name, mutant) in DataMutant::all() {
+        match noticed_where_known(mutant) {
+            Some((median, _)) => println!("{name:22} in {median} variations on the median"),
+            None => unnoticed.push(name),
+        }
+    }
     assert!(unnoticed.is_empty(), "{unnoticed:?}");
 }
 

@@ -40,7 +40,7 @@ mod world;
 pub use coverage::DataCoverage;
 pub use invariants::Kind as InvariantKind;
 pub use mutants::{DataMutant, Known};
-pub use noticing::{first_noticed, median_seeds, median_variations, noticed_where_known};
+pub use noticing::{first_noticed, median_seeds, noticed_where_known};
 pub use redis::Persistence;
 pub use run::{Failure, History, Many, Options, run, run_many, shrink};
 pub use side_by_side::ModelServers;

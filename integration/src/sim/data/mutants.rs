@@ -73,7 +73,7 @@ pub enum DataMutant {
     Unrecorded,
 }
 
-/// Where a rule out of force is noticed: it breaks an invariant there, which holds with all rules in force.
+/// Where a rule out of force is noticed: it breaks an invariant there, or in variations of that, which holds with all rules in force.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
     /// A history. To be found anew, with `--mutants`, when the drawing of schedules or the rules change.
@@ -104,8 +104,18 @@ const fn scenario(text: &'static str) -> Option<Known> {
 
 const ROWS: [Row; 30] = [
     ("no-permit", M::NoPermit, &[K::Permit, K::Executors], seed(495)),
-    ("no-majority", M::NoMajority, &[K::Permit], seed(495)),
-    ("stale-permit", M::StalePermit, &[K::Permit], seed(495)),
+    (
+        "no-majority",
+        M::NoMajority,
+        &[K::Permit],
+        scenario(include_str!("../../../scripts/rules/stale-permit.txt")),
+    ),
+    (
+        "stale-permit",
+        M::StalePermit,
+        &[K::Permit],
+        scenario(include_str!("../../../scripts/rules/stale-permit.txt")),
+    ),
     ("replay-tells", M::ReplayTells, &[K::Events], seed(3)),
     ("pauses-stay", M::PausesStay, &[K::Paused], seed(153)),
     ("promotes-another", M::PromotesAnother, &[K::Permit], seed(3)),
@@ -170,7 +180,12 @@ const ROWS: [Row; 30] = [
         &[K::Masterless],
         scenario(include_str!("../../../scripts/rules/blank-excluded.txt")),
     ),
-    ("return-unseen", M::ReturnUnseen, &[K::BestData], seed(2_656)),
+    (
+        "return-unseen",
+        M::ReturnUnseen,
+        &[K::BestData, K::Left],
+        scenario(include_str!("../../../scripts/rules/return-unseen.txt")),
+    ),
     (
         "empty-return-unseen",
         M::EmptyReturnUnseen,
@@ -199,7 +214,7 @@ const ROWS: [Row; 30] = [
         "generation-unread",
         M::GenerationUnread,
         &[K::Executors],
-        seed(495),
+        scenario(include_str!("../../../scripts/rules/generation-unread.txt")),
     ),
     (
         "silence-is-refusal",

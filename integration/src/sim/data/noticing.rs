@@ -10,6 +10,8 @@ use crate::search::first;
 
 /// Searches of which the median is taken.
 const SEARCHES: usize = 5;
+/// Each rule out of force is noticed within so many variations, on the median.
+const SOON: u64 = 50;
 
 /// What is broken with a rule out of force, and is not with all rules in force.
 fn noticed(
@@ -31,13 +33,8 @@ fn noticed(
     failures.into_iter().find(is_new)
 }
 
-/// What a rule out of force breaks in a variation of the place where it is known to be noticed; 0 = there itself.
-///
-/// # Panics
-///
-/// If a scenario cannot be read.
-#[must_use]
-pub fn noticed_where_known(mutant: DataMutant, variation: u64) -> Option<String> {
+/// What a rule out of force breaks in a variation of the place where it is known to be noticed.
+fn noticed_in(variation: u64, mutant: DataMutant) -> Option<String> {
     let known = mutant.known()?;
     let broken = |options: &Options| match known {
         Known::Seed(seed) => run(seed, &[], options).failures,
@@ -65,15 +62,26 @@ pub fn median_seeds(from: u64, limit: u64, mutant: DataMutant, kinds: &[Kind]) -
     })
 }
 
-/// The same in variations of the place where it is known to be noticed.
+/// How many variations of the place where it is known it takes on the median, and what it breaks. `None` = more than 50.
+///
+/// # Panics
+///
+/// If a scenario cannot be read.
 #[must_use]
-pub fn median_variations(limit: u64, mutant: DataMutant) -> Option<u64> {
-    let shows = |variation| noticed_where_known(mutant, variation).map(|_| variation);
-    median(1, limit, |variations| first(variations, shows))
+pub fn noticed_where_known(mutant: DataMutant) -> Option<(u64, String)> {
+    let mut what = String::new();
+    let took = median(1, SOON, |variations| {
+        let (variation, broken) = first(variations, |variation| {
+            Some((variation, noticed_in(variation, mutant)?))
+        })?;
+        what = broken;
+        Some(variation)
+    })?;
+    Some((took, what))
 }
 
 /// Each search begins where the last one ended.
-fn median(from: u64, limit: u64, search: impl Fn(Range<u64>) -> Option<u64>) -> Option<u64> {
+fn median(from: u64, limit: u64, mut search: impl FnMut(Range<u64>) -> Option<u64>) -> Option<u64> {
     let (mut took, mut next) = (Vec::new(), from);
     for done in 0..SEARCHES {
         if done - took.len() > SEARCHES / 2 {

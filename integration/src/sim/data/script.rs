@@ -82,6 +82,10 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
             schedule.clients = rest.iter().map(|word| ms(word)).collect::<Result<_, _>>()?;
             Ok(())
         }
+        "log" if rest == ["is", "late"] => {
+            schedule.travel.log_trouble = 3_000;
+            Ok(())
+        }
         "on" => {
             let (event, rest) = rest.split_first().ok_or("no event")?;
             let (after, what) = match rest {

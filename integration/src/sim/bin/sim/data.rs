@@ -3,13 +3,10 @@
 
 use simulator::data::{
     DataMutant, Failure, InvariantKind, Many, Options, Scenario, first_noticed, median_seeds,
-    median_variations, noticed_where_known, run, run_many, shrink,
+    noticed_where_known, run, run_many, shrink,
 };
 
 use super::Arguments;
-
-/// A rule out of force is noticed within so many variations, on the median.
-const SOON: u64 = 50;
 
 fn options(arguments: &Arguments) -> Result<Options, String> {
     let kinds: Vec<InvariantKind> = match arguments.invariants.as_deref() {
@@ -163,7 +160,7 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
         } else {
             &kinds
         };
-        if arguments.stale && noticed_where_known(mutant, 0).is_some() {
+        if arguments.stale && noticed_where_known(mutant).is_some() {
             continue;
         }
         let Some(first) = first_noticed(arguments.from..arguments.from + limit, mutant, kinds) else {
@@ -183,13 +180,12 @@ fn known_mutants() -> bool {
     let mut all = true;
     for (name, mutant) in DataMutant::all() {
         let Some(known) = mutant.known() else { continue };
-        let (what, median) = (noticed_where_known(mutant, 0), median_variations(SOON, mutant));
-        all &= what.is_some() && median.is_some();
-        println!(
-            "{name:22} {known:>6}  median {:7}  {}",
-            median.map_or(format!("over {SOON}"), |count| count.to_string()),
-            what.as_deref().unwrap_or("NOT NOTICED")
-        );
+        let noticed = noticed_where_known(mutant);
+        all &= noticed.is_some();
+        let told = noticed.map_or("NOT NOTICED".to_owned(), |(median, what)| {
+            format!("median {median:2}  {what}")
+        });
+        println!("{name:22} {known:>6}  {told}");
     }
     all
 }
