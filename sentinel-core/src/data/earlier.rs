@@ -96,7 +96,9 @@ impl Memory {
     /// Remembers where the id of a master forked off, which goes on without it.
     fn keep_id_of(&mut self, before: &Shown) {
         let parent = before.former.as_ref().or(before.memory.former.as_deref());
-        let Some(parent) = parent.filter(|_| before.role == ReportedRole::Master) else {
+        // One that is parked says that it is a replica, and has received from nobody.
+        let has_written = before.role == ReportedRole::Master || before.memory.in_sync.is_none();
+        let Some(parent) = parent.filter(|_| has_written) else {
             return;
         };
         let earlier = &mut self.past.get_or_insert_default().earlier;
@@ -231,7 +233,11 @@ impl Shown {
             .offset
             .unwrap_or(0)
             .saturating_sub(self.all_offset.unwrap_or(0));
-        Some(self.counted()?.saturating_add(since / LEAST_KEY_BYTES))
+        // Only a replica gets another id by copying somebody.
+        let counted = self
+            .counted()
+            .or(self.keys.filter(|_| self.followed().is_none()))?;
+        Some(counted.saturating_add(since / LEAST_KEY_BYTES))
     }
 
     /// Whom it follows, or followed in this process.

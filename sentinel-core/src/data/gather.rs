@@ -107,7 +107,9 @@ impl<'a> Room<'a> {
             let replaced = self.last_switch().filter(|plan| plan.old_address == *address);
             replaced.is_some_and(|plan| plan.evidence.iter().any(|n| n.class == EvidenceClass::Foreign))
         };
-        shown.followed().is_some_and(is_ours) || self.members().any(streams) && !was_strange()
+        // It was judged before it was parked, whatever ids it has had since.
+        let is_parked = self.group.lineage.parked.as_ref() == Some(&shown.run_id);
+        is_parked || shown.followed().is_some_and(is_ours) || self.members().any(streams) && !was_strange()
     }
 
     /// The record of a master that was replaced, if a server has copied that one: what it was known to have itself is gone.

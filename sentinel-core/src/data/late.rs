@@ -4,6 +4,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::HostPort;
 
 use super::line::Position;
+use super::relation::are_more_keys;
 use super::room::Room;
 use crate::instance::InstanceFacts;
 
@@ -60,14 +61,11 @@ impl Room<'_> {
             {
                 true
             }
-            // An append-only file tells nothing but its keys.
-            (None, _) => {
-                let keys = told
-                    .filter(|shown| shown.has_aof)
-                    .and_then(|shown| shown.counted());
-                let own = server.shown.and_then(|shown| shown.keys);
-                keys.zip(own).is_some_and(|(keys, own)| keys > own)
-            }
+            // An append-only file tells nothing but its keys; nor does the copy of a master that nobody saw.
+            (None, _) => told.is_some_and(|shown| {
+                let keys = shown.counted().zip(server.shown.and_then(|shown| shown.keys));
+                keys.is_some_and(|(keys, own)| keys > own && (shown.has_aof || are_more_keys(keys, own)))
+            }),
         }
     }
 }

@@ -181,7 +181,11 @@ impl Room<'_> {
     /// Whether a replica was gone before a failover, and the other one has writes of the master that came of it. What the replica has
     /// beside those that failover has lost.
     fn missed_a_failover(&self, x: &HostPort, other: &HostPort) -> bool {
-        let left_at = self.shown(x).and_then(|shown| shown.memory.left_at());
+        let follows_another = |shown: &&Shown| shown.follows.as_ref() != Some(&self.group.address);
+        let left_at = self
+            .shown(x)
+            .filter(follows_another)
+            .and_then(|shown| shown.memory.left_at());
         let (Some(left_at), Standing::Sound(place)) = (left_at, &self.server(other).standing) else {
             return false;
         };

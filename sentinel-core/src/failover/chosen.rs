@@ -115,8 +115,13 @@ impl Work {
         let is_named = matches!(plan.cause, PlanCause::Named { .. });
         let chosen = self.chosen.as_ref().filter(|_| !is_named);
         let chosen = chosen.filter(|chosen| chosen.replica == facts.address);
-        let run_id = chosen.and_then(|chosen| chosen.run_id.as_ref());
-        run_id.is_some_and(|run_id| !facts.is_shown || *run_id != facts.run_id)
+        chosen.is_some_and(|chosen| {
+            !facts.is_shown
+                || chosen
+                    .run_id
+                    .as_ref()
+                    .is_some_and(|run_id| *run_id != facts.run_id)
+        })
     }
 }
 
@@ -124,6 +129,16 @@ impl Work {
 pub(super) fn is_stranger(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> bool {
     let facts = soft.instances.get(replica);
     facts.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_))) && !scene.room(soft).is_traced(replica)
+}
+
+/// Whether it was started again with nothing, for an executor that was, too, and does not know which process was chosen.
+pub(super) fn is_back_empty(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> bool {
+    let is_empty = || {
+        let room = scene.room(soft);
+        let is_as_started = |shown: &Shown| shown.keys == Some(0) && shown.followed().is_none();
+        !room.is_recorded_process(replica) && room.server(replica).shown.is_some_and(is_as_started)
+    };
+    soft.work.chosen_run(replica).is_none() && is_empty()
 }
 
 /// A server that was promoted a moment ago may look like a stranger, but shows a former id.

@@ -5,7 +5,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::chosen::{is_stranger, was_never_promoted};
+use super::chosen::{is_back_empty, is_stranger, was_never_promoted};
 use super::coordinated::Handover;
 use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
 use super::park::skip_revocation;
@@ -119,8 +119,9 @@ impl GroupsCore {
         };
         skip_revocation(soft, scene, plan, replica);
         let facts = soft.instances.get(replica);
-        let is_usurped =
-            may_choose(plan) && is_stranger(soft, scene, replica) && facts.is_some_and(was_never_promoted);
+        let is_usurped = may_choose(plan)
+            && (facts.is_some_and(was_never_promoted) && is_stranger(soft, scene, replica)
+                || is_back_empty(soft, scene, replica));
         let facts = facts.filter(|facts| !is_usurped && !soft.work.may_be_other(plan, facts));
         let old = soft.instances.get(&plan.old_address);
         let old_says_master = old.is_some_and(|old| old.role() == Some(ReportedRole::Master));

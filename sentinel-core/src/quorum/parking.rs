@@ -64,6 +64,10 @@ fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Opt
         Some((_, ReturnRow::WrongRole)) => Some((None, Vec::new())),
         // Its end is near anyway.
         Some((Return::Replace | Return::Wait | Return::Ask, _)) => None,
+        // Somebody may have let it serve for a moment: with the id that it got then it would be a stranger once it is released.
+        Some((Return::Keep, _)) if group.lineage.parked.as_ref() == Some(&shown.run_id) => {
+            Some((None, parked(group, soft, shown, now, wall).1))
+        }
         Some((Return::Keep, _)) => Some((None, Vec::new())),
         // The process that was judged, if it can be seen at all.
         None => facts.is_reachable(now, 1_000).then(|| (None, Vec::new())),
