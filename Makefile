@@ -51,8 +51,8 @@ sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every rul
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --known-mutants
 
 sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
-	$(CARGO) run --profile soak --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)
-	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
+	$(CARGO) run --profile hunt --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)
+	$(CARGO) run --profile hunt --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
 
 soak: deps ## The real-process tests with their full repetitions, strict limits of time, release build (hours)
 	@deploy/install-deps.sh openssl clients
