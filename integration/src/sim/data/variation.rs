@@ -32,9 +32,9 @@ impl Schedule {
             moved += rng.range(gap - play, gap + play + 1);
             *at = moved;
         }
-        let follow = |at: u64| at.saturating_add(moved).saturating_sub(before.unwrap_or(0));
-        self.heal_at = follow(self.heal_at);
-        self.ends_at = self.ends_at.map(follow);
+        for end in self.ends_at.iter_mut().chain([&mut self.heal_at]) {
+            *end = (*end + moved).saturating_sub(before.unwrap_or(0));
+        }
         (self, rng.next())
     }
 }
