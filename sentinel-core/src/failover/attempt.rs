@@ -38,6 +38,13 @@ pub(super) struct Tenure {
     pub(super) closing: Option<PlanOutcome>,
 }
 
+impl Tenure {
+    /// Another sentinel, or an earlier process of this one, executed the plan before.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.is_resumed || self.generation > 1
+    }
+}
+
 /// After the switch.
 #[derive(Debug, Clone)]
 pub(super) struct Reconfiguring {

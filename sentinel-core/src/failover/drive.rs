@@ -144,7 +144,7 @@ impl GroupsCore {
         if let Some(outcome) = attempt.way_back.clone().filter(may_go_back) {
             return self.go_back(scene, plan, replica, &outcome, effects);
         }
-        if self.is_overtaken(scene, plan, replica, effects) {
+        if self.awaits_first_words(scene, plan) || self.is_overtaken(scene, plan, replica, effects) {
             return;
         }
         if promoted {

@@ -84,9 +84,9 @@ impl GroupsCore {
                 true => JUST_REVOKED_MS,
                 false => JUST_OPENED_MS,
             };
-            let is_live = is_own || plan.age_ms(scene.wall) <= just_ms;
-            let opened = soft.work.plan_opened.filter(|_| is_live);
             let is_resumed = !is_own && plan.age_ms(scene.wall) > scene.now.ms_since(self.started);
+            let is_live = is_own || !is_resumed && plan.age_ms(scene.wall) <= just_ms;
+            let opened = soft.work.plan_opened.filter(|_| is_live);
             let attempt = Attempt::new(plan, opened.map(|(_, at)| at), is_resumed, scene.now);
             soft.work.attempt = Some(Box::new(attempt));
             soft.work.repairs.clear();

@@ -3,6 +3,7 @@
 //! It was the best when it was made. A master that went on, and died before the promotion, may have given more to another
 //! replica meanwhile. Nothing was sent to the chosen one yet, so another one can still take its place.
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
@@ -19,10 +20,12 @@ use crate::time::MonoTime;
 
 /// A choice stands for this long.
 const STANDS_MS: u64 = 300;
+/// A sentinel that has just started waits this long for the first word of a replica.
+const FIRST_WORD_MS: u64 = 1_000;
 
-fn is_just_chosen(plan: &Plan, scene: &Scene<'_>) -> bool {
-    let chosen = plan.timeline.iter().rfind(|(step, _)| *step == Step::Chosen);
-    chosen.is_some_and(|(_, at)| scene.wall.0.abs_diff(at.0) <= STANDS_MS)
+/// It has neither told what it holds nor failed to, since this sentinel was started.
+fn is_untried(facts: &InstanceFacts) -> bool {
+    facts.shown.is_none() && matches!(facts.class, EvidenceClass::Unknown | EvidenceClass::Alive)
 }
 
 /// What stands in the way of a replica that was well when it was chosen: it is not that server any more, or an operator took it out.
@@ -41,6 +44,30 @@ fn is_unheard(reason: RefusalReason) -> bool {
 }
 
 impl GroupsCore {
+    /// Whether the choice needs no second look. One that is inherited always does: the old master may have served while nobody executed
+    /// the plan, and a moment is enough for thousands of writes.
+    fn choice_stands(&self, scene: &Scene<'_>, plan: &Plan) -> bool {
+        let chosen = plan.timeline.iter().rfind(|(step, _)| *step == Step::Chosen);
+        chosen.is_some_and(|(_, at)| scene.wall.0.abs_diff(at.0) <= STANDS_MS)
+            && self
+                .promoting(scene.name)
+                .is_some_and(|a| !a.tenure.is_inherited())
+    }
+
+    /// An executor that has just been started hears the other replicas before it goes on with a choice. Returns whether to wait.
+    pub(super) fn awaits_first_words(&mut self, scene: &Scene<'_>, plan: &Plan) -> bool {
+        let is_new = scene.now.ms_since(self.started) < FIRST_WORD_MS;
+        let Some(soft) = self.groups.get_mut(scene.name).filter(|_| is_new) else {
+            return false;
+        };
+        let mut replicas = scene.group.replicas.keys();
+        let waits = may_choose(plan) && replicas.any(|r| soft.instances.get(r).is_none_or(is_untried));
+        if waits {
+            wake_at(soft, scene.now.plus(ASK_AGAIN_MS));
+        }
+        waits
+    }
+
     /// Returns whether to wait: for the answers of the replicas, or because another one is chosen.
     pub(super) fn look_again(
         &mut self,
@@ -60,7 +87,7 @@ impl GroupsCore {
             self.abandon(scene, plan, replica, effects);
             return true;
         }
-        if is_just_chosen(plan, scene) || !may_choose(plan) {
+        if self.choice_stands(scene, plan) || !may_choose(plan) {
             return false;
         }
         if !self.ask_afresh(scene, effects) {
@@ -135,7 +162,10 @@ impl GroupsCore {
                 .filter(|other| !plan.failed.contains(other));
             is_gone && others.any(|other| room.has_overtaken(other, replica))
         };
-        if !may_choose(plan) || is_just_chosen(plan, scene) || !soft.is_some_and(|soft| is_overtaken(soft)) {
+        if !may_choose(plan)
+            || self.choice_stands(scene, plan)
+            || !soft.is_some_and(|soft| is_overtaken(soft))
+        {
             return false;
         }
         self.choose(scene, plan, Some(replica), effects);
