@@ -157,6 +157,9 @@ impl Attempt {
 
 impl Work {
     pub(super) fn note_proposal(&mut self, command: &Command) {
+        if let (Command::Choose { .. }, Some(attempt)) = (command, self.promoting_mut()) {
+            attempt.target.other_proposed = true;
+        }
         let Command::Conclude { conclusion, .. } = command else {
             return;
         };

@@ -239,3 +239,20 @@ fn a_replica_that_may_be_promoted_already_is_asked_before_it_is_told_again() {
     let (asked, told) = (at_line("6380 ROLE"), at_line("6380 SLAVEOF NO ONE"));
     assert!(asked.is_some() && asked < told, "{}", world.transcript);
 }
+
+/// The entry that names the next one may still be committed: there would be two masters.
+#[test]
+fn a_replica_that_was_given_up_is_not_promoted_while_the_log_may_learn_that() {
+    let mut world = World::new();
+    (world.server(6379).up, world.server(6380).up) = (false, false);
+    world.probe();
+    world.commits = false;
+    world.open(ME, false, Some(at(6380)));
+    world.run(1_000);
+    (world.server(6380).up, world.server(6381).up) = (true, false);
+    world.run(2_000);
+    assert!(world.server(6380).follows.is_some(), "{}", world.transcript);
+    world.commits = true;
+    world.run(1_000);
+    assert_eq!(world.group().address, at(6380), "{}", world.transcript);
+}

@@ -10,7 +10,7 @@ use super::coordinated::Handover;
 use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
 use super::park::skip_revocation;
 use super::promoting::Promoting;
-use super::revoke::Revoke;
+use super::revoke::{Revoke, renewed};
 use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
 use super::work::{Order, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
@@ -239,6 +239,11 @@ impl GroupsCore {
         let Some(soft) = self.groups.get(scene.name) else {
             return;
         };
+        if soft.work.promoting().is_some_and(|a| a.target.other_proposed) {
+            // A new generation makes that proposal void, unless it is committed before.
+            self.propose(scene, renewed(scene, plan), effects);
+            return;
+        }
         let expected = soft.expected(plan, replica, scene.now);
         let not_after = soft.work.promoting().and_then(Promoting::may_order_until);
         // A replica that stands still takes the order when it wakes: the others may hold more by then.

@@ -60,6 +60,8 @@ pub(super) struct Target {
     pub(super) is_left: bool,
     /// A switch to it may be committed at any time.
     pub(super) switch_proposed: bool,
+    /// So may the choice of another one.
+    pub(super) other_proposed: bool,
 }
 
 /// A master that can still be reached: see [`super::revoke`].

@@ -486,7 +486,7 @@ fn may_lose(plan: &Plan) -> bool {
 }
 
 /// The same executor under a new generation.
-fn renewed(scene: &Scene<'_>, plan: &Plan) -> Command {
+pub(super) fn renewed(scene: &Scene<'_>, plan: &Plan) -> Command {
     Command::Reassign {
         master: scene.name.clone(),
         failover_epoch: plan.failover_epoch,
