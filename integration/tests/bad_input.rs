@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::resp::{Client, encode};
+use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, wall_ms};
 use integration::harness::{Cluster, ClusterOptions, limit_ms, scenario};
 use rand::rngs::StdRng;
@@ -289,4 +290,26 @@ fn clients_that_never_read_cost_bounded_memory() {
             Ok(())
         },
     );
+}
+
+#[test]
+fn names_and_values_that_would_swell_the_log_are_refused() {
+    let name = "names_and_values_that_would_swell_the_log_are_refused";
+    scenario(name, ClusterOptions::default(), |cluster| {
+        let long = "x".repeat(400_000);
+        for node in &cluster.nodes {
+            for (words, limit) in [
+                (&["SENTINEL", "MONITOR", &long, "127.0.0.1", "1", "2"][..], "256"),
+                (&["SENTINEL", "SET", GROUP, "auth-pass", &long], "4096"),
+            ] {
+                let reply = node.command(words)?;
+                let names_it = reply.error().is_some_and(|text| text.contains(limit));
+                ensure!(names_it, "{} was answered {reply}", words[1]);
+            }
+            ensure!(node.command(&["SENTINEL", "MASTERS"])?.array()?.len() == 1);
+        }
+        let old = cluster.master_port()?;
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        cluster.wait_new_master(old, PATIENCE).map(drop)
+    });
 }

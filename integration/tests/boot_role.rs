@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::harness::cases::seed;
 use integration::harness::cli::{cli, options};
-use integration::harness::data::{holds, keys, remove_snapshot, save, write};
+use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
 use integration::harness::http::get_json;
 use integration::harness::process::Process;
 use integration::harness::sentinel::{GROUP, Program};
@@ -200,15 +200,9 @@ fn configure(cluster: &Cluster, keeps: &[Keeps], rng: &mut StdRng) -> Result<Vec
 }
 
 fn append_only(cluster: &Cluster, port: u16) -> Result<()> {
-    order(cluster, port, &["CONFIG", "SET", "appendfsync", "always"])?;
-    order(cluster, port, &["CONFIG", "SET", "appendonly", "yes"])?;
-    order(cluster, port, &["CONFIG", "REWRITE"])
-}
-
-fn order(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
-    let reply = cluster.server_at(port)?.client()?.command(words)?;
-    ensure!(reply.is_ok(), "{words:?} was answered {reply}");
-    Ok(())
+    tell(cluster, port, &["CONFIG", "SET", "appendfsync", "always"])?;
+    tell(cluster, port, &["CONFIG", "SET", "appendonly", "yes"])?;
+    tell(cluster, port, &["CONFIG", "REWRITE"])
 }
 
 /// Returns after how many milliseconds all were up, from the last start on.

@@ -224,3 +224,21 @@ fn after_a_long_time_without_sentinels_a_replica_is_promoted() {
         },
     );
 }
+
+#[test]
+fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
+    let name = "a_cache_whose_replicas_come_back_empty_gets_a_master";
+    scenario(name, ClusterOptions::default(), |cluster| {
+        let (old, replicas) = filled(cluster)?;
+        for port in replicas.iter().chain([&old]) {
+            kill(cluster, *port)?;
+            remove_snapshot(cluster, *port)?;
+        }
+        for port in &replicas {
+            cluster.server_at_mut(*port)?.restart()?;
+        }
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        write(cluster, new, "anew", 1)?;
+        replicas.iter().try_for_each(|port| holds(cluster, *port, 1))
+    });
+}

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::harness::data::{holds, keys, remove_snapshot, save, write};
+use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
@@ -13,12 +13,6 @@ use integration::harness::{Cluster, ClusterOptions, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const KEYS: i64 = 300;
-
-fn ask(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
-    let reply = cluster.server_at(port)?.client()?.command(words)?;
-    ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
-    Ok(())
-}
 
 /// A group with `KEYS` keys on each server.
 fn filled(cluster: &mut Cluster, has_aof: bool) -> Result<(u16, u16, u16)> {
@@ -30,7 +24,7 @@ fn filled(cluster: &mut Cluster, has_aof: bool) -> Result<(u16, u16, u16)> {
                 &["CONFIG", "SET", "appendonly", "yes"],
                 &["CONFIG", "REWRITE"],
             ] {
-                ask(cluster, server.port(), words)?;
+                tell(cluster, server.port(), words)?;
             }
         }
     }
@@ -73,9 +67,9 @@ fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
         let (old, made, stale) = filled(cluster, has_aof)?;
         let nodes = cluster.end_sentinels()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        ask(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
+        tell(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
         if is_rewritten {
-            ask(cluster, made, &["CONFIG", "REWRITE"])?;
+            tell(cluster, made, &["CONFIG", "REWRITE"])?;
         }
         write(cluster, made, "later", KEYS)?;
         if !has_aof {
@@ -197,7 +191,7 @@ fn an_accidental_replicaof_no_one_in_a_cache_is_put_right() {
                 let (key, ttl) = (format!("session:{number}"), (number % 15_000 + 1).to_string());
                 ensure!(client.command(&["SET", &key, "x", "PX", &ttl])?.is_ok());
             }
-            ask(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
+            tell(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
             wait_for("it is attached again", PATIENCE, || {
                 let role = cluster.server_at(made)?.role()?;
                 ensure!(role == "slave", "it is a {role}");
@@ -218,7 +212,7 @@ fn a_replica_that_missed_a_flush_comes_back() {
             let (master, away, _) = filled(cluster, false)?;
             save(cluster, away)?;
             cluster.server_at_mut(away)?.process()?.kill9()?;
-            ask(cluster, master, &["FLUSHALL"])?;
+            tell(cluster, master, &["FLUSHALL"])?;
             holds_for("the sentinels see it", Duration::from_secs(3), || Ok(()))?;
             cluster.server_at_mut(away)?.restart()?;
             cluster.wait_ready()?;
@@ -242,14 +236,14 @@ fn restored(cluster: &mut Cluster) -> Result<(u16, u16)> {
     write(cluster, master, "later", KEYS)?;
     for port in cluster.ports_but(master) {
         holds(cluster, port, 2 * KEYS)?;
-        ask(cluster, port, &["CONFIG", "SET", "repl-diskless-sync-delay", "5"])?;
+        tell(cluster, port, &["CONFIG", "SET", "repl-diskless-sync-delay", "5"])?;
     }
-    ask(
+    tell(
         cluster,
         master,
         &["CONFIG", "SET", "repl-diskless-sync-delay", "5"],
     )?;
-    ask(cluster, master, &["CONFIG", "REWRITE"])?;
+    tell(cluster, master, &["CONFIG", "REWRITE"])?;
     cluster.recorded()?;
     cluster.server_at_mut(master)?.process()?.kill9()?;
     std::fs::rename(&backup, &dump)?;
@@ -322,7 +316,7 @@ fn the_log_learns_how_far_the_servers_have_got() {
             write(cluster, master, "later", KEYS)?;
             // One refresh may come between the master's count and a replica's.
             wait_for("the later ones are", 2 * PATIENCE, || {
-                ask(cluster, master, &["SET", "later:0", "again"])?;
+                tell(cluster, master, &["SET", "later:0", "again"])?;
                 is_recorded(keys(cluster, master)?)
             })
         },
@@ -344,7 +338,7 @@ fn a_last_write_as_long_as_four_pings_is_kept() {
                 save(cluster, port)?;
                 cluster.server_at_mut(port)?.process()?.kill9()?;
             }
-            ask(cluster, old, &["SET", "last", &"x".repeat(26)])?;
+            tell(cluster, old, &["SET", "last", &"x".repeat(26)])?;
             save(cluster, old)?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             cluster.start_sentinels(&nodes)?;
@@ -401,8 +395,8 @@ fn a_master_that_was_not_waited_for_keeps_what_it_has() {
 fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16) -> Result<Vec<usize>> {
     let mut events = cluster.events()?;
     // It falls behind, so that the master waits for it.
-    ask(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
-    ask(cluster, master, &["SET", "last", "1"])?;
+    tell(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
+    tell(cluster, master, &["SET", "last", "1"])?;
     let reply = cluster
         .node(0)?
         .client()?
@@ -417,7 +411,7 @@ fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16
     for node in &others {
         cluster.node_mut(*node)?.process()?.kill9()?;
     }
-    ask(cluster, replica, &["CLIENT", "UNPAUSE"])?;
+    tell(cluster, replica, &["CLIENT", "UNPAUSE"])?;
     events.wait("the executor has seen the master turn", PATIENCE, |event| {
         event.name == "-role-change" && event.payload.starts_with("master ") && event.node == 0
     })?;
@@ -464,7 +458,7 @@ fn a_promotion_that_another_replica_has_overtaken_is_not_switched_to() {
     let name = "a_promotion_that_another_replica_has_overtaken_is_not_switched_to";
     scenario(name, short_grace(), |cluster| {
         let (old, promoted, other) = filled(cluster, false)?;
-        ask(cluster, promoted, &["CONFIG", "SET", "replica-priority", "1"])?;
+        tell(cluster, promoted, &["CONFIG", "SET", "replica-priority", "1"])?;
         let executor = cluster.raft_leader()?;
         let away = (executor + 1) % 3;
         cluster.node_mut(away)?.process()?.kill9()?;

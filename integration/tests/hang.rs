@@ -7,9 +7,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, write};
+use integration::harness::data::{holds, tell, write};
 use integration::harness::events::Events;
-use integration::harness::resp;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_between, now, pause, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
@@ -224,13 +223,6 @@ fn a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off() {
             cluster.wait_ready()
         },
     );
-}
-
-fn tell(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
-    let server = cluster.server_at(port)?;
-    let reply = resp::ask(|| server.client(), |client| client.command(words))?;
-    ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
-    Ok(())
 }
 
 fn all_prefer(cluster: &Cluster, port: u16) -> Result<()> {

@@ -29,6 +29,14 @@ pub fn write(cluster: &Cluster, port: u16, prefix: &str, count: i64) -> Result<(
     ask(|| server.client(), write_all)
 }
 
+/// Gives a server a command that may be repeated; an error reply is an error.
+pub fn tell(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
+    let server = cluster.server_at(port)?;
+    let reply = ask(|| server.client(), |client| client.command(words))?;
+    ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
+    Ok(())
+}
+
 /// Keys of a server.
 pub fn keys(cluster: &Cluster, port: u16) -> Result<i64> {
     let server = cluster.server_at(port)?;
