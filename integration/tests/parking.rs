@@ -145,40 +145,72 @@ fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
     });
 }
 
+/// All is lost, the sentinels first, which are back now. Returns the servers, the master first: each has a later snapshot than the one
+/// before it, and all that the log knows of.
+fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
+    let old = cluster.master_port()?;
+    let replicas = cluster.ports_but(old);
+    let servers = [old, replicas[0], replicas[1]];
+    write(cluster, old, "group", KEYS)?;
+    wait_for("the log knows who holds keys", PATIENCE, || {
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        let servers = master["lineage"]["servers"].as_array().context("no servers")?;
+        ensure!(
+            servers.len() == 3 && servers.iter().all(|s| s["keys"] != 0),
+            "{servers:?}"
+        );
+        Ok(())
+    })?;
+    let nodes = cluster.end_sentinels()?;
+    for (step, port) in (1..).zip(servers) {
+        holds(cluster, port, step * KEYS)?;
+        save(cluster, port)?;
+        write(cluster, old, &format!("later:{step}"), KEYS)?;
+    }
+    servers.iter().try_for_each(|port| kill(cluster, *port))?;
+    cluster.start_sentinels(&nodes)?;
+    Ok(servers)
+}
+
+fn starts_and_is_parked(cluster: &mut Cluster, port: u16) -> Result<()> {
+    cluster.server_at_mut(port)?.restart()?;
+    wait_for("it follows itself", PATIENCE, || {
+        let follows = cluster
+            .server_at(port)?
+            .info("replication")?
+            .remove("master_port");
+        ensure!(follows == Some(port.to_string()), "{port} follows {follows:?}");
+        Ok(())
+    })
+}
+
 #[test]
 fn a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more() {
     let name = "a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more";
     scenario(name, parking(30_000), |cluster| {
-        let old = cluster.master_port()?;
-        let best = *cluster.ports_but(old).first().context("no replica")?;
-        write(cluster, old, "group", KEYS)?;
-        wait_for("the log knows who holds keys", PATIENCE, || {
-            let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
-            let servers = master["lineage"]["servers"].as_array().context("no servers")?;
-            ensure!(
-                servers.len() == 3 && servers.iter().all(|s| s["keys"] != 0),
-                "{servers:?}"
-            );
-            Ok(())
-        })?;
-        let nodes = cluster.end_sentinels()?;
-        save(cluster, old)?;
-        write(cluster, old, "later", KEYS)?;
-        holds(cluster, best, 2 * KEYS)?;
-        save(cluster, best)?;
-        for port in cluster.ports_but(0) {
-            kill(cluster, port)?;
-        }
+        let [old, second, best] = unseen_power_loss(cluster)?;
+        starts_and_is_parked(cluster, old)?;
+        cluster.server_at_mut(best)?.restart()?;
+        cluster.server_at_mut(second)?.restart()?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        holds(cluster, old, 3 * KEYS)
+    });
+}
 
-        cluster.start_sentinels(&nodes)?;
+#[test]
+fn a_replica_stays_held_for_the_third_when_the_master_is_parked() {
+    let name = "a_replica_stays_held_for_the_third_when_the_master_is_parked";
+    scenario(name, parking(30_000), |cluster| {
+        let [old, second, best] = unseen_power_loss(cluster)?;
+        starts_and_is_parked(cluster, second)?;
         cluster.server_at_mut(old)?.restart()?;
-        wait_for("it is parked", PATIENCE, || {
-            ensure!(cluster.server_at(old)?.role()? == "slave", "it serves");
+        holds_for("the third is waited for", Duration::from_secs(2), || {
+            ensure!(cluster.master_port()? == old, "{second} was promoted");
             Ok(())
         })?;
         cluster.server_at_mut(best)?.restart()?;
         ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
-        holds(cluster, old, 2 * KEYS)
+        holds(cluster, old, 3 * KEYS)
     });
 }
 

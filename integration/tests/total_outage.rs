@@ -187,16 +187,15 @@ fn one(
             .iter()
             .find(|(_, last)| *last == best)
             .map(|(port, _)| *port);
-        let hidden = holder.is_some_and(|holder| keeps_of(cluster, kept, holder) == Some(Keeps::Aof));
+        let was_watched = holder.is_some_and(|holder| starts.were_watched([holder, master]));
+        // A master with an append-only file is not parked: its own data is what is promised.
+        let hidden = keeps_of(cluster, kept, master) == Some(Keeps::Aof);
+        let may_be_parked = waits == Waits::Parked && !hidden;
+        ensure!(!(was_watched && may_be_parked), "parking did not save it: {told}");
         match hidden {
             true => tally.hidden_by_append_only_files += 1,
             false => {
                 tally.wiped_by_the_returning_master += 1;
-                let was_watched = holder.is_some_and(|holder| starts.were_watched([holder, master]));
-                ensure!(
-                    !was_watched || waits != Waits::Parked,
-                    "parking did not save it: {told}"
-                );
                 tally.of_these_in_sight_of_a_majority += usize::from(was_watched);
             }
         }

@@ -86,6 +86,16 @@ impl<'a> Room<'a> {
             && !self.has_survivor(m)
     }
 
+    /// Whether the master is parked, or about to be, and nobody runs who saw its stream end. The log's word goes first: the order that
+    /// parks it changes what it shows.
+    fn is_parked_without_a_witness(&self) -> bool {
+        let master = &self.group.address;
+        match self.group.lineage.parked.is_some() && self.group.options.data_park {
+            true => !self.has_survivor(master),
+            false => self.is_from_disk(master) && self.may_lack_the_end(master),
+        }
+    }
+
     /// Whether a process that was in sync with the master still runs: it shows where the stream ended.
     pub(super) fn has_survivor(&self, m: &HostPort) -> bool {
         let was_in_sync = |y: &HostPort| self.record(y).is_some_and(|record| record.in_sync);
@@ -298,12 +308,7 @@ impl<'a> Room<'a> {
             // It went on after the last probe, and who comes from a disk has not seen for how long, nor whether it saved in the end.
             return false;
         }
-        let master = &self.group.address;
-        if record.persists
-            && self.is_from_disk(x)
-            && self.is_from_disk(master)
-            && self.may_lack_the_end(master)
-        {
+        if record.persists && self.is_from_disk(x) && self.is_parked_without_a_witness() {
             // The master is parked for this one, and another snapshot proves no more than the master's.
             return false;
         }

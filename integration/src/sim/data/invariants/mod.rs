@@ -10,6 +10,7 @@ mod excluded;
 mod executors;
 mod healthy;
 mod masterless;
+mod parked;
 mod paused;
 mod permit;
 mod unawaited;

@@ -66,6 +66,9 @@ impl World {
             None => self.data_of(old),
         };
         let has_less = history.excess(came_back_with, process.data).0 == 0;
+        for (server, _) in &away {
+            self.judge_patience(promoted, *server);
+        }
         let unawaited = &mut self.invariants.unawaited;
         unawaited.with_more.extend(away);
         unawaited.with_less.extend(has_less.then_some(old));
