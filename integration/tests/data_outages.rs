@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, keys, remove_snapshot, save, write};
+use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
 use integration::harness::redis::info_fields;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
@@ -240,5 +240,38 @@ fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
         let new = cluster.wait_new_master(old, PATIENCE)?;
         write(cluster, new, "anew", 1)?;
         replicas.iter().try_for_each(|port| holds(cluster, *port, 1))
+    });
+}
+
+#[test]
+fn a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted() {
+    let name = "a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted";
+    scenario(name, ClusterOptions::default(), |cluster| {
+        let (old, replicas) = filled(cluster)?;
+        let (chosen, full) = (replicas[0], replicas[1]);
+        tell(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
+        let executor = cluster.raft_leader()?;
+        wait_for("the executor knows of that priority", PATIENCE, || {
+            let known = cluster
+                .node(executor)?
+                .command(&["SENTINEL", "REPLICAS", GROUP])?;
+            let mut known = known.array()?.iter().filter_map(|replica| replica.pairs().ok());
+            ensure!(known.any(|replica| replica["slave-priority"] == "1"));
+            Ok(())
+        })?;
+        // Without a majority nobody takes the failover over.
+        let away = (executor + 1) % 3;
+        cluster.node_mut(away)?.process()?.kill9()?;
+        let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-choose"];
+        ensure!(cluster.node(executor)?.command(&arm)?.is_ok());
+        kill(cluster, old)?;
+        cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+        kill(cluster, chosen)?;
+        remove_snapshot(cluster, chosen)?;
+        cluster.server_at_mut(chosen)?.restart()?;
+        cluster.start_sentinels(&[away, executor])?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        ensure!(new == full, "the empty one was promoted");
+        holds(cluster, chosen, KEYS)
     });
 }

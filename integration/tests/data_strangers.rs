@@ -177,6 +177,11 @@ fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
                 ensure!(named == port.number(), "{named}");
                 Ok(())
             })?;
+            wait_for("the servers of before are forgotten", PATIENCE, || {
+                let known = cluster.node(0)?.master()?;
+                ensure!(known["num-slaves"] == "0", "{} replicas", known["num-slaves"]);
+                Ok(())
+            })?;
             holds_for(
                 "the servers of before keep their data",
                 Duration::from_secs(8),

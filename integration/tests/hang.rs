@@ -182,6 +182,34 @@ fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
     );
 }
 
+/// The same without another replica, and for longer than `failover-timeout`: the order is carried out long after it was given.
+#[test]
+fn the_only_replica_becomes_the_master_however_late_it_answers() {
+    let name = "the_only_replica_becomes_the_master_however_late_it_answers";
+    let mut options = ClusterOptions::default();
+    (options.replicas, options.settings.failover_timeout_ms) = (1, 2_000);
+    scenario(name, options, |cluster| {
+        let old = cluster.master_port()?;
+        let chosen = *cluster.ports_but(old).first().context("no replica")?;
+        write(cluster, old, "key", KEYS)?;
+        holds(cluster, chosen, KEYS)?;
+        let file = HangingFile::in_place_of(cluster.server_at(chosen)?.config_path())?;
+        let mut events = cluster.events()?;
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        events.wait("the order", PATIENCE, |e| {
+            e.name == "+failover-state-wait-promotion"
+        })?;
+        holds_for("the failover stays open", Duration::from_secs(5), || {
+            let ended = events.first(|e| e.name == "-failover-abort-slave-timeout");
+            ensure!(ended.is_none(), "it was closed without an answer");
+            Ok(())
+        })?;
+        file.answer(PATIENCE)?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == chosen);
+        holds(cluster, chosen, KEYS)
+    });
+}
+
 /// The same disk under the target of a planned failover: nobody is sent there.
 #[test]
 fn a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off() {
