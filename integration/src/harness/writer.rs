@@ -16,6 +16,9 @@ use super::time::{now, pause, pause_ms};
 /// Key of the set that holds the numbers.
 const KEY: &str = "acknowledged";
 
+/// No two writers use the same number: one that is in the set from an earlier round would be no write, and could not be missed.
+static NEXT: AtomicU64 = AtomicU64::new(1);
+
 /// One acknowledged write.
 #[derive(Debug, Clone, Copy)]
 pub struct Write {
@@ -150,7 +153,6 @@ fn write_until(
 ) -> Written {
     let mut written = Written::default();
     let mut connection: Option<(u16, Client)> = None;
-    let mut number = 0_u64;
     while !stop.load(Ordering::Relaxed) {
         if connection.is_none() {
             connection = find_master(sentinels, credentials);
@@ -159,7 +161,7 @@ fn write_until(
             pause_ms(2);
             continue;
         };
-        number += 1;
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
         match client.command(&["SADD", KEY, &number.to_string()]) {
             Ok(reply) if reply.error().is_none() => {
                 written.acknowledged.push(Write {
