@@ -65,7 +65,7 @@ fn kill_under_writes(cluster: &mut Cluster, round: usize) -> Result<()> {
     let lost = acknowledged.saturating_sub(last(cluster, new)?);
     cluster.server_at_mut(old)?.restart()?;
     cluster.wait_ready()?;
-    let counted = recorded_loss(cluster)?;
+    let counted = wait_for("the failover is closed", PATIENCE, || recorded_loss(cluster))?;
     println!(
         "round {round}: {acknowledged} writes in {} ms, {lost} of them lost, counted {counted:?} bytes",
         took.as_millis()
@@ -101,7 +101,8 @@ fn last(cluster: &Cluster, port: u16) -> Result<u64> {
 fn recorded_loss(cluster: &Cluster) -> Result<Option<u64>> {
     let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
     let history = master["history"].as_array().context("no history")?;
-    let last = history.last().context("no failover")?;
+    let is_last = |plan: &&serde_json::Value| plan["failover_epoch"] == master["config_epoch"];
+    let last = history.iter().find(is_last).context("it is still open")?;
     Ok(last["loss_bound_bytes"].as_u64())
 }
 

@@ -98,9 +98,12 @@ fn full() -> bool {
 /// Gives each server its way to keep data. Returns who has an append-only file.
 fn configure(cluster: &mut Cluster, keeps: Keeps, rng: &mut StdRng) -> Result<Vec<Keeps>> {
     let mut kept = Vec::new();
-    for server in &cluster.servers {
+    // Any three of these have both kinds.
+    let mut mixed = [Keeps::Rdb, Keeps::Rdb, Keeps::Aof, Keeps::Aof];
+    mixed.shuffle(rng);
+    for (server, drawn) in cluster.servers.iter().zip(mixed) {
         let own = match keeps {
-            Keeps::Mixed => [Keeps::Rdb, Keeps::Aof][usize::from(rng.random_bool(0.5))],
+            Keeps::Mixed => drawn,
             other => other,
         };
         if own == Keeps::Aof {
