@@ -33,7 +33,7 @@ fn histories_break_no_invariant() {
     assert!(missing.is_empty(), "did not occur: {missing:?}");
 }
 
-/// Beyond those, and once broken: docs/SIMULATION.md says by what.
+/// Beyond those, and once broken: docs/FINDINGS.md says by what.
 #[test]
 fn rare_histories_stay_repaired() {
     for seed in [
