@@ -2,20 +2,20 @@
 //! starts: not even to a master that comes back empty, or with an old snapshot.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::boot_role::launch_asking;
 use integration::harness::cases::seed;
 use integration::harness::cli::{cli, options};
 use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
 use integration::harness::http::get_json;
 use integration::harness::process::Process;
-use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::watch::two_masters;
-use integration::harness::{Cluster, ClusterOptions, limit_ms, redis, runs, scenario};
+use integration::harness::{Cluster, ClusterOptions, limit_ms, runs, scenario};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
@@ -246,10 +246,7 @@ fn cold_start(
         pause_ms(rng.random_range(0..2_000));
         match index.checked_sub(cluster.servers.len()) {
             Some(node) => cluster.node_mut(node)?.launch()?,
-            None => {
-                let command = shipped_command(cluster, *index)?;
-                cluster.servers[*index].launch_through(&command)?;
-            }
+            None => launch_asking(cluster, *index)?,
         }
     }
     let start = now();
@@ -273,48 +270,6 @@ fn process(cluster: &mut Cluster, index: usize) -> Result<&mut Process> {
         Some(node) => cluster.node_mut(node)?.process(),
         None => cluster.servers[index].process(),
     }
-}
-
-/// What the shipped unit runs, with the paths and ports of one server and the sentinel beside it.
-fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
-    let Program::Ours(sentinel) = Program::from_environment()? else {
-        anyhow::bail!("boot-role is ours");
-    };
-    let server = &cluster.servers[index];
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/redis-boot-role.conf");
-    let unit = std::fs::read_to_string(path).context("the shipped unit")?;
-    let commands = unit
-        .lines()
-        .filter_map(|line| line.split_once("=/bin/sh -c '")?.1.strip_suffix('\''));
-    let mut command = commands.collect::<Vec<_>>().join(" && ");
-    let file = server.config_path();
-    for (shipped, here) in [
-        ("$$", "$".to_owned()),
-        // Whoever kills the shell leaves nobody behind who asks forever.
-        (
-            "/usr/bin/sentinel-node boot-role",
-            format!(
-                "timeout 120 {} boot-role --admin 127.0.0.1:{}",
-                sentinel.display(),
-                cluster.node(index)?.admin_port()
-            ),
-        ),
-        ("/var/lib/redis", file.with_file_name("").display().to_string()),
-        (
-            "/run/redis/role",
-            file.with_file_name("role").display().to_string(),
-        ),
-        ("/usr/bin/redis-server", redis::program()?.display().to_string()),
-        ("/etc/redis/redis.conf", file.display().to_string()),
-        ("--supervised systemd", String::new()),
-    ] {
-        ensure!(command.contains(shipped), "no {shipped} in {command}");
-        command = command.replace(shipped, &here);
-    }
-    Ok(format!(
-        "OWN_ADDRESS=127.0.0.1:{}; MASTER={GROUP}; {command}",
-        server.port()
-    ))
 }
 
 #[test]
@@ -356,8 +311,7 @@ fn an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet() {
         })?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
         remove_snapshot(cluster, old)?;
-        let command = shipped_command(cluster, 0)?;
-        cluster.server_at_mut(old)?.launch_through(&command)?;
+        launch_asking(cluster, 0)?;
         let new = cluster.wait_new_master(old, PATIENCE)?;
         holds(cluster, new, 100)?;
         holds(cluster, old, 100)
@@ -386,8 +340,7 @@ fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
         }
         cluster.start_sentinels(&nodes)?;
         for index in 0..cluster.servers.len() {
-            let command = shipped_command(cluster, index)?;
-            cluster.servers[index].launch_through(&command)?;
+            launch_asking(cluster, index)?;
         }
         expect_keys(cluster, 2 * STEP)
     });
@@ -412,8 +365,7 @@ fn the_time_without_sentinels_is_none_in_which_others_were_waited_for() {
         for server in &mut cluster.servers {
             server.process()?.kill9()?;
         }
-        let command = shipped_command(cluster, 0)?;
-        cluster.server_at_mut(master)?.launch_through(&command)?;
+        launch_asking(cluster, 0)?;
         let waits = |cluster: &Cluster| {
             ensure!(cluster.server_at(master)?.role().is_err(), "it has started");
             Ok(())

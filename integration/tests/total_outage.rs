@@ -6,8 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::boot_role::launch_asking;
 use integration::harness::cases::seed;
-use integration::harness::data::save;
+use integration::harness::data::{holds, save, tell, write};
+use integration::harness::fate::Fate;
 use integration::harness::http::get_json;
 use integration::harness::ports::Port;
 use integration::harness::process::Process;
@@ -55,6 +57,8 @@ enum Waits {
     ForAll,
     /// The same, and a master that came back with less is read-only meanwhile.
     Parked,
+    /// The same, and servers ask what they are to be before they start (`boot-role`).
+    BeforeStarting,
     /// Not long enough for everybody.
     Briefly,
 }
@@ -68,7 +72,7 @@ fn rounds(name: &str, keeps: Keeps, waits: Waits) {
     };
     let mut options = ClusterOptions::default();
     options.settings.extra = vec![format!("sentinel data-grace {GROUP} {grace_ms}")];
-    if waits == Waits::Parked {
+    if matches!(waits, Waits::Parked | Waits::BeforeStarting) {
         options
             .settings
             .extra
@@ -156,7 +160,7 @@ fn one(
     fill(cluster, master, kept, written, rng)?;
     kill_all(cluster, rng)?;
     let disks = disks(cluster)?;
-    let starts = start_all(cluster, rng)?;
+    let starts = start_all(cluster, waits, rng)?;
     let best = disks.iter().map(|(_, last)| *last).max().unwrap_or(0);
     await_replacement(cluster, best);
     let (named, last) = wait_for(
@@ -172,42 +176,53 @@ fn one(
         },
     )?;
 
-    let of_old = disks
-        .iter()
-        .find(|(port, _)| *port == master)
-        .map_or(0, |(_, last)| *last);
     let told = format!(
         "written {written}, on disk {disks:?}, kept {kept:?}, the master was {master}, {starts:?}: {named} is it, with {last}"
     );
     println!("  {told}");
+    let has_all_of_the_old = disks.iter().any(|(port, had)| *port == master && last >= *had);
     if last >= best {
         tally.best += 1;
     } else if kept.iter().all(|keeps| *keeps == Keeps::Nothing) {
         // What is on disk is what a replica received long ago.
         tally.nobody_kept_anything += 1;
-    } else if of_old < best && last >= of_old {
-        let holder = disks
-            .iter()
-            .find(|(_, last)| *last == best)
-            .map(|(port, _)| *port);
-        let was_watched = holder.is_some_and(|holder| starts.were_watched([holder, master]));
-        // A master with an append-only file is not parked: its own data is what is promised.
-        let hidden = keeps_of(cluster, kept, master) == Some(Keeps::Aof);
-        let may_be_parked = waits == Waits::Parked && !hidden;
-        ensure!(!(was_watched && may_be_parked), "parking did not save it: {told}");
-        match hidden {
-            true => tally.hidden_by_append_only_files += 1,
-            false => {
-                tally.wiped_by_the_returning_master += 1;
-                tally.of_these_in_sight_of_a_majority += usize::from(was_watched);
+    } else if has_all_of_the_old && keeps_of(cluster, kept, master) == Some(Keeps::Aof) {
+        // Such a master's own data is what is promised.
+        tally.hidden_by_append_only_files += 1;
+    } else {
+        let better = disks.into_iter().filter(|(_, had)| *had > last).collect();
+        judge_loss(cluster, better, (master, &starts), waits, tally).context(told)?;
+    }
+    Ok(())
+}
+
+/// Each server that came back with more than the master has still holds that, or has copied the old master without an order.
+fn judge_loss(
+    cluster: &Cluster,
+    better: Vec<(u16, u64)>,
+    (old, starts): (u16, &Starts),
+    waits: Waits,
+    tally: &mut Tally,
+) -> Result<()> {
+    ensure!(waits != Waits::BeforeStarting, "asking first did not save it");
+    let (mut is_wiped, mut was_watched) = (false, false);
+    for (port, had) in better {
+        match fate(cluster, port, had)? {
+            Fate::CopiedByOrder => anyhow::bail!("{port} lost its data by an order"),
+            Fate::Kept => ensure!(waits == Waits::Briefly, "{port} was not waited for"),
+            Fate::CopiedUnasked => {
+                is_wiped = true;
+                was_watched |= starts.were_watched([port, old]);
             }
         }
-    } else if waits == Waits::Briefly {
-        is_there_to_go_back_to(cluster, (named, best)).context(told)?;
-        tally.taken_with_less += 1;
-    } else {
-        anyhow::bail!("better data was lost: {told}");
     }
+    ensure!(
+        !(was_watched && waits == Waits::Parked),
+        "parking did not save it"
+    );
+    tally.taken_with_less += usize::from(!is_wiped);
+    tally.wiped_by_the_returning_master += usize::from(is_wiped);
+    tally.of_these_in_sight_of_a_majority += usize::from(was_watched);
     Ok(())
 }
 
@@ -232,31 +247,34 @@ fn await_replacement(cluster: &Cluster, best: u64) {
     );
 }
 
-/// Who comes too late with more is left alone with it, and that is said. Events are those since the sentinels were started.
-fn is_there_to_go_back_to(cluster: &Cluster, (master, best): (u16, u64)) -> Result<()> {
-    let is_said = |holder: u16| {
-        let whom = format!("slave 127.0.0.1:{holder} ");
-        cluster.nodes.iter().any(|node| {
-            let events = get_json(node.admin_port(), "/v1/events?limit=1000").unwrap_or_default();
-            let is_it = |event: &serde_json::Value| {
-                let about = event["payload"]
-                    .as_str()
-                    .is_some_and(|text| text.starts_with(&whom));
-                event["name"] == "+data-held" && about
-            };
-            events.as_array().is_some_and(|events| events.iter().any(is_it))
-        })
+/// Waits until the server has lost what it `had`, or it is said that it is left alone with that.
+fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
+    let server = cluster.server_at(port)?;
+    wait_for("its data is replaced, or said to be held", PATIENCE, || {
+        let fate = Fate::of(server)?;
+        if fate == Fate::Kept {
+            ensure!(is_said_to_be_held(cluster, port), "nothing is said of {port}");
+            ensure!(
+                last_of(&mut server.client()?)? >= had,
+                "{port} has less than {had}"
+            );
+        }
+        Ok(fate)
+    })
+}
+
+/// Events are those since the sentinels were started.
+fn is_said_to_be_held(cluster: &Cluster, port: u16) -> bool {
+    let whom = format!("slave 127.0.0.1:{port} ");
+    let is_it = |event: &serde_json::Value| {
+        let about = event["payload"]
+            .as_str()
+            .is_some_and(|text| text.starts_with(&whom));
+        event["name"] == "+data-held" && about
     };
-    let what = "the better data are there, and it is said who holds them";
-    wait_for(what, PATIENCE, || {
-        let mut others = cluster.servers.iter().filter(|server| server.port() != master);
-        let holds = |server: &&RedisServer| {
-            let last = server.client().and_then(|mut client| last_of(&mut client));
-            last.is_ok_and(|last| last >= best)
-        };
-        let holder = others.find(holds).context("nobody holds them")?.port();
-        ensure!(is_said(holder), "nobody says that {holder} holds them");
-        Ok(())
+    cluster.nodes.iter().any(|node| {
+        let events = get_json(node.admin_port(), "/v1/events?limit=1000").unwrap_or_default();
+        events.as_array().is_some_and(|events| events.iter().any(is_it))
     })
 }
 
@@ -371,7 +389,7 @@ impl Starts {
 }
 
 /// Starts all in any order.
-fn start_all(cluster: &mut Cluster, rng: &mut StdRng) -> Result<Starts> {
+fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<Starts> {
     let longest: u64 = if full() { 60_000 } else { 5_000 };
     let servers = cluster.servers.len();
     let mut all: Vec<(u64, usize)> = (0..servers + cluster.nodes.len())
@@ -387,8 +405,11 @@ fn start_all(cluster: &mut Cluster, rng: &mut StdRng) -> Result<Starts> {
         match index.checked_sub(servers) {
             None => {
                 let server = cluster.servers.get_mut(index).context("no server")?;
-                server.launch_no_wait()?;
                 started.push((start, server.port()));
+                match waits {
+                    Waits::BeforeStarting => launch_asking(cluster, index)?,
+                    _ => server.launch_no_wait()?,
+                }
             }
             Some(node) => cluster.node_mut(node)?.launch()?,
         }
@@ -484,29 +505,85 @@ fn snapshots_with_a_parked_master() {
     rounds("snapshots_with_a_parked_master", Keeps::Rdb, Waits::Parked);
 }
 
-fn parked_in_a_soak(name: &str, keeps: Keeps) {
+fn in_a_soak(name: &str, keeps: Keeps, waits: Waits) {
     match full() {
-        true => rounds(name, keeps, Waits::Parked),
+        true => rounds(name, keeps, waits),
         false => println!("skipped: part of make soak"),
     }
 }
 
 #[test]
 fn append_only_files_with_a_parked_master() {
-    parked_in_a_soak("append_only_files_with_a_parked_master", Keeps::Aof);
+    in_a_soak(
+        "append_only_files_with_a_parked_master",
+        Keeps::Aof,
+        Waits::Parked,
+    );
 }
 
 #[test]
 fn nothing_on_disk_with_a_parked_master() {
-    parked_in_a_soak("nothing_on_disk_with_a_parked_master", Keeps::Nothing);
+    in_a_soak(
+        "nothing_on_disk_with_a_parked_master",
+        Keeps::Nothing,
+        Waits::Parked,
+    );
 }
 
 #[test]
 fn some_of_each_with_a_parked_master() {
-    parked_in_a_soak("some_of_each_with_a_parked_master", Keeps::Mixed);
+    in_a_soak("some_of_each_with_a_parked_master", Keeps::Mixed, Waits::Parked);
 }
 
 #[test]
 fn snapshots_without_patience() {
     rounds("snapshots_without_patience", Keeps::Rdb, Waits::Briefly);
+}
+
+#[test]
+fn snapshots_with_boot_role() {
+    in_a_soak("snapshots_with_boot_role", Keeps::Rdb, Waits::BeforeStarting);
+}
+
+#[test]
+fn append_only_files_with_boot_role() {
+    in_a_soak(
+        "append_only_files_with_boot_role",
+        Keeps::Aof,
+        Waits::BeforeStarting,
+    );
+}
+
+#[test]
+fn nothing_on_disk_with_boot_role() {
+    in_a_soak(
+        "nothing_on_disk_with_boot_role",
+        Keeps::Nothing,
+        Waits::BeforeStarting,
+    );
+}
+
+#[test]
+fn some_of_each_with_boot_role() {
+    in_a_soak("some_of_each_with_boot_role", Keeps::Mixed, Waits::BeforeStarting);
+}
+
+#[test]
+fn the_log_of_a_server_tells_an_order_from_a_copy_of_its_own_accord() {
+    scenario("fates", ClusterOptions::default(), |cluster| {
+        let master = cluster.master_port()?;
+        let replica = cluster.ports_but(master)[0];
+        let fate = |cluster: &Cluster, port| Fate::of(cluster.server_at(port)?);
+        cluster.end_sentinels()?;
+        ensure!(fate(cluster, master)? == Fate::Kept);
+        ensure!(fate(cluster, replica)? == Fate::CopiedUnasked);
+        write(cluster, master, "key", 1)?;
+        holds(cluster, replica, 1)?;
+        tell(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+        tell(cluster, master, &["SET", "lost", "1"])?;
+        tell(cluster, master, &["REPLICAOF", "127.0.0.1", &replica.to_string()])?;
+        holds(cluster, master, 1)?;
+        ensure!(fate(cluster, master)? == Fate::CopiedByOrder);
+        Ok(())
+    });
 }

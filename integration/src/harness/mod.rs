@@ -1,6 +1,7 @@
 //! Processes, ports, waiting and the small clients that tests are made of.
 
 mod asks;
+pub mod boot_role;
 pub mod browser;
 pub mod cases;
 pub mod cli;
@@ -10,6 +11,7 @@ pub mod daemon;
 pub mod data;
 pub mod driver;
 pub mod events;
+pub mod fate;
 pub mod http;
 pub mod libraries;
 pub mod located;
