@@ -32,6 +32,7 @@ pub mod replicated;
 pub mod scripts;
 pub mod select;
 pub mod settle;
+pub mod stale;
 pub mod standstill;
 pub mod time;
 pub mod watching;

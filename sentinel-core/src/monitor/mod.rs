@@ -29,6 +29,7 @@
 mod access;
 mod busy;
 mod core;
+mod greeting;
 mod judge;
 mod kinship;
 mod links;
@@ -42,6 +43,7 @@ mod types;
 mod unanswered;
 
 pub use self::core::MonitorCore;
+pub use greeting::Greeting;
 pub use judge::{Cause, Judgement, judge};
 pub use periods::{CROWD, Conditions, Periods, hush_ms};
 pub use routine::{Routine, Turn};

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use sentinel_core::failover::Reconf;
 use sentinel_core::replicated::{Group, Phase, State};
+use sentinel_core::stale::Sighting;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole as WireRole;
 use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, MasterDescription, ReplicaDescription};
@@ -21,8 +22,6 @@ use sentinel_proto::{HostPort, MasterName, NodeId};
 use crate::file::ScriptKind;
 use crate::file::StaleReads;
 use crate::read::view::{GroupView, InstanceKey, InstanceView, LoneMet, NodeView, PeerView, ReportedRole};
-
-use super::stale::may_name;
 
 /// Redis's default `replica-priority`, shown until the first report.
 const DEFAULT_PRIORITY: i64 = 100;
@@ -54,13 +53,22 @@ pub(crate) fn master_address(
     let group = state.groups.get(name)?;
     let may_name = view.freshness.is_fresh()
         || state.is_lone()
-        || may_name(
-            stale_reads,
-            view.instance(&group.name, &group.address).as_deref(),
+        || stale_reads.may_name(
+            view.instance(&group.name, &group.address)
+                .as_deref()
+                .map(sighting),
             group.options.down_after_ms,
             now,
         );
     may_name.then(|| view.names.shown(&group.address))
+}
+
+fn sighting(view: &InstanceView) -> Sighting {
+    Sighting {
+        answered_probe: view.answered_probe(),
+        is_up: view.connected && view.sdown_since.is_none(),
+        role: view.role,
+    }
 }
 
 impl<'a> Reader<'a> {
@@ -120,14 +128,13 @@ impl<'a> Reader<'a> {
         self.now.ms_since(since)
     }
 
-    /// Whether this node may name the group's master, see [`may_name`].
+    /// Whether this node may name the group's master, see [`StaleReads::may_name`].
     pub(crate) fn may_name(&self, group: &Group) -> bool {
         // The usual case without a look at the monitor.
         self.has_majority
             || self.state.is_lone()
-            || may_name(
-                self.stale_reads,
-                self.instance(group, &group.address).as_deref(),
+            || self.stale_reads.may_name(
+                self.instance(group, &group.address).as_deref().map(sighting),
                 group.options.down_after_ms,
                 self.now,
             )

@@ -6,7 +6,6 @@
 pub(crate) mod counted;
 pub mod freshness;
 pub(crate) mod instances;
-mod stale;
 pub mod tuning;
 pub mod view;
 mod watchers;

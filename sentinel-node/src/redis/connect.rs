@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ErrorKind, RedisConnectionInfo, RedisError};
-use sentinel_core::monitor::LinkFailure;
+use sentinel_core::monitor::{Greeting, LinkFailure};
 use sentinel_proto::resp::Frame;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -94,10 +94,7 @@ fn late(_: Elapsed) -> Failure {
     (LinkFailure::HandshakeTimeout, "handshake timed out".to_owned())
 }
 
-/// AUTH and the name of the connection.
-///
-/// A server without a password answers AUTH with an error, and serves the connection all the same, as in the middle of a
-/// roll-out of a password. So the error is none of ours before the next command is refused, too (as in Sentinel).
+/// AUTH and the name of the connection, see [`Greeting`].
 async fn introduce(
     settings: &LinkSettings,
     role: &str,
@@ -118,7 +115,7 @@ async fn introduce(
             None if answer != Frame::OK => {
                 return Err((LinkFailure::Protocol, "AUTH was not answered with OK".to_owned()));
             }
-            Some(error) if is_turned_away(error.split(' ').next(), error) => {
+            Some(error) if Greeting::Auth.failure(error.split(' ').next(), error).is_some() => {
                 return Err((LinkFailure::Protocol, error.clone()));
             }
             _ => {}
@@ -126,14 +123,13 @@ async fn introduce(
     }
     let name = format!("sentinel-{}-{role}", settings.short_id);
     let answer = dialogue.ask(&[settings.name("CLIENT"), "SETNAME", &name]).await?;
-    // A user without the right to name connections still may probe: no other answer is examined (as in Sentinel).
     let Some(error) = reply::frame_error(&answer) else {
         return Ok((dialogue, refused));
     };
-    match error.split(' ').next() {
-        Some("NOAUTH" | "WRONGPASS") => Err((LinkFailure::Auth, refused.unwrap_or(error))),
-        code if is_turned_away(code, &error) => Err((LinkFailure::Protocol, error)),
-        _ => Ok((dialogue, refused)),
+    match Greeting::Name.failure(error.split(' ').next(), &error) {
+        Some(LinkFailure::Auth) => Err((LinkFailure::Auth, refused.unwrap_or(error))),
+        Some(failure) => Err((failure, error)),
+        None => Ok((dialogue, refused)),
     }
 }
 
@@ -163,9 +159,7 @@ async fn log_in(
         Ok(_) => Err((ErrorKind::UnexpectedReturnType, "AUTH was not answered with OK").into()),
         Err(error) if error.is_io_error() || error.is_connection_dropped() => Err(error),
         // What answers is no Redis server, or one that takes no client now.
-        Err(error) if error.code().is_none() || is_turned_away(error.code(), &error.to_string()) => {
-            Err(error)
-        }
+        Err(error) if Greeting::Auth.failure(error.code(), &error.to_string()).is_some() => Err(error),
         Err(error) => Ok(Some(error)),
     }
 }
@@ -195,16 +189,9 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
             Err(refused.unwrap_or(error))
         }
         // What answers is no Redis server, or one that takes no client now.
-        Err(error) if error.code().is_none() || is_turned_away(error.code(), &error.to_string()) => {
-            Err(error)
-        }
+        Err(error) if Greeting::Name.failure(error.code(), &error.to_string()).is_some() => Err(error),
         _ => Ok(connection),
     }
-}
-
-/// The server has no room for another client, or takes none from here: it says so and closes.
-fn is_turned_away(code: Option<&str>, text: &str) -> bool {
-    code == Some("DENIED") || text.contains("max number of clients")
 }
 
 fn not_connected(error: &io::Error) -> Failure {

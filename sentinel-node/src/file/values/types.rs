@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use sentinel_core::replicated::{GroupOptions, OptionChange};
+pub use sentinel_core::stale::StaleReads;
 use sentinel_proto::command::Renames;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
@@ -101,18 +102,6 @@ impl Supervised {
             _ => None,
         }
     }
-}
-
-/// `sentinel stale-reads`: what a node without a majority answers to address queries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum StaleReads {
-    /// Only what this node can itself verify.
-    #[default]
-    Auto,
-    /// The last committed address, whatever its age.
-    Yes,
-    /// Nothing, as for an unknown name.
-    No,
 }
 
 /// One address of a `bind` line.
