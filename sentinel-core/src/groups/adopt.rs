@@ -159,19 +159,34 @@ impl GroupSoft {
         self.follow_plan(group, now);
         if self.closed_plans != closed_plans(group) {
             self.closed_plans = closed_plans(group);
-            let last = group.history.back();
-            // A master that was well again is no failure: the next suspicion is a new one.
-            let is_over = |o: &PlanOutcome| o.switched() || *o == PlanOutcome::MasterReturned;
-            let failed = last.is_some_and(|closed| !is_over(&closed.outcome));
-            self.failures = if failed {
-                self.failures.saturating_add(1)
-            } else {
-                0
-            };
-            self.not_before = failed.then(|| now.plus(backoff_ms(self.failures)));
+            self.back_off(group, now);
         }
     }
+
+    /// A plan was closed. A master that was well again is no failure, and the next suspicion is a new one; unless that is how the plan
+    /// right before it ended, too: then who opens them and who closes them disagree, and would fill the log.
+    fn back_off(&mut self, group: &Group, now: MonoTime) {
+        let mut outcomes = group.history.iter().rev().map(|closed| &closed.outcome);
+        let is_prompt = self.not_before.is_some_and(|at| now.ms_since(at) < PROMPT_MS);
+        let failed = match outcomes.next() {
+            Some(last @ PlanOutcome::MasterReturned) => is_prompt && outcomes.next() == Some(last),
+            last => last.is_some_and(|outcome| !outcome.switched()),
+        };
+        self.failures = if failed {
+            self.failures.saturating_add(1)
+        } else {
+            0
+        };
+        self.not_before = Some(if failed {
+            now.plus(backoff_ms(self.failures))
+        } else {
+            now
+        });
+    }
 }
+
+/// A plan that is over so soon after it could be opened is about the same suspicion as the one before.
+const PROMPT_MS: u64 = 250;
 
 fn closed_plans(group: &Group) -> u64 {
     group
