@@ -92,14 +92,14 @@ impl GroupsCore {
         if let Some(replica) = &selection.chosen {
             soft.foresee(replica, plan.failover_epoch);
         }
-        let command = match selection.chosen {
-            Some(replica) => Command::Choose {
+        let command = match soft.for_the_plan(scene.group, selection) {
+            Some((replica, refused)) => Command::Choose {
                 master: scene.name.clone(),
                 failover_epoch: plan.failover_epoch,
                 executor_generation: plan.executor_generation,
                 replica,
                 failed: failed.cloned(),
-                refused: selection.refused,
+                refused,
                 at: scene.wall,
             },
             None => close(scene, plan, PlanOutcome::NoGoodReplica, None),

@@ -6,7 +6,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::types::GroupSoft;
 use crate::data::Room;
 use crate::instance::InstanceFacts;
-use crate::replicated::Group;
+use crate::replicated::{Group, Refusal, RefusalReason};
 use crate::select::{SelectContext, Selection, handed_to, select};
 use crate::time::MonoTime;
 
@@ -72,6 +72,27 @@ impl GroupSoft {
     pub(crate) fn awaits_others(&self, group: &Group, now: MonoTime, wall: WallTime) -> bool {
         let selection = self.choose(group, Occasion::now(group, now), (now, wall));
         !selection.awaited.is_empty()
+    }
+
+    /// A choice as a plan keeps it, with a reason for every other replica: also for one that this node has not heard yet, and one that
+    /// was held until now.
+    pub(crate) fn for_the_plan(
+        &self,
+        group: &Group,
+        selection: Selection,
+    ) -> Option<(HostPort, Vec<Refusal>)> {
+        let (chosen, mut refused) = (selection.chosen?, selection.refused);
+        for replica in group.replicas.keys().filter(|replica| **replica != chosen) {
+            if let Err(place) = refused.binary_search_by(|refusal| refusal.replica.cmp(replica)) {
+                let reason = match self.instances.get(replica) {
+                    Some(_) => RefusalReason::RankedLower,
+                    None => RefusalReason::Disconnected,
+                };
+                let replica = replica.clone();
+                refused.insert(place, Refusal { replica, reason });
+            }
+        }
+        Some((chosen, refused))
     }
 
     /// The replica to promote.

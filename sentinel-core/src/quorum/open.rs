@@ -91,7 +91,7 @@ pub(super) fn consider(
         },
         evidence: evidence(soft, &core.state.members, now),
         before: steps_before(soft),
-        choice: selection.and_then(|s| s.chosen.map(|chosen| (chosen, s.refused))),
+        choice: selection.and_then(|selection| soft.for_the_plan(group, selection)),
         at: wall,
     };
     core.proposed_epoch = failover_epoch;
