@@ -2,6 +2,7 @@
 
 use sentinel_core::failover::{NoChoice, Prospect, Wish, request};
 use sentinel_core::groups::GroupsInput;
+use sentinel_core::replicated::{Command, OptionChange};
 use sentinel_proto::types::NodeId;
 
 use super::history::Kind;
@@ -75,6 +76,8 @@ impl World {
             | Fault::CrashExecutor { .. }
             | Fault::StandStill { .. }
             | Fault::SetClock { .. }
+            | Fault::Starve { .. }
+            | Fault::Stall { .. }
             | Fault::MoveLeader => self.sentinel_fault(fault),
             Fault::HandMaster { .. }
             | Fault::HandReplica { .. }
@@ -83,6 +86,8 @@ impl World {
             | Fault::Failover { .. } => {
                 self.operator(fault);
             }
+            Fault::Password { bytes } => self.set_password(bytes),
+            Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
             Fault::Stranger { at, same_file } => self.stranger(self.resolve(at), same_file),
         }
     }
@@ -114,7 +119,14 @@ impl World {
                 }
             }
             Fault::StandStill { node, lasts } => self.nodes[node].stands_until = self.now + lasts,
+            Fault::Stall { node, lasts } => self.nodes[node].stalls_until = self.now + lasts,
             Fault::SetClock { node, by } => self.nodes[node].set_by += by,
+            Fault::Starve { nodes, lasts } => {
+                for node in (0..self.nodes.len()).filter(|n| nodes >> n & 1 == 1) {
+                    self.nodes[node].starved = self.now..self.now + lasts;
+                    self.close_links_of(node);
+                }
+            }
             Fault::MoveLeader => {
                 let others: Vec<usize> = (0..self.nodes.len())
                     .filter(|n| Some(*n) != self.log.leader && self.has_contact(*n))
@@ -126,6 +138,23 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    fn set_password(&mut self, bytes: usize) {
+        let command = Command::SetOptions {
+            master: self.master.clone(),
+            changes: vec![OptionChange::AuthPass(Some("x".repeat(bytes)))],
+        };
+        self.propose(0, None, command);
+    }
+
+    fn edit_monitor_line(&mut self, server: usize) {
+        let command = Command::SetAddress {
+            master: self.master.clone(),
+            address: self.servers.address_of(server),
+            expected: self.servers.address_of(self.committed_master()),
+        };
+        self.propose(0, None, command);
     }
 
     fn with_process(&mut self, at: At, lasts: u64, change: impl Fn(&mut Process, u64)) {
@@ -397,6 +426,8 @@ impl World {
         }
         for node in 0..self.nodes.len() {
             self.nodes[node].stands_until = 0;
+            self.nodes[node].starved = 0..0;
+            self.nodes[node].stalls_until = 0;
             self.nodes[node].back_at = 0;
             self.node_back(node);
         }

@@ -83,7 +83,8 @@ impl World {
         }
     }
 
-    /// `SENTINEL get-master-addr-by-name`, at some node that answers.
+    /// `SENTINEL get-master-addr-by-name`, at some node that answers. Writers are let go to a former master more readily than
+    /// [`World::names_as_master`] would: real ones remember addresses.
     fn ask_for_master(&mut self) -> Option<usize> {
         let node = self.rng.index(self.nodes.len());
         let of = &self.nodes[node];

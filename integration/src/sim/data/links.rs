@@ -3,10 +3,11 @@
 
 use sentinel_core::failover::{Guard, Operation, OperationResult};
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{LinkFailure, MonitorInput, RoleAnswer};
+use sentinel_core::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer};
 use sentinel_core::standstill::standstill;
 use sentinel_proto::info::InstanceReport;
 
+use super::instances::{SECOND, server_of};
 use super::log::LEASE_MS;
 use super::mutants::DataMutant;
 use super::node::{Current, Inbound, Request, unanswered};
@@ -54,8 +55,11 @@ impl World {
         };
         // What is on its way arrives, whatever became of who sent it; all else ends with the process, or waits for it.
         let same = self.nodes[node].boot == boot && self.nodes[node].memory.is_some();
-        if let Event::Arrives { server, sending, .. } = event {
-            return self.arrives(node, boot, server, sending);
+        if let Event::Arrives {
+            instance, sending, ..
+        } = event
+        {
+            return self.arrives(node, boot, instance, sending);
         }
         if !same {
             return;
@@ -66,59 +70,64 @@ impl World {
         }
         match event {
             Event::Connected {
-                server,
+                instance,
                 generation,
                 failure,
                 ..
-            } => self.connected(node, server, generation, failure),
+            } => self.connected(node, instance, generation, failure),
             Event::Probe {
-                server,
+                instance,
                 generation,
                 with_role,
                 ..
-            } => self.probed(node, server, generation, with_role),
-            Event::Permit { server, number, .. } => self.permitted(node, server, number),
+            } => self.probed(node, instance, generation, with_role),
+            Event::Permit { instance, number, .. } => self.permitted(node, instance, number),
             Event::Answer {
-                server,
+                instance,
                 number,
                 answer,
                 ..
-            } => self.answered(node, server, number, *answer),
-            Event::Timeout { server, number, .. } => self.timed_out(node, server, number),
+            } => self.answered(node, instance, number, *answer),
+            Event::Timeout { instance, number, .. } => self.timed_out(node, instance, number),
             _ => {}
         }
     }
 
-    pub(crate) fn connect(&mut self, node: usize, server: usize, generation: u64, timeout_ms: u64) {
+    pub(crate) fn connect(&mut self, node: usize, instance: usize, generation: u64, timeout_ms: u64) {
         let boot = self.nodes[node].boot;
-        if let Some(watch) = self.watch_mut(node, server) {
+        if let Some(watch) = self.watch_mut(node, instance) {
             watch.link = Some((generation, None));
         }
-        let hung_until = self.servers.process(server).map(|p| p.hung_until);
-        let reached = self.net.reaches(node, server);
+        let hung_until = self.servers.process(server_of(instance)).map(|p| p.hung_until);
+        let reached = self.net.reaches(node, server_of(instance));
+        let is_starved = self.nodes[node].starved.contains(&self.now);
         let limit = self.now + timeout_ms;
         let soon = self.now + self.rng.range(1, 3);
         let (at, failure) = match hung_until {
+            _ if is_starved && self.is_out(DataMutant::EmfileIsSilence) => {
+                (soon, Some(LinkFailure::Unreachable))
+            }
+            _ if is_starved => (soon, Some(LinkFailure::OurFault)),
             _ if !reached => (limit, Some(LinkFailure::ConnectTimeout)),
             None => (soon, Some(LinkFailure::Refused)),
             Some(until) if until > limit => (limit, Some(LinkFailure::HandshakeTimeout)),
-            Some(until) => (soon.max(until), None),
+            Some(until) => (soon.max(until), self.greet(node)),
         };
         self.at(
             at,
             Event::Connected {
                 node,
                 boot,
-                server,
+                instance,
                 generation,
                 failure,
             },
         );
     }
 
-    fn connected(&mut self, node: usize, server: usize, generation: u64, failure: Option<LinkFailure>) {
-        let run = self.answering(node, server).map(|p| p.run);
-        let Some(watch) = self.watch_mut(node, server) else {
+    fn connected(&mut self, node: usize, instance: usize, generation: u64, failure: Option<LinkFailure>) {
+        let run = self.answering(node, server_of(instance)).map(|p| p.run);
+        let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
         if watch.link != Some((generation, None)) {
@@ -135,60 +144,82 @@ impl World {
                 MonitorInput::LinkUp { generation }
             }
         };
-        self.inbox.push_back((node, Inbound::Monitor(server, input)));
+        self.inbox.push_back((node, Inbound::Monitor(instance, input)));
     }
 
     /// All nodes' probe links to a server end.
     pub(crate) fn close_links(&mut self, server: usize) {
         for node in 0..self.nodes.len() {
-            if !self.net.back(node, server) {
-                continue;
+            if self.net.back(node, server) {
+                self.close_link(node, server);
+                self.close_link(node, server + SECOND);
             }
-            let Some(watch) = self.watch_mut(node, server) else {
-                continue;
-            };
-            let Some((generation, Some(_))) = watch.link else {
-                continue;
-            };
-            watch.link = None;
-            let failure = LinkFailure::Closed;
-            let after = self.rng.range(0, 3);
-            self.tell(
-                node,
-                after,
-                Inbound::Monitor(server, MonitorInput::LinkFailed { generation, failure }),
-            );
         }
     }
 
-    pub(crate) fn probe(&mut self, node: usize, server: usize, generation: u64, with_role: bool) {
-        if !self.net.there(node, server) {
+    /// All probe links of a node end.
+    pub(crate) fn close_links_of(&mut self, node: usize) {
+        for server in 0..self.servers.list.len() {
+            self.close_link(node, server);
+            self.close_link(node, server + SECOND);
+        }
+    }
+
+    fn close_link(&mut self, node: usize, instance: usize) {
+        let watch = self.watch_mut(node, instance);
+        let Some((generation, _)) = watch.and_then(|w| w.link.take_if(|(_, run)| run.is_some())) else {
+            return;
+        };
+        let (failure, after) = (LinkFailure::Closed, self.rng.range(0, 3));
+        let input = MonitorInput::LinkFailed { generation, failure };
+        self.tell(node, after, Inbound::Monitor(instance, input));
+    }
+
+    /// No server has a password: where the group has one, AUTH is answered with an error.
+    fn greet(&self, node: usize) -> Option<LinkFailure> {
+        self.group_at(node)?.options.auth_pass.as_ref()?;
+        if self.is_out(DataMutant::AuthCloses) {
+            return Some(LinkFailure::Auth);
+        }
+        Greeting::Auth.failure(
+            Some("ERR"),
+            "ERR AUTH <password> called without any password configured",
+        )
+    }
+
+    pub(crate) fn probe(&mut self, node: usize, instance: usize, generation: u64, with_role: bool) {
+        if !self.net.there(node, server_of(instance)) {
             return;
         }
         let (boot, delay) = (self.nodes[node].boot, self.net.delay(&mut self.rng));
-        let hung = self.servers.process(server).map_or(0, |p| p.hung_until);
+        let hung = self
+            .servers
+            .process(server_of(instance))
+            .map_or(0, |p| p.hung_until);
         let at = (self.now + delay).max(hung);
         self.at(
             at,
             Event::Probe {
                 node,
                 boot,
-                server,
+                instance,
                 generation,
                 with_role,
             },
         );
     }
 
-    fn probed(&mut self, node: usize, server: usize, generation: u64, with_role: bool) {
-        let run = self.servers.process(server).map(|p| p.run);
-        let link = self.watch_mut(node, server).and_then(|w| w.link);
-        if link.is_none_or(|(of, to)| of != generation || to != run) || !self.net.back(node, server) {
+    fn probed(&mut self, node: usize, instance: usize, generation: u64, with_role: bool) {
+        let run = self.servers.process(server_of(instance)).map(|p| p.run);
+        let link = self.watch_mut(node, instance).and_then(|w| w.link);
+        if link.is_none_or(|(of, to)| of != generation || to != run)
+            || !self.net.back(node, server_of(instance))
+        {
             return;
         }
         if let Some(until) = self
             .servers
-            .process(server)
+            .process(server_of(instance))
             .map(|p| p.hung_until)
             .filter(|u| *u > self.now)
         {
@@ -198,23 +229,23 @@ impl World {
                 Event::Probe {
                     node,
                     boot,
-                    server,
+                    instance,
                     generation,
                     with_role,
                 },
             );
         }
-        let ping = match self.servers.error_to(server, Asked::Ping) {
+        let ping = match self.servers.error_to(server_of(instance), Asked::Ping) {
             Some(error) => Err(error.to_owned()),
             None => Ok("PONG".into()),
         };
-        let role = match (with_role, self.servers.error_to(server, Asked::Role)) {
+        let role = match (with_role, self.servers.error_to(server_of(instance), Asked::Role)) {
             (false, _) => RoleAnswer::NotAsked,
             (true, Some(error)) if error.starts_with("NOPERM") => RoleAnswer::Refused,
             (true, Some(_)) => RoleAnswer::Unusable,
             (true, None) => self
                 .servers
-                .role(server)
+                .role(server_of(instance))
                 .map_or(RoleAnswer::Unusable, RoleAnswer::Role),
         };
         let input = MonitorInput::Probed {
@@ -222,20 +253,20 @@ impl World {
             ping,
             role,
         };
-        self.inbox.push_back((node, Inbound::Monitor(server, input)));
+        self.inbox.push_back((node, Inbound::Monitor(instance, input)));
     }
 
-    pub(crate) fn ask_info(&mut self, node: usize, server: usize, full: bool) {
-        let Some(watch) = self.watch_mut(node, server) else {
+    pub(crate) fn ask_info(&mut self, node: usize, instance: usize, full: bool) {
+        let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
         if std::mem::replace(&mut watch.commands.info_pending, true) {
             return;
         }
-        self.command(node, server, Request::Info { full });
+        self.command(node, instance, Request::Info { full });
     }
 
-    pub(crate) fn kill_script(&mut self, node: usize, server: usize) {
+    pub(crate) fn kill_script(&mut self, node: usize, instance: usize) {
         let allowed = self.authority(node) && standstill(self.log.last(), &self.master).is_none();
         if allowed {
             let guard = self.no_plan_guard();
@@ -249,13 +280,13 @@ impl World {
                 again: false,
             });
             let boot = self.nodes[node].boot;
-            if self.net.there(node, server) {
+            if self.net.there(node, server_of(instance)) {
                 self.at(
                     self.now + 1,
                     Event::Arrives {
                         node,
                         boot,
-                        server,
+                        instance,
                         sending,
                     },
                 );
@@ -264,7 +295,7 @@ impl World {
         self.tell(
             node,
             2,
-            Inbound::Monitor(server, MonitorInput::ScriptKill { sent: allowed }),
+            Inbound::Monitor(instance, MonitorInput::ScriptKill { sent: allowed }),
         );
     }
 
@@ -280,19 +311,19 @@ impl World {
         }
     }
 
-    pub(crate) fn command(&mut self, node: usize, server: usize, request: Request) {
-        let Some(watch) = self.watch_mut(node, server) else {
+    pub(crate) fn command(&mut self, node: usize, instance: usize, request: Request) {
+        let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
         watch.commands.waiting.push_back(request);
-        self.next_command(node, server);
+        self.next_command(node, instance);
     }
 
-    fn next_command(&mut self, node: usize, server: usize) {
+    fn next_command(&mut self, node: usize, instance: usize) {
         let number = self.next_number();
         let boot = self.nodes[node].boot;
-        let runs = self.servers.process(server).is_some();
-        let Some(watch) = self.watch_mut(node, server) else {
+        let runs = self.servers.process(server_of(instance)).is_some();
+        let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
         if watch.commands.current.is_some() {
@@ -310,19 +341,19 @@ impl World {
         let timeout = Event::Timeout {
             node,
             boot,
-            server,
+            instance,
             number,
         };
-        if !runs {
-            // The connection is refused.
+        if !runs || self.nodes[node].starved.contains(&self.now) {
+            // There is no connection.
             return self.at(self.now + 1, timeout);
         }
-        if !self.net.there(node, server) && self.rng.chance(5_000) {
+        if !self.net.there(node, server_of(instance)) && self.rng.chance(5_000) {
             // A new connection is made in vain; an old one seems to work.
             return self.at(self.now + CONNECT_LIMIT_MS, timeout);
         }
         if is_info {
-            self.send(node, server, number);
+            self.send(node, instance, number);
             self.at(self.now + INFO_LIMIT_MS, timeout);
         } else {
             let wait = self.rng.range(0, 4);
@@ -331,7 +362,7 @@ impl World {
                 Event::Permit {
                     node,
                     boot,
-                    server,
+                    instance,
                     number,
                 },
             );
@@ -351,7 +382,7 @@ impl World {
         fresh && self.nodes[leader].runs(self.now) && self.net.both_ways(node, leader)
     }
 
-    fn permitted(&mut self, node: usize, server: usize, number: u64) {
+    fn permitted(&mut self, node: usize, instance: usize, number: u64) {
         let boot = self.nodes[node].boot;
         let authority = self.authority(node);
         let unasked = self.is_out(DataMutant::NoPermit);
@@ -365,7 +396,7 @@ impl World {
             std::sync::Arc::clone(&committed)
         };
         let Some(current) = self
-            .watch_mut(node, server)
+            .watch_mut(node, instance)
             .and_then(|w| w.commands.current.as_ref())
         else {
             return;
@@ -395,7 +426,7 @@ impl World {
                 Event::Answer {
                     node,
                     boot,
-                    server,
+                    instance,
                     number,
                     answer,
                 },
@@ -407,29 +438,29 @@ impl World {
             &what,
             &guard,
             &committed,
-            &self.servers.list[server].address,
+            &self.servers.address_of(instance),
         );
-        self.send(node, server, number);
+        self.send(node, instance, number);
         self.at(
             self.now + OPERATION_LIMIT_MS,
             Event::Timeout {
                 node,
                 boot,
-                server,
+                instance,
                 number,
             },
         );
     }
 
-    fn send(&mut self, node: usize, server: usize, number: u64) {
+    fn send(&mut self, node: usize, instance: usize, number: u64) {
         let boot = self.nodes[node].boot;
         let (there, delay, now) = (
-            self.net.there(node, server),
+            self.net.there(node, server_of(instance)),
             self.net.delay(&mut self.rng),
             self.now,
         );
         let Some(current) = self
-            .watch_mut(node, server)
+            .watch_mut(node, instance)
             .and_then(|w| w.commands.current.as_mut())
         else {
             return;
@@ -454,20 +485,20 @@ impl World {
                 Event::Arrives {
                     node,
                     boot,
-                    server,
+                    instance,
                     sending,
                 },
             );
         }
     }
 
-    fn arrives(&mut self, node: usize, boot: u64, server: usize, sending: Box<Sent>) {
+    fn arrives(&mut self, node: usize, boot: u64, instance: usize, sending: Box<Sent>) {
         let now = self.now;
-        let Some(process) = self.servers.process(server) else {
+        let Some(process) = self.servers.process(server_of(instance)) else {
             return;
         };
         // It came on a connection to a former process, or one that was closed since.
-        let cut = self.node_cut_at[server][node].max(self.clients_cut_at[server]);
+        let cut = self.node_cut_at[server_of(instance)][node].max(self.clients_cut_at[server_of(instance)]);
         if process.started > sending.at || cut > sending.at {
             return self.coverage.note("operation lost with its connection");
         }
@@ -478,7 +509,7 @@ impl World {
                 Event::Arrives {
                     node,
                     boot,
-                    server,
+                    instance,
                     sending,
                 },
             );
@@ -486,37 +517,39 @@ impl World {
         let number = sending.number;
         let answer = match &sending.body {
             Body::Info { full } => {
-                let text = match self.servers.error_to(server, Asked::Info) {
+                let text = match self.servers.error_to(server_of(instance), Asked::Info) {
                     Some(_) => None,
-                    None => self.servers.info(server, *full),
+                    None => self.servers.info(server_of(instance), *full),
                 };
                 Answer::Info { full: *full, text }
             }
-            Body::Operate { what, guard } => match self.execute(node, server, what, guard, &sending) {
-                Some(result) => Answer::Operated(result),
-                None => {
-                    let sending = Box::new(Sent {
-                        again: true,
-                        ..*sending
-                    });
-                    return self.at(
-                        now + 2,
-                        Event::Arrives {
-                            node,
-                            boot,
-                            server,
-                            sending,
-                        },
-                    );
+            Body::Operate { what, guard } => {
+                match self.execute(node, server_of(instance), what, guard, &sending) {
+                    Some(result) => Answer::Operated(result),
+                    None => {
+                        let sending = Box::new(Sent {
+                            again: true,
+                            ..*sending
+                        });
+                        return self.at(
+                            now + 2,
+                            Event::Arrives {
+                                node,
+                                boot,
+                                instance,
+                                sending,
+                            },
+                        );
+                    }
                 }
-            },
+            }
         };
-        self.reply(node, boot, server, number, answer);
+        self.reply(node, boot, instance, number, answer);
     }
 
     /// The answer leaves the server; some are delivered twice.
-    fn reply(&mut self, node: usize, boot: u64, server: usize, number: u64, answer: Answer) {
-        if !self.net.back(node, server) {
+    fn reply(&mut self, node: usize, boot: u64, instance: usize, number: u64, answer: Answer) {
+        if !self.net.back(node, server_of(instance)) {
             return;
         }
         let at = self.now + self.net.delay(&mut self.rng);
@@ -527,7 +560,7 @@ impl World {
                 Event::Answer {
                     node,
                     boot,
-                    server,
+                    instance,
                     number,
                     answer,
                 },
@@ -538,7 +571,7 @@ impl World {
             Event::Answer {
                 node,
                 boot,
-                server,
+                instance,
                 number,
                 answer: Box::new(answer),
             },
@@ -593,8 +626,8 @@ impl World {
         }
     }
 
-    fn answered(&mut self, node: usize, server: usize, number: u64, answer: Answer) {
-        let Some(watch) = self.watch_mut(node, server) else {
+    pub(crate) fn answered(&mut self, node: usize, instance: usize, number: u64, answer: Answer) {
+        let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
         let expected = watch
@@ -604,7 +637,7 @@ impl World {
             .is_some_and(|c| c.number == number);
         if !expected {
             // Nobody waits for it on that connection any more.
-            return;
+            return self.unawaited_answer(node, answer);
         }
         let Some(current) = watch.commands.current.take() else {
             return;
@@ -619,7 +652,7 @@ impl World {
                     } else {
                         MonitorInput::Info(report)
                     };
-                    self.inbox.push_back((node, Inbound::Monitor(server, input)));
+                    self.inbox.push_back((node, Inbound::Monitor(instance, input)));
                 }
             }
             (
@@ -630,17 +663,17 @@ impl World {
                     what,
                 },
             ) => {
-                self.operated(node, server, (operation, *guard, &what), result);
+                self.operated(node, instance, (operation, *guard, &what), result);
             }
             (Answer::Operated(_), Request::Info { .. }) => {}
         }
-        self.next_command(node, server);
+        self.next_command(node, instance);
     }
 
     fn operated(
         &mut self,
         node: usize,
-        server: usize,
+        instance: usize,
         (operation, guard, what): (u64, Guard, &Operation),
         result: OperationResult,
     ) {
@@ -649,21 +682,21 @@ impl World {
         if let (OperationResult::Done { role, report }, true) = (&result, is_news) {
             if let Some(report) = report {
                 let input = MonitorInput::Info(report.clone());
-                self.inbox.push_back((node, Inbound::Monitor(server, input)));
+                self.inbox.push_back((node, Inbound::Monitor(instance, input)));
             }
             if let Some(role) = role {
                 let input = MonitorInput::RoleSeen(role.clone());
-                self.inbox.push_back((node, Inbound::Monitor(server, input)));
+                self.inbox.push_back((node, Inbound::Monitor(instance, input)));
             }
         }
         let result = self.as_answered(what, result);
         self.coverage.result(&result);
         let twice = self.rng.chance(self.net.travel().twice);
-        let instance = self.servers.list[server].address.clone();
+        let address = self.servers.address_of(instance);
         let input = |result| {
             Inbound::Groups(GroupsInput::Operated {
                 operation,
-                instance: instance.clone(),
+                instance: address.clone(),
                 guard: guard.clone(),
                 result,
             })
@@ -674,8 +707,8 @@ impl World {
         self.inbox.push_back((node, input(result)));
     }
 
-    fn timed_out(&mut self, node: usize, server: usize, number: u64) {
-        let Some(watch) = self.watch_mut(node, server) else {
+    fn timed_out(&mut self, node: usize, instance: usize, number: u64) {
+        let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
         if watch.commands.current.as_ref().is_none_or(|c| c.number != number) {
@@ -690,8 +723,13 @@ impl World {
                 operation,
                 guard,
                 what,
-            } => self.operated(node, server, (operation, *guard, &what), unanswered(current.sent)),
+            } => self.operated(
+                node,
+                instance,
+                (operation, *guard, &what),
+                unanswered(current.sent),
+            ),
         }
-        self.next_command(node, server);
+        self.next_command(node, instance);
     }
 }

@@ -71,6 +71,28 @@ pub enum DataMutant {
     SilenceIsRefusal,
     /// Nothing is recorded of ids and positions.
     Unrecorded,
+    /// The late answer to a promotion counts for whatever replica is being promoted by then.
+    LateAnswerCounts,
+    /// A node that hears the raft_leader answers clients, however far behind its log is.
+    HeartbeatIsFresh,
+    /// A node that was fresh once stays so: nothing compares a deadline at a read.
+    FreshWithoutTime,
+    /// The log takes values of any size.
+    NoLimits,
+    /// A monitor line that names a new server keeps those of before as its replicas, and what is known of them.
+    EditKeepsReplicas,
+    /// That a node has no descriptor for a connection counts as the server's silence.
+    EmfileIsSilence,
+    /// An error to AUTH closes the connection.
+    AuthCloses,
+    /// Replicas are read only from a server that says that it is a master.
+    ListedByMastersOnly,
+    /// One server under two addresses is two.
+    TwoNames,
+    /// A PING without an answer is forgotten with its connection.
+    PingForgotten,
+    /// A plan does not keep the evidence that it was opened on.
+    NoReasons,
 }
 
 /// Where a rule out of force is noticed: it breaks an invariant there, or in variations of that, which holds with all rules in force.
@@ -98,23 +120,29 @@ const fn seed(seed: u64) -> Option<Known> {
     Some(Known::Seed(seed))
 }
 
-const fn scenario(text: &'static str) -> Option<Known> {
-    Some(Known::Scenario(text))
+macro_rules! scenario {
+    ($name:literal) => {
+        Some(Known::Scenario(include_str!(concat!(
+            "../../../scripts/rules/",
+            $name,
+            ".txt"
+        ))))
+    };
 }
 
-const ROWS: [Row; 30] = [
+const ROWS: &[Row] = &[
     ("no-permit", M::NoPermit, &[K::Permit, K::Executors], seed(495)),
     (
         "no-majority",
         M::NoMajority,
         &[K::Permit],
-        scenario(include_str!("../../../scripts/rules/stale-permit.txt")),
+        scenario!("stale-permit"),
     ),
     (
         "stale-permit",
         M::StalePermit,
         &[K::Permit],
-        scenario(include_str!("../../../scripts/rules/stale-permit.txt")),
+        scenario!("stale-permit"),
     ),
     ("replay-tells", M::ReplayTells, &[K::Events], seed(3)),
     ("pauses-stay", M::PausesStay, &[K::Paused], seed(153)),
@@ -131,24 +159,14 @@ const ROWS: [Row; 30] = [
         "not-demoted",
         M::NotDemoted,
         &[K::Revoked],
-        scenario(include_str!("../../../scripts/rules/not-demoted.txt")),
+        scenario!("not-demoted"),
     ),
     ("pause-trusted", M::PauseTrusted, &[K::PlannedLoss], seed(159)),
     ("classic", M::Classic, &[K::BestData], seed(33)),
     ("no-hold", M::NoHold, &[K::Left], seed(12)),
     ("no-witness", M::NoWitness, &[K::Healthy], seed(55)),
-    (
-        "no-look",
-        M::NoLook,
-        &[K::BestData],
-        scenario(include_str!("../../../scripts/rules/no-look.txt")),
-    ),
-    (
-        "look-once",
-        M::LookOnce,
-        &[K::BestData],
-        scenario(include_str!("../../../scripts/rules/look-once.txt")),
-    ),
+    ("no-look", M::NoLook, &[K::BestData], scenario!("no-look")),
+    ("look-once", M::LookOnce, &[K::BestData], scenario!("look-once")),
     ("hollow-counts", M::HollowCounts, &[K::BestData], seed(10_924)),
     (
         "hand-master-excluded",
@@ -160,69 +178,115 @@ const ROWS: [Row; 30] = [
         "hand-master-demoted",
         M::HandMasterDemoted,
         &[K::Destruction],
-        scenario(include_str!("../../../scripts/rules/hand-master-demoted.txt")),
+        scenario!("hand-master-demoted"),
     ),
     (
         "link-age-excludes",
         M::LinkAgeExcludes,
         &[K::Masterless],
-        scenario(include_str!("../../../scripts/rules/link-age-excludes.txt")),
+        scenario!("link-age-excludes"),
     ),
     (
         "no-offset-excludes",
         M::NoOffsetExcludes,
         &[K::Masterless],
-        scenario(include_str!("../../../scripts/rules/no-offset-excludes.txt")),
+        scenario!("no-offset-excludes"),
     ),
     (
         "blank-excluded",
         M::BlankExcluded,
         &[K::Masterless],
-        scenario(include_str!("../../../scripts/rules/blank-excluded.txt")),
+        scenario!("blank-excluded"),
     ),
     (
         "return-unseen",
         M::ReturnUnseen,
         &[K::BestData, K::Left],
-        scenario(include_str!("../../../scripts/rules/return-unseen.txt")),
+        scenario!("return-unseen"),
     ),
     (
         "empty-return-unseen",
         M::EmptyReturnUnseen,
         &[K::Left],
-        scenario(include_str!("../../../scripts/rules/empty-return-unseen.txt")),
+        scenario!("empty-return-unseen"),
     ),
     (
         "stranger-adopted",
         M::StrangerAdopted,
         &[K::Foreign],
-        scenario(include_str!("../../../scripts/rules/stranger-adopted.txt")),
+        scenario!("stranger-adopted"),
     ),
     (
         "stranger-demoted",
         M::StrangerDemoted,
         &[K::Foreign],
-        scenario(include_str!("../../../scripts/rules/stranger-demoted.txt")),
+        scenario!("stranger-demoted"),
     ),
     (
         "old-reports",
         M::OldReports,
         &[K::Excluded],
-        scenario(include_str!("../../../scripts/rules/old-reports.txt")),
+        scenario!("old-reports"),
     ),
     (
         "generation-unread",
         M::GenerationUnread,
         &[K::Executors],
-        scenario(include_str!("../../../scripts/rules/generation-unread.txt")),
+        scenario!("generation-unread"),
     ),
     (
         "silence-is-refusal",
         M::SilenceIsRefusal,
         &[K::Permit],
-        scenario(include_str!("../../../scripts/rules/silence-is-refusal.txt")),
+        scenario!("silence-is-refusal"),
     ),
     ("unrecorded", M::Unrecorded, &[K::Convergence], seed(48)),
+    (
+        "late-answer-counts",
+        M::LateAnswerCounts,
+        &[K::Permit],
+        scenario!("late-answer-counts"),
+    ),
+    (
+        "heartbeat-is-fresh",
+        M::HeartbeatIsFresh,
+        &[K::Reads],
+        scenario!("heartbeat-is-fresh"),
+    ),
+    (
+        "fresh-without-time",
+        M::FreshWithoutTime,
+        &[K::Reads],
+        scenario!("fresh-without-time"),
+    ),
+    ("no-limits", M::NoLimits, &[K::Resources], scenario!("no-limits")),
+    (
+        "edit-keeps-replicas",
+        M::EditKeepsReplicas,
+        &[K::Foreign],
+        scenario!("edit-keeps-replicas"),
+    ),
+    (
+        "emfile-is-silence",
+        M::EmfileIsSilence,
+        &[K::Healthy],
+        scenario!("emfile-is-silence"),
+    ),
+    (
+        "auth-closes",
+        M::AuthCloses,
+        &[K::Masterless],
+        scenario!("auth-closes"),
+    ),
+    (
+        "listed-by-masters-only",
+        M::ListedByMastersOnly,
+        &[K::Masterless],
+        scenario!("listed-by-masters-only"),
+    ),
+    ("two-names", M::TwoNames, &[K::Permit], scenario!("two-names")),
+    ("ping-forgotten", M::PingForgotten, &[K::Unanswered], seed(3)),
+    ("no-reasons", M::NoReasons, &[K::Audit], seed(3)),
 ];
 
 impl DataMutant {

@@ -1,6 +1,7 @@
 //! One node: the real cores, and the ends of its links.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use sentinel_core::failover::{Guard, Operation, OperationResult, Wish};
 use sentinel_core::groups::{GroupsCore, GroupsInput};
@@ -67,12 +68,15 @@ pub(crate) struct Watch {
 /// What is gone when the process ends.
 #[derive(Debug)]
 pub(crate) struct Memory {
+    /// By instance.
     pub(crate) watches: BTreeMap<usize, Watch>,
     pub(crate) groups: GroupsCore,
     pub(crate) groups_wake: Option<u64>,
     pub(crate) attention: Attention,
     pub(crate) in_tilt: bool,
     pub(crate) raft: Option<(Option<NodeId>, bool)>,
+    /// Until when what it has applied may be taken for what is committed.
+    pub(crate) fresh_until: Option<MonoTime>,
     pub(crate) peers: BTreeSet<usize>,
     pub(crate) told_peers: bool,
     /// Clients that asked for a failover, and wait for whether somebody could be promoted.
@@ -95,6 +99,10 @@ pub(crate) struct Node {
     /// Milliseconds by which its wall clock was set.
     pub(crate) set_by: i64,
     pub(crate) stands_until: u64,
+    /// It applies no entry before.
+    pub(crate) stalls_until: u64,
+    /// When it has no descriptors for connections to servers.
+    pub(crate) starved: Range<u64>,
     /// Entries that its cores were told of.
     pub(crate) applied: usize,
     /// Entries from here on are news; those before were applied by this process or an earlier one.

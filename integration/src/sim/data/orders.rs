@@ -118,11 +118,6 @@ const NOTHING: OperationResult = OperationResult::Done {
 };
 
 impl Servers {
-    /// Number of the server at an address.
-    pub(crate) fn number_of(&self, address: &HostPort) -> Option<usize> {
-        self.list.iter().position(|s| s.address == *address)
-    }
-
     /// Does it.
     pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> Came {
         match what {

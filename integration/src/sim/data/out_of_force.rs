@@ -5,11 +5,13 @@ use std::sync::Arc;
 use sentinel_core::failover::{Expected, Guard, Operation, OperationResult};
 use sentinel_core::instance::{InstanceFacts, ReportedRole};
 use sentinel_core::lineage::Kinship;
-use sentinel_core::replicated::{Command, Group, GroupOptions, Plan};
+use sentinel_core::replicated::{Command, Group, GroupOptions, KnownReplica, Plan};
 use sentinel_proto::role::{ReplicaLink, RoleReport};
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, WallTime};
 
+use super::links::Answer;
 use super::mutants::DataMutant;
+use super::node::{Current, Request};
 use super::orders::{Came, Sending};
 use super::world::World;
 
@@ -137,6 +139,9 @@ impl World {
             DataMutant::NoOffsetExcludes if !is_master && shows_no_offset(facts) => exclude(facts),
             DataMutant::BlankExcluded if !is_master && facts.keys == Some(0) => exclude(facts),
             DataMutant::HandMasterDemoted if by_hand => as_a_replica_gone_astray(facts),
+            DataMutant::TwoNames if facts.address != self.servers.list[server].address => {
+                facts.run_id = "".into()
+            }
             DataMutant::HollowCounts => says_all_is_there(facts),
             DataMutant::ReturnUnseen if is_master && !foreign => as_recorded(facts, group),
             DataMutant::EmptyReturnUnseen if is_master && !foreign && facts.keys == Some(0) => {
@@ -295,7 +300,68 @@ impl World {
                 conclusion,
                 at,
             }),
+            (Some(DataMutant::NoReasons), mut command, _) => {
+                if let Command::OpenFailover { evidence, .. } = &mut command {
+                    evidence.clear();
+                }
+                Some(command)
+            }
             (_, command, _) => Some(command),
+        }
+    }
+
+    /// What the entry that was committed just now does besides.
+    pub(crate) fn as_applied(&mut self, command: &Command) {
+        let (Some(mutant), [.., before, after]) = (self.mutant, self.log.states.as_mut_slice()) else {
+            return;
+        };
+        let after = Arc::make_mut(after).groups.get_mut(&self.master);
+        let Some((before, after)) = before.groups.get(&self.master).zip(after) else {
+            return;
+        };
+        match (mutant, command) {
+            (DataMutant::EditKeepsReplicas, Command::SetAddress { .. }) => {
+                let (after, since) = (Arc::make_mut(after), WallTime(1));
+                after
+                    .replicas
+                    .extend(before.servers().map(|old| (old.clone(), KnownReplica { since })));
+                after.lineage.clone_from(&before.lineage);
+            }
+            (DataMutant::NoLimits, Command::SetOptions { changes, .. }) => {
+                changes
+                    .iter()
+                    .for_each(|change| change.make(&mut Arc::make_mut(after).options));
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the core is not told whom this server lists.
+    pub(crate) fn ignores_listing(&self, server: usize) -> bool {
+        self.is_out(DataMutant::ListedByMastersOnly)
+            && self.servers.process(server).is_some_and(|p| !p.is_master())
+    }
+
+    /// What becomes of an answer that nobody waits for any more.
+    pub(crate) fn unawaited_answer(&mut self, node: usize, answer: Answer) {
+        if !self.is_out(DataMutant::LateAnswerCounts) || !matches!(answer, Answer::Operated(_)) {
+            return;
+        }
+        let mut watches = self.nodes[node].memory.iter().flat_map(|memory| &memory.watches);
+        let promotion = watches.find_map(|(instance, watch)| match watch.commands.current.as_ref()? {
+            Current {
+                number,
+                request:
+                    Request::Operate {
+                        what: Operation::Promote { .. },
+                        ..
+                    },
+                ..
+            } => Some((*instance, *number)),
+            _ => None,
+        });
+        if let Some((instance, number)) = promotion {
+            self.answered(node, instance, number, answer);
         }
     }
 

@@ -132,6 +132,7 @@ impl World {
             return;
         };
         let done = self.log.commit(committed);
+        self.as_applied(&command);
         if done {
             self.judge_conclusion(proposer, &command);
         }
@@ -157,7 +158,7 @@ impl World {
         }
     }
 
-    fn leads_or_hears(&self, node: usize) -> bool {
+    pub(crate) fn leads_or_hears(&self, node: usize) -> bool {
         self.log
             .leader
             .is_some_and(|leader| self.net.both_ways(node, leader))
@@ -180,7 +181,7 @@ impl World {
 
     /// A node that is behind and in touch with the raft_leader is told, soon or late.
     pub(crate) fn catch_up(&mut self, node: usize) {
-        let behind = self.nodes[node].applied < self.log.len();
+        let behind = self.nodes[node].applied < self.log.len() && self.now >= self.nodes[node].stalls_until;
         if !behind || self.nodes[node].memory.is_none() || !self.leads_or_hears(node) {
             return;
         }
@@ -211,6 +212,13 @@ impl World {
             };
             let reached = of.applied;
             self.publish(node, index..reached);
+            let mut commands = self.log.entries[index..reached]
+                .iter()
+                .map(|entry| &entry.command);
+            if commands.any(|command| matches!(command, Command::SetOptions { .. })) {
+                // To log in with the new password.
+                self.close_links_of(node);
+            }
             self.reassign(node);
             let state = Arc::clone(&self.log.states[reached]);
             self.inbox
@@ -268,6 +276,7 @@ impl World {
             self.hear(node);
             self.tell_peers(node);
             self.tell_raft(node);
+            self.confirm_reads(node);
             self.catch_up(node);
         }
     }

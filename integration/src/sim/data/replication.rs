@@ -3,6 +3,8 @@
 //! Time passes in [`Servers::tick`]. What an order of a sentinel, an operator or a fault does to a server at once is here, too;
 //! who may give it, and how late it arrives, is not.
 
+use std::collections::BTreeSet;
+
 use super::super::rng::Rng;
 use super::history::{History, Kind, Point};
 use super::redis::{By, Copying, Link, Loaded, Persistence, Process, Server, Settings, Snapshot, Upstream};
@@ -40,6 +42,8 @@ pub(crate) struct Servers {
     pub(crate) news: Vec<Replaced>,
     /// Servers that do not reach each other: bits of the others.
     pub(crate) cut: Vec<u32>,
+    /// At any time, however short.
+    pub(crate) have_been_masters: BTreeSet<usize>,
     next_id: u64,
     rng: Rng,
 }
@@ -55,6 +59,7 @@ impl Servers {
             list,
             now: 0,
             news: Vec::new(),
+            have_been_masters: BTreeSet::new(),
             next_id: 0xa000,
             rng,
         }
@@ -271,6 +276,8 @@ impl Servers {
         }
         let (id, run, now) = (self.new_id(), self.new_id(), self.now);
         let of = &self.list[server];
+        self.have_been_masters
+            .extend(of.disk.follows.is_none().then_some(server));
         let Loaded {
             data,
             id,
@@ -329,6 +336,7 @@ impl Servers {
         if self.process(server).is_none_or(Process::is_master) {
             return;
         }
+        self.have_been_masters.insert(server);
         self.drop_replicas(server, 0);
         let (id, now) = (self.new_id(), self.now);
         if let Some(process) = self.process_mut(server) {

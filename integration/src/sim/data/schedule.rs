@@ -83,6 +83,24 @@ pub(crate) enum Fault {
         by: i64,
     },
     MoveLeader,
+    /// Those nodes lose their connections to servers, and have no descriptors for new ones.
+    Starve {
+        nodes: u32,
+        lasts: u64,
+    },
+    /// A node hears the raft_leader, and applies nothing: a slow disk.
+    Stall {
+        node: usize,
+        lasts: u64,
+    },
+    /// `SENTINEL SET <name> auth-pass`, with one of that length.
+    Password {
+        bytes: usize,
+    },
+    /// The monitor line names that server from now on.
+    Monitor {
+        at: At,
+    },
     HandMaster {
         at: At,
         clients: bool,
@@ -153,6 +171,12 @@ pub(crate) struct Schedule {
     pub(crate) nodes: usize,
     pub(crate) odown_quorum: u32,
     pub(crate) servers: Vec<Settings>,
+    /// Servers that follow nobody, and are not of the group until a monitor line names them; in scenarios.
+    pub(crate) apart: Vec<usize>,
+    /// Replicas that the log does not begin with; in scenarios.
+    pub(crate) unknown: Vec<usize>,
+    /// Servers whose second address the log begins with, too; in scenarios.
+    pub(crate) known_twice: Vec<usize>,
     pub(crate) down_after: u64,
     pub(crate) failover_timeout: u64,
     pub(crate) witness: bool,
@@ -235,6 +259,9 @@ impl Schedule {
             travel,
             events: Vec::new(),
             on: Vec::new(),
+            apart: Vec::new(),
+            unknown: Vec::new(),
+            known_twice: Vec::new(),
             heal_at: 0,
             ends_at: None,
         };

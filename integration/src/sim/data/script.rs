@@ -44,6 +44,9 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         clocks: Vec::new(),
         events: Vec::new(),
         on: Vec::new(),
+        apart: Vec::new(),
+        unknown: Vec::new(),
+        known_twice: Vec::new(),
         heal_at: FOR_EVER_MS,
         ends_at: None,
     };
@@ -133,6 +136,9 @@ fn setting(schedule: &mut Schedule, server: usize, words: &[&str]) -> Result<(),
     let of = schedule.servers.get_mut(server).ok_or("no such server")?;
     for pair in words.chunks(2) {
         match *pair {
+            ["is", "apart"] => schedule.apart.push(server),
+            ["is", "unknown"] => schedule.unknown.push(server),
+            ["is", "known-twice"] => schedule.known_twice.push(server),
             ["priority", value] => of.priority = number(value)?,
             ["lag", value] => of.lag = ms(value)?,
             ["save-every", value] => of.save_every = ms(value)?,
@@ -210,6 +216,12 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
             at: server(at)?,
             lasts: ms(lasts)?,
         },
+        _ => of_sentinels(words)?,
+    })
+}
+
+fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
+    Ok(match *words {
         ["split", ref nodes @ .., "for", lasts] => Fault::CutNodes {
             nodes: sentinel_set(nodes)?,
             way: Way::Both,
@@ -229,6 +241,14 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
             by: i64::try_from(ms(by)?).unwrap_or(i64::MAX) * if way == "back" { -1 } else { 1 },
         },
         ["move", "raft_leader"] => Fault::MoveLeader,
+        ["stall", node, "for", lasts] => Fault::Stall {
+            node: sentinel(node)?,
+            lasts: ms(lasts)?,
+        },
+        ["starve", ref nodes @ .., "for", lasts] => Fault::Starve {
+            nodes: sentinel_set(nodes)?,
+            lasts: ms(lasts)?,
+        },
         _ => by_hand(words)?,
     })
 }
@@ -248,6 +268,10 @@ fn by_hand(words: &[&str]) -> Result<Fault, String> {
             at: server(at)?,
             of: server(of)?,
         },
+        ["auth-pass", "of", bytes, "bytes"] => Fault::Password {
+            bytes: number(bytes)?,
+        },
+        ["monitor", at] => Fault::Monitor { at: server(at)? },
         ["flush"] => Fault::Flush,
         ["priority", at, priority] => Fault::Priority {
             at: server(at)?,
@@ -316,6 +340,10 @@ impl Fault {
                 )
             }
             Self::HandReplica { at, of } => format!("make {} replica of {}", at.word(), of.word()),
+            Self::Starve { nodes, lasts } => format!("starve {} for {lasts}ms", sentinel_words(nodes)),
+            Self::Stall { node, lasts } => format!("stall s{} for {lasts}ms", node + 1),
+            Self::Password { bytes } => format!("auth-pass of {bytes} bytes"),
+            Self::Monitor { at } => format!("monitor {}", at.word()),
             Self::Flush => "flush".to_owned(),
             Self::Stranger { at, same_file } => {
                 let file = if same_file { " with the same file" } else { "" };
@@ -427,6 +455,10 @@ mod tests {
             "freeze s1 for 5ms",
             "set clock of s1 back 5ms",
             "flush",
+            "starve s1 s2 for 5ms",
+            "auth-pass of 8 bytes",
+            "stall s1 for 5ms",
+            "monitor r4",
             "make r2 master with clients",
             "make r1 replica of r2",
             "stranger at r1 with the same file",

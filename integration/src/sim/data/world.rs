@@ -8,7 +8,7 @@ use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{
     Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
 };
-use sentinel_core::replicated::{Command, GroupOptions, State, apply};
+use sentinel_core::replicated::{Command, Group, GroupOptions, State, apply};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;
@@ -18,6 +18,7 @@ use super::super::node::Digest;
 use super::super::rng::Rng;
 use super::client::Client;
 use super::coverage::DataCoverage;
+use super::instances::{SECOND, server_of};
 use super::invariants::{Invariants, Kind};
 use super::log::{Log, node_id};
 use super::mutants::DataMutant;
@@ -56,40 +57,40 @@ pub(crate) enum Event {
     Connected {
         node: usize,
         boot: u64,
-        server: usize,
+        instance: usize,
         generation: u64,
         failure: Option<LinkFailure>,
     },
     Probe {
         node: usize,
         boot: u64,
-        server: usize,
+        instance: usize,
         generation: u64,
         with_role: bool,
     },
     Permit {
         node: usize,
         boot: u64,
-        server: usize,
+        instance: usize,
         number: u64,
     },
     Arrives {
         node: usize,
         boot: u64,
-        server: usize,
+        instance: usize,
         sending: Box<super::links::Sent>,
     },
     Answer {
         node: usize,
         boot: u64,
-        server: usize,
+        instance: usize,
         number: u64,
         answer: Box<super::links::Answer>,
     },
     Timeout {
         node: usize,
         boot: u64,
-        server: usize,
+        instance: usize,
         number: u64,
     },
     Opinions {
@@ -165,6 +166,8 @@ impl World {
             offset: *offset,
             set_by: 0,
             stands_until: 0,
+            stalls_until: 0,
+            starved: 0..0,
             applied: 0,
             published: 0,
             back_at: 0,
@@ -206,7 +209,7 @@ impl World {
 
     fn begin(&mut self) {
         for server in 1..self.servers.list.len() {
-            self.servers.list[server].disk.follows = Some(0);
+            self.servers.list[server].disk.follows = (!self.is_apart(server)).then_some(0);
         }
         for server in 0..self.servers.list.len() {
             self.servers.start(server);
@@ -368,7 +371,7 @@ impl World {
 
     fn input(&mut self, node: usize, input: Inbound) {
         match input {
-            Inbound::Monitor(server, input) => self.step_monitor(node, server, input),
+            Inbound::Monitor(instance, input) => self.step_monitor(node, instance, input),
             Inbound::Groups(input) => self.step_groups(node, input),
         }
     }
@@ -382,7 +385,7 @@ impl World {
             return;
         };
         let armed = match which {
-            Which::Monitor(server) => memory.watches.get_mut(&server).map(|w| &mut w.wake),
+            Which::Monitor(instance) => memory.watches.get_mut(&instance).map(|w| &mut w.wake),
             Which::Groups => Some(&mut memory.groups_wake),
         };
         let Some(armed) = armed.filter(|armed| **armed == Some(at)) else {
@@ -403,7 +406,7 @@ impl World {
         }
         *armed = None;
         let input = match which {
-            Which::Monitor(server) => Inbound::Monitor(server, MonitorInput::Timer),
+            Which::Monitor(instance) => Inbound::Monitor(instance, MonitorInput::Timer),
             Which::Groups => Inbound::Groups(GroupsInput::Timer),
         };
         self.inbox.push_back((node, input));
@@ -418,7 +421,7 @@ impl World {
             return;
         };
         let armed = match which {
-            Which::Monitor(server) => memory.watches.get_mut(&server).map(|w| &mut w.wake),
+            Which::Monitor(instance) => memory.watches.get_mut(&instance).map(|w| &mut w.wake),
             Which::Groups => Some(&mut memory.groups_wake),
         };
         let Some(armed) = armed else { return };
@@ -436,46 +439,57 @@ impl World {
         }
     }
 
-    fn step_monitor(&mut self, node: usize, server: usize, input: MonitorInput) {
+    fn step_monitor(&mut self, node: usize, instance: usize, input: MonitorInput) {
         let now = self.nodes[node].mono(self.now);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        let Some(watch) = memory.watches.get_mut(&server) else {
+        let Some(watch) = memory.watches.get_mut(&instance) else {
             return;
         };
         let mut effects = Vec::new();
+        let is_refused = matches!(
+            input,
+            MonitorInput::LinkFailed {
+                failure: LinkFailure::Refused,
+                ..
+            }
+        );
         watch.core.step(now, input, &mut effects);
         let due = watch.core.poll_timeout(now);
-        for effect in effects {
-            self.monitor_effect(node, server, effect);
+        if is_refused {
+            self.judge_unanswered(node, instance);
         }
-        self.arm(node, Which::Monitor(server), due);
+        for effect in effects {
+            self.monitor_effect(node, instance, effect);
+        }
+        self.arm(node, Which::Monitor(instance), due);
     }
 
-    fn monitor_effect(&mut self, node: usize, server: usize, effect: MonitorEffect) {
+    fn monitor_effect(&mut self, node: usize, instance: usize, effect: MonitorEffect) {
         self.coverage.monitor(&effect);
         match effect {
             MonitorEffect::Connect {
                 generation,
                 timeout_ms,
-            } => self.connect(node, server, generation, timeout_ms),
+            } => self.connect(node, instance, generation, timeout_ms),
             MonitorEffect::Disconnect => {
-                if let Some(watch) = self.watch_mut(node, server) {
+                if let Some(watch) = self.watch_mut(node, instance) {
                     watch.link = None;
                 }
             }
             MonitorEffect::SendProbe {
                 generation,
                 with_role,
-            } => self.probe(node, server, generation, with_role),
-            MonitorEffect::SendInfo { full } => self.ask_info(node, server, full),
-            MonitorEffect::KillScript => self.kill_script(node, server),
+            } => self.probe(node, instance, generation, with_role),
+            MonitorEffect::SendInfo { full } => self.ask_info(node, instance, full),
+            MonitorEffect::KillScript => self.kill_script(node, instance),
             MonitorEffect::Event(event) => self.event(node, &event),
-            MonitorEffect::Changed => self.report(node, server),
-            MonitorEffect::WentOn => self.report_progress(node, server),
+            MonitorEffect::Changed => self.report(node, instance),
+            MonitorEffect::WentOn => self.report_progress(node, instance),
+            MonitorEffect::ReplicasListed(_) if self.ignores_listing(server_of(instance)) => {}
             MonitorEffect::ReplicasListed(listing) => {
-                let by = self.servers.list[server].address.clone();
+                let by = self.servers.address_of(instance);
                 let input = GroupsInput::Listed(self.master.clone(), by, listing);
                 self.inbox.push_back((node, Inbound::Groups(input)));
             }
@@ -483,27 +497,27 @@ impl World {
         }
     }
 
-    pub(crate) fn watch_mut(&mut self, node: usize, server: usize) -> Option<&mut Watch> {
-        self.nodes[node].memory.as_mut()?.watches.get_mut(&server)
+    pub(crate) fn watch_mut(&mut self, node: usize, instance: usize) -> Option<&mut Watch> {
+        self.nodes[node].memory.as_mut()?.watches.get_mut(&instance)
     }
 
-    fn report(&mut self, node: usize, server: usize) {
-        let Some(facts) = self.watch_mut(node, server).map(|w| w.core.facts().clone()) else {
+    fn report(&mut self, node: usize, instance: usize) {
+        let Some(facts) = self.watch_mut(node, instance).map(|w| w.core.facts().clone()) else {
             return;
         };
         let mut told = facts;
-        self.as_seen(node, server, &mut told);
+        self.as_seen(node, server_of(instance), &mut told);
         let input = GroupsInput::Instance(self.master.clone(), told.into());
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
-    fn report_progress(&mut self, node: usize, server: usize) {
+    fn report_progress(&mut self, node: usize, instance: usize) {
         // What a rule out of force makes of facts may change with time alone.
         if self.mutant.is_some() {
-            return self.report(node, server);
+            return self.report(node, instance);
         }
-        if let Some(progress) = self.watch_mut(node, server).map(|w| w.core.facts().progress()) {
-            let address = self.servers.list[server].address.clone();
+        if let Some(progress) = self.watch_mut(node, instance).map(|w| w.core.facts().progress()) {
+            let address = self.servers.address_of(instance);
             let input = GroupsInput::WentOn(vec![(self.master.clone(), address, progress)]);
             self.inbox.push_back((node, Inbound::Groups(input)));
         }
@@ -517,6 +531,7 @@ impl World {
         let mut effects = Vec::new();
         memory.groups.step(now, wall, input, &mut effects);
         let due = memory.groups.poll_timeout(now);
+        self.judge_announcements(node, &effects);
         for effect in effects {
             self.groups_effect(node, effect);
         }
@@ -549,13 +564,13 @@ impl World {
                 what,
                 guard,
             } => {
-                let Some(mut server) = self.servers.number_of(&instance) else {
+                let Some(mut instance) = self.servers.instance_at(&instance) else {
                     return;
                 };
                 if matches!(what, Operation::Promote { .. })
                     && self.mutant == Some(DataMutant::PromotesAnother)
                 {
-                    server = (server + 1) % self.servers.list.len();
+                    instance = (instance + 1) % self.servers.list.len();
                 }
                 if matches!(what, Operation::Follow { .. }) {
                     self.say(|| format!("n{node} decides on order {operation}, {}", self.explain(node)));
@@ -565,7 +580,7 @@ impl World {
                     what,
                     guard: Box::new(guard),
                 };
-                self.command(node, server, request);
+                self.command(node, instance, request);
             }
             GroupsEffect::Answer { number, answer } => self.failover_answered(node, number, answer),
             GroupsEffect::Changed(_)
@@ -584,8 +599,13 @@ impl World {
         };
         let now = self.nodes[node].mono(self.now);
         let members = Arc::new(group.addresses());
+        if let Some(memory) = self.nodes[node].memory.as_mut() {
+            memory
+                .watches
+                .retain(|_, watch| members.contains(&watch.core.facts().address));
+        }
         for address in members.iter() {
-            let Some(server) = self.servers.number_of(address) else {
+            let Some(instance) = self.servers.instance_at(address) else {
                 continue;
             };
             let Some(memory) = self.nodes[node].memory.as_mut() else {
@@ -614,11 +634,11 @@ impl World {
                     ..Conditions::default()
                 },
             };
-            match memory.watches.get_mut(&server) {
+            match memory.watches.get_mut(&instance) {
                 Some(watch) if watch.assignment == assignment => continue,
                 Some(watch) => {
                     watch.assignment = assignment.clone();
-                    let input = Inbound::Monitor(server, MonitorInput::Assigned(assignment));
+                    let input = Inbound::Monitor(instance, MonitorInput::Assigned(assignment));
                     self.inbox.push_back((node, input));
                 }
                 None => {
@@ -629,9 +649,9 @@ impl World {
                         commands: Commands::default(),
                         wake: None,
                     };
-                    memory.watches.insert(server, watch);
+                    memory.watches.insert(instance, watch);
                     self.inbox
-                        .push_back((node, Inbound::Monitor(server, MonitorInput::Timer)));
+                        .push_back((node, Inbound::Monitor(instance, MonitorInput::Timer)));
                 }
             }
         }
@@ -654,6 +674,7 @@ impl World {
             attention: Attention::default(),
             in_tilt: false,
             raft: None,
+            fresh_until: None,
             peers: BTreeSet::new(),
             told_peers: false,
             asked: BTreeMap::new(),
@@ -662,6 +683,17 @@ impl World {
         self.inbox.push_back((node, Inbound::Groups(GroupsInput::Timer)));
         // What was committed meanwhile comes when it is in touch again.
         self.catch_up(node);
+    }
+
+    /// The group as far as a node has applied the log.
+    pub(crate) fn group_at(&self, node: usize) -> Option<&Arc<Group>> {
+        self.log.states[self.nodes[node].applied].groups.get(&self.master)
+    }
+
+    /// Whether a server has nothing to do with the committed master, by the operator's will.
+    pub(crate) fn is_apart(&self, server: usize) -> bool {
+        let apart = &self.schedule.apart;
+        !apart.is_empty() && apart.contains(&server) != apart.contains(&self.committed_master())
     }
 
     /// Number of the committed master.
@@ -698,17 +730,19 @@ fn first_state(
         myid: SentinelId::from_bytes([node as u8 + 1; 20]),
         address: HostPort::new(format!("10.1.0.{}", node + 1), 26379),
     });
-    let addresses: Vec<HostPort> = servers.list.iter().map(|s| s.address.clone()).collect();
+    let is_known = |server: &usize| !schedule.apart.contains(server) && !schedule.unknown.contains(server);
+    let twice = schedule.known_twice.iter().map(|server| server + SECOND);
+    let known = (1..servers.list.len()).filter(is_known).chain(twice);
     let monitor = Command::Monitor {
         master: master.clone(),
-        address: addresses[0].clone(),
+        address: servers.address_of(0),
         options,
         at: WallTime(1),
     };
     let replicas = Command::AddReplicas {
         master: master.clone(),
-        listed_by: addresses[0].clone(),
-        replicas: addresses[1..].to_vec(),
+        listed_by: servers.address_of(0),
+        replicas: known.map(|instance| servers.address_of(instance)).collect(),
         at: WallTime(1),
     };
     let settle = Command::Settle {

@@ -35,7 +35,7 @@ impl World {
             .list
             .iter()
             .enumerate()
-            .filter(|(server, _)| *server != master)
+            .filter(|(server, _)| *server != master && !self.is_apart(*server))
         {
             let follows = of.process.as_ref().is_some_and(|p| {
                 p.is_linked() && p.upstream.is_some_and(|u| u.master == master) && !p.is_loading(self.now)
@@ -84,7 +84,8 @@ impl World {
     /// Servers that hold writes which the master lacks, and how many; but for what a failover counted as its loss.
     fn lacked_by(&self, master: usize) -> Vec<(usize, u64)> {
         let data = self.data_of(master);
-        let others = (0..self.servers.list.len()).filter(|server| *server != master);
+        let others =
+            (0..self.servers.list.len()).filter(|server| *server != master && !self.is_apart(*server));
         let is_deposed = |server: usize| {
             let mut deposed = self.invariants.destruction.deposed.iter();
             deposed.any(|d| d.server == server && d.is_astray)

@@ -24,12 +24,13 @@ impl World {
         }
         let Command::Conclude {
             failover_epoch,
-            conclusion: Conclusion::Switch { .. } | Conclusion::SwitchTo { .. },
+            conclusion: Conclusion::Switch { address, .. } | Conclusion::SwitchTo { address, .. },
             ..
         } = command
         else {
             return;
         };
+        self.judge_switch(node, address);
         self.judge_late_promotion(node, *failover_epoch);
         let group = self.log.last().groups.get(&self.master);
         let is_planned = group

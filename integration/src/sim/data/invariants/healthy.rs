@@ -42,6 +42,25 @@ impl World {
         }
     }
 
+    /// Who cannot ask for want of descriptors learns nothing, and calls no server down.
+    pub(super) fn watch_starved(&mut self) {
+        let starved = self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, of)| of.starved.contains(&self.now));
+        for (node, of) in starved {
+            let mut watches = of.memory.iter().flat_map(|memory| &memory.watches);
+            let began = Some(of.mono(of.starved.start));
+            if let Some((server, _)) = watches.find(|(_, watch)| watch.core.facts().sdown_since > began) {
+                self.invariants.fail(
+                    Kind::Healthy,
+                    format!("n{node} has no descriptors, and calls R{server} down"),
+                );
+            }
+        }
+    }
+
     /// Since when a node has not heard the master; 0 = it hears it.
     fn silent_since(&self, node: Option<usize>, master: usize) -> u64 {
         let heard = || {

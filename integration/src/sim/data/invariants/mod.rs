@@ -1,6 +1,7 @@
 //! What must hold in every history. One file each, with its source; each has a name by which it is switched on.
 
 mod addresses;
+mod audit;
 mod best_data;
 mod convergence;
 mod counted_loss;
@@ -10,9 +11,13 @@ mod excluded;
 mod executors;
 mod healthy;
 mod masterless;
+mod never_held;
 mod parked;
 mod paused;
 mod permit;
+mod reads;
+mod resources;
+mod unanswered;
 mod unawaited;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,11 +67,21 @@ pub enum Kind {
     Healthy,
     /// Everything comes to rest after healing.
     Convergence,
+    /// An ordinary crash is never held.
+    NeverHeld,
+    /// Clients are told the committed master, or nothing.
+    Reads,
+    /// A dead server is shown with a PING that has no answer.
+    Unanswered,
+    /// Nothing grows without end.
+    Resources,
+    /// What is done has its reason on record.
+    Audit,
 }
 
 impl Kind {
     /// All, with their names.
-    pub const ALL: [(&'static str, Self); 16] = [
+    pub const ALL: [(&'static str, Self); 21] = [
         ("executors", Self::Executors),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
@@ -83,6 +98,11 @@ impl Kind {
         ("paused", Self::Paused),
         ("healthy", Self::Healthy),
         ("convergence", Self::Convergence),
+        ("never-held", Self::NeverHeld),
+        ("reads", Self::Reads),
+        ("unanswered", Self::Unanswered),
+        ("resources", Self::Resources),
+        ("audit", Self::Audit),
     ];
 
     /// By its name.
@@ -114,6 +134,8 @@ pub(crate) struct Invariants {
     events: events::Events,
     destruction: destruction::Destruction,
     masterless: masterless::Masterless,
+    reads: reads::Reads,
+    resources: resources::Resources,
     receipts: healthy::Receipts,
     pub(crate) reach: best_data::Reach,
     pub(crate) unawaited: unawaited::Unawaited,
@@ -189,6 +211,7 @@ impl World {
         if !changes_state(what) {
             return;
         }
+        self.judge_addressee(server, what);
         let is_obeyed = |expected: &Expected| {
             let info = self.servers.info(server, true).map(InstanceReport::parse);
             info.is_some_and(|info| expected.judge(&info).is_ok())
@@ -237,7 +260,9 @@ impl World {
         self.invariants.check(Kind::Addresses, result);
         self.note_switch();
         self.note_choice();
+        self.note_masters();
         self.judge_opening();
+        self.judge_reasons();
     }
 
     /// What became of data since the last look.
@@ -259,6 +284,10 @@ impl World {
         self.watch_receipts();
         self.watch_masterless();
         self.watch_pauses();
+        self.watch_starved();
+        self.watch_holds();
+        self.watch_reads();
+        self.watch_resources();
         self.watch_convergence();
     }
 }

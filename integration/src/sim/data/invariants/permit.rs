@@ -1,5 +1,6 @@
 //! `SLAVEOF NO ONE` is sent by the executor of the open plan only, and to the replica that is chosen in it. Nor does it arrive after a
-//! failover that somebody asked for has gone back to the old master: then there would be two.
+//! failover that somebody asked for has gone back to the old master: then there would be two. And the address is
+//! switched to no server that never was a master.
 //!
 //! Source: docs/ARCHITECTURE.md, "A failover" (intent is committed before the act); `sentinel-core/src/failover/revoke.rs`.
 
@@ -8,6 +9,39 @@ use sentinel_core::replicated::{ClosedPlan, Phase, Plan, State};
 use sentinel_proto::types::HostPort;
 
 use super::super::log::node_id;
+use super::super::world::World;
+use super::Kind;
+
+impl World {
+    /// An order reaches a server: one of the group's, and not the master that it is to follow under another name.
+    pub(super) fn judge_addressee(&mut self, server: usize, what: &Operation) {
+        if self.is_apart(server) {
+            self.invariants.fail(
+                Kind::Foreign,
+                format!("R{server} is not of the group, and is told {what:?}"),
+            );
+        }
+        if matches!(what, Operation::Follow { master, .. } if self.servers.number_of(master) == Some(server))
+        {
+            self.invariants
+                .fail(Kind::Permit, format!("R{server} is made its own replica"));
+        }
+    }
+
+    /// A node proposes the switch.
+    pub(super) fn judge_switch(&mut self, node: usize, to: &HostPort) {
+        if self
+            .servers
+            .number_of(to)
+            .is_none_or(|server| !self.servers.have_been_masters.contains(&server))
+        {
+            self.invariants.fail(
+                Kind::Permit,
+                format!("n{node} switches to {to}, which nobody promoted"),
+            );
+        }
+    }
+}
 
 /// `committed`: the state at the moment of the permit.
 pub(crate) fn sent(

@@ -1,0 +1,71 @@
+//! What is done has its reason on record: a plan the evidence of those who agreed, a choice why each other replica was refused, and
+//! an order to follow an event that names the server.
+//!
+//! Source: docs/ADMIN.md, `why` and the timeline of a failover.
+
+use sentinel_core::failover::Operation;
+use sentinel_core::groups::GroupsEffect;
+use sentinel_core::replicated::{Command, Group, PlanCause};
+use sentinel_proto::types::HostPort;
+
+use super::super::world::World;
+use super::Kind;
+
+fn has_reasons(group: &Group) -> Result<(), String> {
+    let Some(plan) = group.plan.as_deref() else {
+        return Ok(());
+    };
+    let (number, notes) = (plan.failover_epoch, plan.evidence.len());
+    match plan.cause {
+        PlanCause::Named { .. } => return Ok(()),
+        PlanCause::ObjectivelyDown { agreeing, .. } if notes < agreeing as usize => {
+            return Err(format!(
+                "{agreeing} agree on plan {number}, which has the evidence of {notes}"
+            ));
+        }
+        _ => {}
+    }
+    let is_passed_over = |replica: &&HostPort| plan.phase.replica().is_some_and(|chosen| chosen != *replica);
+    let is_unexplained = |replica: &&HostPort| plan.refused.iter().all(|r| r.replica != **replica);
+    match group.replicas.keys().filter(is_passed_over).find(is_unexplained) {
+        Some(replica) => Err(format!("plan {number} does not say why not {replica}")),
+        None => Ok(()),
+    }
+}
+
+impl World {
+    /// An entry was committed just now.
+    pub(super) fn judge_reasons(&mut self) {
+        let command = self.log.entries.last().filter(|e| e.done).map(|e| &e.command);
+        if matches!(
+            command,
+            Some(Command::OpenFailover { .. } | Command::Choose { .. })
+        ) && let Some(group) = self.log.last().groups.get(&self.master)
+        {
+            self.invariants.check(Kind::Audit, has_reasons(group));
+        }
+    }
+
+    /// What one step of a node wants.
+    pub(crate) fn judge_announcements(&mut self, node: usize, effects: &[GroupsEffect]) {
+        for effect in effects {
+            let GroupsEffect::Execute {
+                instance,
+                what: Operation::Follow { .. },
+                ..
+            } = effect
+            else {
+                continue;
+            };
+            let whom = instance.to_string();
+            let names_it =
+                |other: &GroupsEffect| matches!(other, GroupsEffect::Event(e) if e.payload.contains(&whom));
+            if !effects.iter().any(names_it) {
+                self.invariants.fail(
+                    Kind::Audit,
+                    format!("n{node} tells {whom} to follow, and says nothing"),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! An ordinary crash, restart, hang or reboot is never held: no sentinel waits for a server that is away, and no master is parked.
+//!
+//! Source: docs/DATA.md, "What is promised".
+
+use sentinel_core::quorum::Hold;
+
+use super::super::schedule::{Fault, Profile};
+use super::super::world::World;
+use super::Kind;
+
+impl World {
+    pub(super) fn watch_holds(&mut self) {
+        let loses_several = |(_, fault): &(u64, Fault)| matches!(fault, Fault::Power { servers, .. } if servers.count_ones() > 1);
+        if self.schedule.profile != Profile::Ordinary || self.schedule.events.iter().any(loses_several) {
+            return;
+        }
+        let cores = self.nodes.iter().flat_map(|node| &node.memory);
+        let mut holds = cores.filter_map(|memory| memory.groups.groups().get(&self.master)?.hold.as_ref());
+        if let Some(hold) = holds.find(|hold| matches!(hold, Hold::Awaiting(_) | Hold::AwaitingElsewhere)) {
+            self.invariants
+                .fail(Kind::NeverHeld, format!("held on an ordinary day: {hold:?}"));
+        }
+        if self
+            .log
+            .last()
+            .groups
+            .values()
+            .any(|group| group.lineage.parked.is_some())
+        {
+            self.invariants
+                .fail(Kind::NeverHeld, "parked on an ordinary day".to_owned());
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! A node names the committed master, or nobody. Another server only if that was the committed master a lease ago, or was a master
+//! when the node could last verify it.
+//!
+//! Source: docs/CONFIGURATION.md, `stale-reads`; Raft, section 8 (reads by a lease).
+
+use std::collections::BTreeMap;
+
+use super::super::log::LEASE_MS;
+use super::super::redis::Process;
+use super::super::world::World;
+use super::Kind;
+
+/// Clocks run slow by a tenth, and this is looked at ten times a second.
+const SLACK_MS: u64 = 150;
+/// A probe verifies for half of down-after, and for so long at most.
+const VERIFIED_MS: u64 = 2_000;
+
+/// By server: until when it may be named.
+#[derive(Debug, Default)]
+pub(crate) struct Reads(BTreeMap<usize, u64>);
+
+impl World {
+    /// At each look, and at each entry: a server may be the master for less than a look.
+    pub(super) fn note_masters(&mut self) {
+        let committed = self.committed_master();
+        let verified = (self.schedule.down_after / 2).min(VERIFIED_MS);
+        for server in 0..self.servers.list.len() {
+            let is_master = self.servers.process(server).is_some_and(Process::is_master);
+            let lasts = is_master
+                .then_some(verified)
+                .max((server == committed).then_some(LEASE_MS));
+            if let Some(lasts) = lasts {
+                let until = self.invariants.reads.0.entry(server).or_default();
+                *until = (self.now + lasts + lasts / 9 + SLACK_MS).max(*until);
+            }
+        }
+    }
+
+    pub(super) fn watch_reads(&mut self) {
+        self.note_masters();
+        for node in 0..self.nodes.len() {
+            let is_behind = self.nodes[node].runs(self.now) && self.nodes[node].applied < self.log.len();
+            let Some(named) = is_behind.then(|| self.names_as_master(node)).flatten() else {
+                continue;
+            };
+            let until = self.invariants.reads.0.get(&named).copied().unwrap_or(0);
+            if self.now > until {
+                let what = format!("n{node} names R{named}, which is neither committed nor a master");
+                self.invariants.fail(Kind::Reads, what);
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Nothing grows without end, and nothing is tried again without a pause: the state, the log, orders, what waits for a connection.
+//!
+//! Source: `sentinel-core/src/replicated/limits.rs`; docs/ARCHITECTURE.md, "A failover".
+
+use sentinel_core::replicated::HISTORY_LENGTH;
+use sentinel_core::replicated::limits::{MAX_REPLICAS, MAX_VALUE_BYTES};
+
+use super::super::world::World;
+use super::Kind;
+
+const WINDOW_MS: u64 = 10_000;
+/// In one window, for one group: a failover takes some ten of each, and the shortest pause between two tries is 100 ms.
+const MOST_ENTRIES: usize = 100;
+const MOST_ORDERS: usize = 200;
+/// One INFO and one operation, and one that was given up.
+const MOST_WAITING: usize = 3;
+
+/// Entries and orders when the window began.
+#[derive(Debug, Default)]
+pub(crate) struct Resources {
+    entries: usize,
+    orders: usize,
+}
+
+impl World {
+    pub(super) fn watch_resources(&mut self) {
+        if self.now % 1_000 != 0 {
+            return;
+        }
+        let Some(group) = self.log.last().groups.get(&self.master) else {
+            return;
+        };
+        let (entries, orders) = (self.log.len(), self.invariants.orders.len());
+        let watches = self
+            .nodes
+            .iter()
+            .flat_map(|node| &node.memory)
+            .flat_map(|m| m.watches.values());
+        let waiting = watches.map(|watch| watch.commands.waiting.len()).max();
+        let password = group.options.auth_pass.as_ref().map_or(0, String::len);
+        let before = &self.invariants.resources;
+        for (what, count, most) in [
+            ("entries in ten seconds", entries - before.entries, MOST_ENTRIES),
+            ("orders in ten seconds", orders - before.orders, MOST_ORDERS),
+            (
+                "requests wait for a connection",
+                waiting.unwrap_or(0),
+                MOST_WAITING,
+            ),
+            ("closed plans are kept", group.history.len(), HISTORY_LENGTH),
+            ("replicas are known", group.replicas.len(), MAX_REPLICAS),
+            ("bytes of password are in the state", password, MAX_VALUE_BYTES),
+        ] {
+            if count > most {
+                self.invariants.fail(Kind::Resources, format!("{count} {what}"));
+            }
+        }
+        if self.now % WINDOW_MS == 0 {
+            self.invariants.resources = Resources { entries, orders };
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Of a server that refuses connections, clients are shown a PING without an answer: exporters alert on that.
+//!
+//! Source: sentinel.c `addReplySentinelRedisInstance` (`last-ping-sent`, `link-pending-commands`).
+
+use super::super::world::World;
+use super::Kind;
+
+impl World {
+    /// A monitor was told just now that its connection was refused.
+    pub(crate) fn judge_unanswered(&mut self, node: usize, instance: usize) {
+        let watch = self.nodes[node]
+            .memory
+            .as_ref()
+            .and_then(|m| m.watches.get(&instance));
+        let shown = watch.and_then(|watch| self.shows_unanswered(&watch.core));
+        if shown.is_none_or(|(_, pending)| pending == 0) {
+            let what = format!("n{node} shows no unanswered PING of R{instance}, which is dead");
+            self.invariants.fail(Kind::Unanswered, what);
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! What a node answers to clients, as `sentinel-node/src/read` has it.
+
+use sentinel_core::monitor::MonitorCore;
+use sentinel_core::stale::{Sighting, StaleReads};
+use sentinel_core::time::MonoTime;
+
+use super::instances::server_of;
+use super::log::LEASE_MS;
+use super::mutants::DataMutant;
+use super::world::World;
+
+impl World {
+    /// A node asks the raft_leader how far the log is; it is fresh for a lease if it has applied that.
+    pub(crate) fn confirm_reads(&mut self, node: usize) {
+        let is_level =
+            self.nodes[node].applied == self.log.len() || self.is_out(DataMutant::HeartbeatIsFresh);
+        let is_confirmed = is_level && self.now < self.log.lease_until && self.leads_or_hears(node);
+        let until = self.nodes[node].mono(self.now).plus(LEASE_MS);
+        if let Some(memory) = self.nodes[node].memory.as_mut().filter(|_| is_confirmed) {
+            memory.fresh_until = Some(until);
+        }
+    }
+
+    /// `SENTINEL get-master-addr-by-name`.
+    pub(crate) fn names_as_master(&self, node: usize) -> Option<usize> {
+        let (memory, group) = (self.nodes[node].memory.as_ref()?, self.group_at(node)?);
+        let (instance, now) = (
+            self.servers.instance_at(&group.address)?,
+            self.nodes[node].mono(self.now),
+        );
+        let is_fresh = |until| now < until || self.is_out(DataMutant::FreshWithoutTime);
+        let seen = memory.watches.get(&instance).map(|watch| sighting(&watch.core));
+        let may_name = memory.fresh_until.is_some_and(is_fresh)
+            || StaleReads::Auto.may_name(seen, group.options.down_after_ms, now);
+        may_name.then_some(server_of(instance))
+    }
+
+    /// What `last-ping-sent` counts from, and `link-pending-commands`.
+    pub(crate) fn shows_unanswered(&self, monitor: &MonitorCore) -> Option<(MonoTime, u32)> {
+        let is_kept = monitor.facts().connected || !self.is_out(DataMutant::PingForgotten);
+        let since = monitor.ping_sent_at().filter(|_| is_kept)?;
+        Some((since, monitor.unanswered_count()))
+    }
+}
+
+fn sighting(monitor: &MonitorCore) -> Sighting {
+    let facts = monitor.facts();
+    Sighting {
+        answered_probe: monitor.answered_probe(),
+        is_up: facts.connected && facts.sdown_since.is_none(),
+        role: facts.role().unwrap_or(monitor.assignment().role),
+    }
+}
