@@ -32,6 +32,7 @@ impl World {
             self.happens(&fault.in_words());
         }
         self.coverage.fault(&fault);
+        self.note_masters();
         match fault {
             Fault::Kill { at, back } => self.kill(self.resolve(at), false, back),
             Fault::Stop { at, back } => {

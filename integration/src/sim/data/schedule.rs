@@ -164,6 +164,25 @@ pub(crate) struct Travel {
     pub(crate) twice: u32,
 }
 
+impl Travel {
+    fn draw(rng: &mut Rng, troubled: bool) -> Self {
+        Self {
+            slow: if troubled {
+                rng.pick(&[20, 100, 500]) as u32
+            } else {
+                0
+            },
+            slow_ms: rng.pick(&[50, 400, 3_000]),
+            log_trouble: if troubled {
+                rng.pick(&[200, 1_000, 3_000]) as u32
+            } else {
+                0
+            },
+            twice: if troubled { 500 } else { 0 },
+        }
+    }
+}
+
 /// See the module's description.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
@@ -223,20 +242,7 @@ impl Schedule {
         let down_after = rng.pick(&[500, 1_000, 2_000, 5_000]);
         let busy = rng.pick(&[20, 50, 100, 400]);
         let troubled = !ordinary && rng.chance(5_000);
-        let travel = Travel {
-            slow: if troubled {
-                rng.pick(&[20, 100, 500]) as u32
-            } else {
-                0
-            },
-            slow_ms: rng.pick(&[50, 400, 3_000]),
-            log_trouble: if troubled {
-                rng.pick(&[200, 1_000, 3_000]) as u32
-            } else {
-                0
-            },
-            twice: if troubled { 500 } else { 0 },
-        };
+        let travel = Travel::draw(rng, troubled);
         let clocks = (0..nodes).map(|_| {
             (
                 if ordinary { 1_000 } else { rng.range(900, 1_101) },

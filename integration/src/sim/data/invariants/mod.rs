@@ -211,6 +211,7 @@ impl World {
         if !changes_state(what) {
             return;
         }
+        self.note_masters();
         self.judge_addressee(server, what);
         let is_obeyed = |expected: &Expected| {
             let info = self.servers.info(server, true).map(InstanceReport::parse);
