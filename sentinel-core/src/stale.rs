@@ -31,8 +31,8 @@ pub struct Sighting {
     pub answered_probe: Option<MonoTime>,
     /// It is connected, and not subjectively down.
     pub is_up: bool,
-    /// What it says that it is.
-    pub role: ReportedRole,
+    /// What it says that it is; `None` = it has not said so on this connection.
+    pub role: Option<ReportedRole>,
 }
 
 impl StaleReads {
@@ -50,7 +50,7 @@ impl StaleReads {
                 let verified = seen
                     .answered_probe
                     .is_some_and(|at| now.ms_since(at) <= recent_ms);
-                verified && seen.is_up && seen.role == ReportedRole::Master
+                verified && seen.is_up && seen.role == Some(ReportedRole::Master)
             }),
         }
     }

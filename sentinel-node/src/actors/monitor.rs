@@ -466,6 +466,7 @@ pub fn instance_view(
         class_since: facts.class_since,
         role: report.map_or(core.assignment().role, |r| r.role),
         role_since: report.map_or(facts.class_since, |r| r.role_since),
+        is_shown: facts.is_shown,
         info_at: core.info_at(),
         info_text: None,
         run_id: facts.run_id.clone(),

@@ -67,7 +67,7 @@ fn sighting(view: &InstanceView) -> Sighting {
     Sighting {
         answered_probe: view.answered_probe(),
         is_up: view.connected && view.sdown_since.is_none(),
-        role: view.role,
+        role: view.is_shown.then_some(view.role),
     }
 }
 

@@ -219,6 +219,8 @@ pub struct InstanceView {
     pub role: ReportedRole,
     /// Since when that role is reported.
     pub role_since: MonoTime,
+    /// It has told what it is on the present connection.
+    pub is_shown: bool,
     /// When the last INFO arrived; `None` = never.
     pub info_at: Option<MonoTime>,
     /// Raw text of that INFO.

@@ -134,6 +134,7 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
         class_since: now,
         role,
         role_since: now,
+        is_shown: true,
         info_at: Some(now),
         info_text: Some(InfoText::new(b"role:master\r\n")),
         run_id: "r".repeat(40).into(),

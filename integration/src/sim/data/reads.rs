@@ -48,6 +48,6 @@ fn sighting(monitor: &MonitorCore) -> Sighting {
     Sighting {
         answered_probe: monitor.answered_probe(),
         is_up: facts.connected && facts.sdown_since.is_none(),
-        role: facts.role().unwrap_or(monitor.assignment().role),
+        role: facts.role().filter(|_| facts.is_shown),
     }
 }
