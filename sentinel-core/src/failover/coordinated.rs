@@ -113,6 +113,8 @@ struct Sight {
     is_nobody: bool,
     /// The old master answers, and has writes that the chosen one lacks.
     master_has_more: bool,
+    /// The old master follows another server of the group than the chosen one: somebody told it to, that was no hand-over.
+    master_astray: bool,
     /// What is left of failover-timeout.
     left_ms: u64,
 }
@@ -153,7 +155,12 @@ fn next(handover: Handover, sight: Sight) -> Next {
             _ => Next::Poll,
         },
         // The master steps down only once the other one has taken over. If that hangs since, it is to be replaced in its turn.
-        Handover::Handed { .. } if sight.replica_down && sight.master_reachable => Next::Believe,
+        Handover::Handed { .. } if sight.replica_down && sight.master_reachable => {
+            match sight.master_astray {
+                true => Next::Close(PlanOutcome::ReplicaTimeout),
+                false => Next::Believe,
+            }
+        }
         // It was started again since it took over, and follows whom its file names.
         Handover::Handed { .. } if out_of_time || sight.is_nobody => match sight.master_has_more {
             true => Next::Close(PlanOutcome::ReplicaTimeout),
@@ -395,6 +402,9 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
     let master = soft.instances.get(&plan.old_address);
     let spent = scene.now.ms_since(attempt.tenure.started);
     let master_reachable = master.is_some_and(|f| answers(f, scene.now));
+    let record = scene.group.lineage.servers.get(&plan.old_address);
+    let same = master.filter(|f| record.is_some_and(|record| record.run_id == f.run_id));
+    let followed = same.and(attempt.old.follows.as_ref());
     let chosen = soft.instances.get(replica);
     let is_down = chosen.is_some_and(|f| f.sdown_since.is_some());
     // One that took over says so at once, if only to its monitor: a connection for orders may wait for what got no answer.
@@ -420,6 +430,8 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
     let is_nobody = chosen.is_some_and(still_follows);
     let sight = Sight {
         master_reachable,
+        master_astray: followed
+            .is_some_and(|other| other != replica && scene.group.replicas.contains_key(other)),
         master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),
         master_foreign: master.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_))),
         master_undecided: !master_reachable

@@ -102,6 +102,7 @@ fn looked(attempt: &mut Promoting, what: &Operation, report: &InstanceReport, no
     let Some(stand) = stand(report) else {
         return attempt.backoff.retry(now);
     };
+    attempt.old.follows = report.master();
     attempt.handover = match (attempt.handover, stand) {
         (Handover::Look { refused: false }, Stand::Master) => Handover::Idle,
         (Handover::Look { .. } | Handover::Accepted { .. }, Stand::Master) => Handover::Resume,

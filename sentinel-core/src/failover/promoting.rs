@@ -82,6 +82,8 @@ pub(super) struct OldMaster {
     pub(super) written_late: Option<u64>,
     /// The id of the stream that it hands over.
     pub(super) handed_id: Option<SmolStr>,
+    /// Whom it followed when it was last asked about its hand-over.
+    pub(super) follows: Option<HostPort>,
 }
 
 /// When the next order may be given.
