@@ -24,8 +24,8 @@ const UNSEEN_MS: u64 = 10;
 
 /// A sentinel connects again within this time.
 const REDIALLED_MS: u64 = 100;
-/// A replica is asked this often what it is.
-const ROLE_EVERY_MS: u64 = 1_000;
+/// A server is asked this often what it is.
+pub(super) const ROLE_EVERY_MS: u64 = 1_000;
 /// An append-only file is synced this often.
 const UNSYNCED_MS: u64 = 1_000;
 

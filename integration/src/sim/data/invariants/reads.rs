@@ -9,13 +9,12 @@ use super::super::log::LEASE_MS;
 use super::super::redis::Process;
 use super::super::world::World;
 use super::Kind;
+use super::destruction::ROLE_EVERY_MS;
 
 /// Clocks run slow by a tenth, and this is looked at ten times a second.
 const SLACK_MS: u64 = 150;
 /// A probe verifies for half of down-after, and for so long at most.
 const VERIFIED_MS: u64 = 2_000;
-/// Not every probe asks for the role: one that was made a replica, and takes no writes, is named for so much longer.
-const ROLE_EVERY_MS: u64 = 1_000;
 
 /// By server: until when it may be named.
 #[derive(Debug, Default)]
@@ -25,6 +24,7 @@ impl World {
     /// At each look, entry, order and fault: a server may be the master for less than a look.
     pub(crate) fn note_masters(&mut self) {
         let committed = self.committed_master();
+        // Not every probe asks for the role: one that was made a replica, and takes no writes, is named for so much longer.
         let verified = (self.schedule.down_after / 2).min(VERIFIED_MS) + ROLE_EVERY_MS;
         for server in 0..self.servers.list.len() {
             let is_master = self.servers.process(server).is_some_and(Process::is_master);
