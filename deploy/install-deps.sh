@@ -7,12 +7,13 @@
 #   deploy/install-deps.sh openssl    openssl, to issue certificates                 (test, soak)
 #   deploy/install-deps.sh tools      haproxy and prometheus, to try the samples of this folder (test)
 #   deploy/install-deps.sh browser    chromium, to use the console of the admin port         (console-test)
+#   deploy/install-deps.sh lint       shellcheck                                     (check)
 #   deploy/install-deps.sh bench      redis-sentinel and redis-benchmark             (bench)
 #   deploy/install-deps.sh clients    python3 with venv, node with npm, php with phpredis and predis, ruby with redis,
 #                                     redis-cli                                     (test, soak)
 #
-# What is there already is left alone. Missing client runtimes that cannot be installed are not an error: their
-# tests say that they were skipped.
+# What is there already is left alone. Missing client runtimes that cannot be installed are not an error:
+# integration/run-tests skips their tests, or fails with CI=true.
 set -euo pipefail
 
 say() { printf 'install-deps: %s\n' "$*" >&2; }
@@ -132,6 +133,12 @@ need_browser() {
     have chromium || have chromium-browser || say "chromium could not be installed: the test of the console will be skipped"
 }
 
+need_lint() {
+    have shellcheck && return 0
+    say "shellcheck is missing, installing it"
+    install shellcheck ShellCheck shellcheck shellcheck
+}
+
 need_bench() {
     have redis-sentinel && have redis-benchmark && return 0
     say "redis-sentinel or redis-benchmark is missing, installing them"
@@ -194,9 +201,10 @@ for what in "$@"; do
         tools) need_tools ;;
         browser) need_browser ;;
         bench) need_bench ;;
+        lint) need_lint ;;
         clients) need_clients ;;
         *)
-            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench or clients)"
+            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint or clients)"
             exit 2
             ;;
     esac

@@ -78,15 +78,6 @@ impl Progress {
         self.offset
     }
 
-    pub(crate) fn reported_at(&self) -> MonoTime {
-        self.reported_at
-    }
-
-    /// PONG.
-    pub(crate) fn answered(&mut self, now: MonoTime) {
-        self.last_ok = now;
-    }
-
     /// ROLE says what it said before, and this offset. `asked`: of a replica whose link is up, when the report before was asked for.
     pub(crate) fn reported(&mut self, offset: u64, asked: Option<MonoTime>, now: MonoTime) {
         if offset > self.offset {

@@ -7,6 +7,7 @@
     dead_code
 )]
 
+#[path = "servers/server_support.rs"]
 mod server_support;
 
 use server_support::{Client, start};

@@ -28,7 +28,6 @@ pub mod peer;
 pub mod reply;
 pub mod resp;
 pub mod role;
-pub mod role_gist;
 pub mod types;
 
 pub use event::{Event, EventName, InstanceRef, Level};

@@ -8,7 +8,7 @@ use std::thread::Scope;
 
 use anyhow::{Result, anyhow};
 
-use super::time::{ms_since, now, wall_ms};
+use super::time::{ms_since, now};
 use super::world::World;
 
 /// One of them: its name, and what it does in a world of its own.
@@ -65,7 +65,7 @@ fn run(test: &str, (name, body): Case<'_>) -> Result<()> {
         Err(reason) => {
             let report = format!(
                 "{}FAILED: {name} after {took:.1} s: {reason:#}\nREPRODUCE WITH: {}SENTINEL_TEST_ONLY={name} \
-                 cargo test -p integration --test {} -- --exact --nocapture {test}\n",
+                 cargo test --workspace --test {} -- --nocapture {test}\n",
                 world.tails(60),
                 variables(),
                 program(),
@@ -86,22 +86,17 @@ fn program() -> String {
 }
 
 fn variables() -> String {
-    let keys = [
-        "SENTINEL_PROGRAM",
-        "SENTINEL_TEST_SEED",
-        "SENTINEL_TEST_RUNS",
-        "SENTINEL_TEST_SLACK",
-    ];
+    let keys = ["SENTINEL_PROGRAM", "SENTINEL_TEST_SEED", "SENTINEL_TEST_RUNS"];
     keys.iter()
         .filter_map(|key| std::env::var(key).ok().map(|value| format!("{key}={value} ")))
         .collect()
 }
 
-/// First seed of a test that draws: `SENTINEL_TEST_SEED`, else one of the clock. Print it.
+/// First seed of a test that draws: `SENTINEL_TEST_SEED`, else 1. Print it.
 #[must_use]
 pub fn seed() -> u64 {
     let asked = std::env::var("SENTINEL_TEST_SEED").ok();
-    asked.and_then(|text| text.parse().ok()).unwrap_or_else(wall_ms)
+    asked.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> String {

@@ -14,7 +14,7 @@ use super::process::find_program;
 pub enum Runtime {
     /// Program to run scripts with (for Rust: the folder of the programs), and the folder to run it in.
     Ready(PathBuf, PathBuf),
-    /// The language is not installed here and could not be; the test says so and is skipped.
+    /// The language is not installed here and could not be.
     Absent(String),
 }
 

@@ -348,6 +348,18 @@ impl Cluster {
         self.is_ours
     }
 
+    /// Ends a test of a feature that Redis Sentinel lacks.
+    ///
+    /// # Panics
+    ///
+    /// When the sentinels are not ours.
+    pub fn require_ours(&self) {
+        assert!(
+            self.is_ours,
+            "this test needs sentinel-node: unset SENTINEL_PROGRAM"
+        );
+    }
+
     /// Folder with all files of the run.
     #[must_use]
     pub fn folder(&self) -> Option<&Path> {

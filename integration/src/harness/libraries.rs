@@ -9,7 +9,6 @@ use std::sync::OnceLock;
 use anyhow::{Context, Result};
 
 use super::client_runtime::{self, Runtime};
-use super::scenario::say_skipped;
 
 /// Python packages, as pip writes them.
 const PYTHON: [&str; 2] = ["redis==8.1.0", "valkey==6.2.0"];
@@ -136,8 +135,8 @@ impl Library {
         }
     }
 
-    /// Program and folder; `None` after a line that says why not.
-    pub fn program(&self) -> Result<Option<(Vec<PathBuf>, PathBuf)>> {
+    /// Program and folder; an error if the library is not installed.
+    pub fn program(&self) -> Result<(Vec<PathBuf>, PathBuf)> {
         let runtime = match self.language {
             Language::Python => once(&PYTHON_HERE, || client_runtime::python(&PYTHON)),
             Language::Node => once(&NODE_HERE, || client_runtime::node(&NODE)),
@@ -146,17 +145,12 @@ impl Library {
             Language::Given => client_runtime::given(self.driver),
         };
         Ok(match (runtime?, self.language) {
-            (Runtime::Ready(programs, folder), Language::Rust) => {
-                Some((vec![programs.join(self.driver)], folder))
-            }
-            (Runtime::Ready(program, folder), Language::Given) => Some((vec![program], folder)),
+            (Runtime::Ready(programs, folder), Language::Rust) => (vec![programs.join(self.driver)], folder),
+            (Runtime::Ready(program, folder), Language::Given) => (vec![program], folder),
             (Runtime::Ready(program, folder), _) => {
-                Some((vec![program, client_runtime::script(self.driver)], folder))
+                (vec![program, client_runtime::script(self.driver)], folder)
             }
-            (Runtime::Absent(reason), _) => {
-                say_skipped(&format!("{}: {reason}", self.name));
-                None
-            }
+            (Runtime::Absent(reason), _) => anyhow::bail!("{}: {reason}", self.name),
         })
     }
 }

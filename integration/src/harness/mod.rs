@@ -13,6 +13,7 @@ pub mod driver;
 pub mod events;
 pub mod fate;
 pub mod http;
+pub mod latency;
 pub mod libraries;
 pub mod located;
 pub mod located_group;
@@ -33,4 +34,4 @@ pub mod world;
 pub mod writer;
 
 pub use cluster::{Cluster, ClusterOptions};
-pub use scenario::{limit_ms, runs, scenario};
+pub use scenario::{runs, scenario};

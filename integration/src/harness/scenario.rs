@@ -1,7 +1,6 @@
 //! The frame of every test with processes: runs it, and on failure prints what is needed to look into it.
 
 use std::any::Any;
-use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use anyhow::Result;
@@ -33,19 +32,13 @@ pub fn scenario(name: &str, options: ClusterOptions, body: impl FnOnce(&mut Clus
     }
 }
 
-/// Says that something was not tested, and why: past the capture of what tests print that pass.
-pub fn say_skipped(what: &str) {
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {what}");
-}
-
-/// Whether a program that `test` needs is installed; says that the test is skipped where it is not.
-#[must_use]
-pub fn is_here(program: &str, test: &str) -> bool {
-    let found = find_program(program).is_some();
-    if !found {
-        say_skipped(&format!("{test}: {program} is not installed"));
-    }
-    found
+/// The path of a program that the test needs. `integration/run-tests` decides beforehand which tests to skip.
+///
+/// # Panics
+///
+/// When the program is not installed.
+pub fn require(program: &str) -> std::path::PathBuf {
+    find_program(program).unwrap_or_else(|| panic!("{program} is not installed: `make test` installs it"))
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> String {
@@ -67,12 +60,12 @@ fn report(name: &str, cluster: Option<&Cluster>, reason: &str) {
         eprintln!("{}", cluster.tails(60));
     }
     let short = name.rsplit("::").next().unwrap_or(name);
-    let variables: String = ["SENTINEL_PROGRAM", "SENTINEL_TEST_RUNS", "SENTINEL_TEST_SLACK"]
+    let variables: String = ["SENTINEL_PROGRAM", "SENTINEL_TEST_RUNS"]
         .iter()
         .filter_map(|key| std::env::var(key).ok().map(|value| format!("{key}={value} ")))
         .collect();
     eprintln!("FAILED: {reason}");
-    eprintln!("REPRODUCE WITH: {variables}cargo test -p integration -- --exact --nocapture {short}");
+    eprintln!("REPRODUCE WITH: {variables}cargo test --workspace -- --nocapture {short}");
 }
 
 /// Repetitions of a test: `SENTINEL_TEST_RUNS`, else `full` under `make soak`, else `few`.
@@ -87,14 +80,4 @@ pub fn runs(few: usize, full: usize) -> usize {
         few
     };
     asked.unwrap_or(default)
-}
-
-/// A limit of time in milliseconds, times `SENTINEL_TEST_SLACK` (for machines that do other work meanwhile).
-#[must_use]
-pub fn limit_ms(limit: f64) -> f64 {
-    let slack: f64 = std::env::var("SENTINEL_TEST_SLACK")
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(1.0);
-    limit * slack
 }

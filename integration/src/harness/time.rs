@@ -1,6 +1,6 @@
 //! The one place of this crate that reads a clock or sleeps.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Monotonic time.
 #[must_use]
@@ -10,15 +10,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 )]
 pub fn now() -> Instant {
     Instant::now()
-}
-
-/// Milliseconds since 1970.
-#[must_use]
-#[expect(clippy::disallowed_methods, reason = "seeds and labels of runs")]
-pub fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| {
-        u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
-    })
 }
 
 /// Lets time pass: the gap between two polls, two writes, or two signals of a fault that is defined by its length.

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use super::time::{now, pause};
 
 /// Gap between two looks at a condition.
-const GAP: Duration = Duration::from_millis(5);
+const GAP: Duration = Duration::from_millis(25);
 
 /// Polls until `look` gives a value. After `deadline` an error says what did not happen, and what was seen last.
 pub fn wait_for<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {

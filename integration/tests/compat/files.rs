@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use integration::harness::ports::Port;
-use integration::harness::process::{Process, find_program, tail};
+use integration::harness::process::{Process, tail};
 use integration::harness::resp::Client;
-use integration::harness::scenario::say_skipped;
 use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 
@@ -91,10 +90,7 @@ impl Run {
 }
 
 fn compare() -> Result<()> {
-    let Some(stock) = find_program("redis-sentinel") else {
-        say_skipped("there is no redis-sentinel to compare with");
-        return Ok(());
-    };
+    let stock = integration::harness::scenario::require("redis-sentinel");
     let Program::Ours(ours) = Program::built_here()? else {
         bail!("not ours");
     };

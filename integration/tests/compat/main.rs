@@ -19,7 +19,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use differences::{ACL_DIFFERENCES, DIFFERENCES, Difference, LOCKED_DIFFERENCES};
 use integration::harness::resp::encode;
-use integration::harness::scenario::is_here;
+use integration::harness::scenario::require;
 use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions};
@@ -187,9 +187,7 @@ fn cases(text: &str) -> Vec<&str> {
 }
 
 fn compare(options: &ClusterOptions, list: &List) -> Result<()> {
-    if !is_here("redis-sentinel", "the comparison of replies") {
-        return Ok(());
-    }
+    require("redis-sentinel");
     let locked = list.locked;
     let stock = Side::start(Program::Stock, options.clone(), locked).context("redis-sentinel")?;
     let ours = Side::start(Program::built_here()?, options.clone(), locked).context("sentinel-node")?;
@@ -341,9 +339,7 @@ fn single(lines: &[&str]) -> ClusterOptions {
 
 /// Both alone, so that nothing of a cluster changes between the two questions.
 fn compare_info(options: &ClusterOptions) -> Result<()> {
-    if !is_here("redis-sentinel", "the comparison of replies") {
-        return Ok(());
-    }
+    require("redis-sentinel");
     let stock = Side::start(Program::Stock, options.clone(), false).context("redis-sentinel")?;
     let ours = Side::start(Program::built_here()?, options.clone(), false).context("sentinel-node")?;
     let info = |side: &Side| side.cluster.node(0)?.command(&["INFO"])?.text();

@@ -11,7 +11,7 @@ use sentinel_proto::resp::split_words;
 use super::normal::Names;
 use super::reply::{self, Reply};
 use super::{PATIENCE, Side, cases, single};
-use integration::harness::scenario::is_here;
+use integration::harness::scenario::require;
 use integration::harness::sentinel::Program;
 
 const CONVERSATIONS: &str = include_str!("several.txt");
@@ -122,9 +122,7 @@ fn converse(port: u16, names: &Names, case: &str) -> Result<String> {
 }
 
 fn compare() -> Result<()> {
-    if !is_here("redis-sentinel", "the comparison of replies") {
-        return Ok(());
-    }
+    require("redis-sentinel");
     let stock = Side::start(Program::Stock, single(&[]), false).context("redis-sentinel")?;
     let ours = Side::start(Program::built_here()?, single(&[]), false).context("sentinel-node")?;
     let mut failures = Vec::new();

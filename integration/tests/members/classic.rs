@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::cases::side_by_side;
 use integration::harness::daemon::Daemon;
 use integration::harness::process::find_program;
-use integration::harness::scenario::is_here;
+use integration::harness::scenario::require;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 use integration::harness::world::World;
 use integration::harness::writer::Writer;
 
-use super::files::{self, MENDED, NAME, PATIENCE, within};
+use super::files::{self, MENDED, NAME, PATIENCE};
 
 const TEST: &str = "classic::three_are_replaced_one_by_one";
 
@@ -137,9 +137,7 @@ fn replaced(world: &mut World, file: File, nodes: &[usize], originals: &[String]
 
 #[test]
 fn three_are_replaced_one_by_one() {
-    if !is_here("redis-sentinel", TEST) {
-        return;
-    }
+    require("redis-sentinel");
     side_by_side(
         TEST,
         &[
@@ -179,6 +177,10 @@ fn while_a_client_writes(world: &mut World, file: File) -> Result<()> {
         gap.as_secs_f64()
     );
     // While only two classic ones act, each may vote for itself: they try again after twice failover-timeout.
-    ensure!(gap < within(30.0), "no master took a write for {gap:?}");
+    integration::harness::latency::record(
+        "longest write outage during a migration",
+        gap.as_secs_f64() * 1000.0,
+        30_000.0,
+    )?;
     Ok(())
 }

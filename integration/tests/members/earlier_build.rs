@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use integration::harness::cases::alone;
 use integration::harness::redis::Access;
-use integration::harness::scenario::say_skipped;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 use integration::harness::world::World;
@@ -18,13 +17,9 @@ const TEST: &str = "earlier_build::its_directories_are_taken_over";
 const PROGRAM: &str = "SENTINEL_TEST_EARLIER";
 
 #[test]
+#[ignore = "needs SENTINEL_TEST_EARLIER, a sentinel-node of release 1247ca4"]
 fn its_directories_are_taken_over() {
-    let Some(earlier) = std::env::var_os(PROGRAM).map(PathBuf::from) else {
-        say_skipped(&format!(
-            "{TEST}: {PROGRAM} names no sentinel-node of an earlier build"
-        ));
-        return;
-    };
+    let earlier = PathBuf::from(std::env::var_os(PROGRAM).expect(PROGRAM));
     alone(TEST, &|world| taken_over(world, &earlier));
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use integration::harness::limit_ms;
+use integration::harness::latency;
 use integration::harness::redis::Access;
 use integration::harness::resp::Credentials;
 use integration::harness::sentinel::GROUP;
@@ -18,11 +18,6 @@ pub(crate) const NAME: &str = GROUP;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// After every fault that is mended without an operator.
 pub(crate) const MENDED: Duration = Duration::from_secs(60);
-
-/// So many seconds, and more where the machine does other work.
-pub(crate) fn within(seconds: f64) -> Duration {
-    Duration::from_secs_f64(limit_ms(seconds * 1000.0) / 1000.0)
-}
 
 /// A file for three hosts: nothing in it that stock Sentinel does not know, nothing about other sentinels. `more`: further
 /// lines.
@@ -114,10 +109,11 @@ pub(crate) fn fails_over_on_time(world: &mut World, nodes: &[usize]) -> Result<(
     let took = now().saturating_duration_since(killed);
     println!("failover: {:.0} ms", took.as_secs_f64() * 1000.0);
     // down-after, and what is allowed for the rest.
-    ensure!(
-        took <= Duration::from_secs(1) + within(1.5),
-        "the failover took {took:?}"
-    );
+    latency::record(
+        "failover in a newly formed cluster",
+        took.as_secs_f64() * 1000.0,
+        2500.0,
+    )?;
     ensure!(world.server_of(new)?.role()? == "master", "{new} is no master");
     Ok((old, new))
 }

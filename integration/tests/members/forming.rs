@@ -8,7 +8,7 @@ use integration::harness::runs;
 use integration::harness::time::{now, pause};
 use integration::harness::world::World;
 
-use super::files::{self, NAME, PATIENCE, SECRET, within};
+use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
 
 /// Without a line about others, from the last start to acting.
 const NO_LINES: f64 = 10.0;
@@ -18,7 +18,12 @@ const PEER_LINES: f64 = 3.0;
 /// From the last start: all sentinels are counted, and one group acts.
 fn forms(world: &World, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
     let started = now();
-    let took = world.wait_acting(nodes, NAME, started, within(limit))?;
+    let took = world.wait_acting(nodes, NAME, started, MENDED)?;
+    integration::harness::latency::record(
+        &format!("cluster forms (budget {limit} s)"),
+        took.as_secs_f64() * 1000.0,
+        limit * 1000.0,
+    )?;
     let wanted = format!("status=ok,slaves=2,sentinels={}", nodes.len());
     world.wait_info(nodes, NAME, &wanted, PATIENCE)?;
     println!(

@@ -5,23 +5,17 @@ use integration::harness::cases::alone;
 use integration::harness::daemon::Daemon;
 use integration::harness::located::PrivateNames;
 use integration::harness::redis::Access;
-use integration::harness::scenario::say_skipped;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 use integration::harness::world::World;
 
-use super::files::{NAME, PATIENCE, within};
+use super::files::{MENDED, NAME, PATIENCE};
 
 const TEST: &str = "headless::one_name_for_all_sentinels";
 const HOSTS: &str = "127.0.0.1 sentinels\n127.0.0.2 sentinels\n127.0.0.3 sentinels\n";
 
 #[test]
 fn one_name_for_all_sentinels() {
-    let probe = tempfile::tempdir().unwrap();
-    if let Err(why) = PrivateNames::new(probe.path()) {
-        say_skipped(&format!("{TEST}: {why:#}"));
-        return;
-    }
     alone(TEST, &one_name);
 }
 
@@ -50,7 +44,7 @@ fn one_name(world: &mut World) -> Result<()> {
     }
     let nodes = [0, 1, 2];
     world.start_nodes(&nodes)?;
-    let took = world.wait_acting(&nodes, NAME, now(), within(10.0))?;
+    let took = world.wait_acting(&nodes, NAME, now(), MENDED)?;
     println!("acting {:.1} s after the last start", took.as_secs_f64());
     world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
     for node in nodes {

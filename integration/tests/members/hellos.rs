@@ -11,7 +11,7 @@ use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::world::World;
 
-use super::files::{self, NAME, PATIENCE, SECRET, within};
+use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
 
 /// The others are replicas.
 fn published(world: &World, master: u16) -> Result<(u64, u64)> {
@@ -112,7 +112,7 @@ fn refused_hellos(world: &mut World, rights: &str, peer_lines: bool) -> Result<(
     world.start_nodes(&nodes)?;
     let started = now();
     if peer_lines {
-        world.wait_acting(&nodes, NAME, started, within(15.0))?;
+        world.wait_acting(&nodes, NAME, started, MENDED)?;
         world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
         return world.fail_over(&nodes, NAME, PATIENCE).map(drop);
     }

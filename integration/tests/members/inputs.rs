@@ -11,7 +11,7 @@ use integration::harness::time::now;
 use integration::harness::wait::holds_for;
 use integration::harness::world::World;
 
-use super::files::{self, NAME, PATIENCE, within};
+use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// One master and two replicas; their ports, in this order.
 fn servers(world: &mut World) -> Result<[u16; 3]> {
@@ -31,7 +31,7 @@ fn three(world: &mut World, text: impl Fn(&[u16], u16) -> String) -> Result<Vec<
         nodes.push(world.node(*port, |dir| head(*port, dir) + &text(&ports, *port))?);
     }
     world.start_nodes(&nodes)?;
-    let took = world.wait_acting(&nodes, NAME, now(), within(10.0))?;
+    let took = world.wait_acting(&nodes, NAME, now(), MENDED)?;
     println!("acting {:.1} s after the last start", took.as_secs_f64());
     world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
     Ok(nodes)

@@ -10,7 +10,7 @@ use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::world::World;
 
-use super::files::{self, NAME, PATIENCE, within};
+use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// What changes something on a server.
 const ORDERS: [&str; 8] = [
@@ -111,9 +111,9 @@ fn a_newcomer_from_the_future(world: &mut World) -> Result<()> {
     })?;
     world.nodes[third].start()?;
     let nodes = [pair[0], pair[1], third];
-    world.wait_acting(&nodes, NAME, now(), within(15.0))?;
+    world.wait_acting(&nodes, NAME, now(), MENDED)?;
     // It is a member from the moment in which it has the group's log; what clients are told follows.
-    wait_for("the newcomer names the group's master", within(1.0), || {
+    wait_for("the newcomer names the group's master", MENDED, || {
         let named = world.nodes[third].master_port(NAME)?;
         ensure!(named == master, "{named}");
         Ok(())

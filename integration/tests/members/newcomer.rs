@@ -13,7 +13,7 @@ use integration::harness::world::World;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::files::{self, MENDED, NAME, PATIENCE, within};
+use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// How far a newcomer was, as the one that stays says.
 fn step(seen: &Members) -> &'static str {
@@ -98,7 +98,7 @@ fn two_to_three(world: &mut World, rng: &mut StdRng) -> Result<&'static str> {
     };
     world.nodes[third].kill()?;
     let lost = now();
-    world.wait_acting(&pair, NAME, lost, within(10.0))?;
+    world.wait_acting(&pair, NAME, lost, MENDED)?;
     let fourth = add(world, master)?;
     world.nodes[fourth].start()?;
     let all = [pair[0], pair[1], fourth];

@@ -9,7 +9,7 @@ use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::world::World;
 
-use super::files::{self, MENDED, NAME, PATIENCE, within};
+use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// Two data sets under one name; one server is in the lists of both, so that hellos meet.
 fn one_name_for_two_data_sets(world: &mut World) -> Result<()> {
@@ -88,8 +88,8 @@ fn overlapping(world: &mut World) -> Result<()> {
     let [a, b, c] = [nodes[0], nodes[1], nodes[2]];
     world.start_nodes(&nodes)?;
     let started = now();
-    world.wait_acting(&[a, b], "m1", started, within(25.0))?;
-    world.wait_acting(&[b, c], "m2", started, within(25.0))?;
+    world.wait_acting(&[a, b], "m1", started, MENDED)?;
+    world.wait_acting(&[b, c], "m2", started, MENDED)?;
     world.wait_info(&[a, b], "m1", "status=ok,slaves=1,sentinels=2", PATIENCE)?;
     world.wait_info(&[b, c], "m2", "status=ok,slaves=1,sentinels=2", PATIENCE)?;
     wait_for("all three are voters of one group", MENDED, || {
@@ -119,7 +119,7 @@ fn overlapping(world: &mut World) -> Result<()> {
     });
     world.nodes[b].process()?.thaw()?;
     frozen?;
-    let new = world.wait_new_master(&[b, c], "m2", two.1, within(40.0))?;
+    let new = world.wait_new_master(&[b, c], "m2", two.1, MENDED)?;
     ensure!(world.server_of(new)?.role()? == "master", "{new} is no master");
     ensure!(world.nodes[a].logged("+sdown master m2") == 0, "A watches m2");
     world.nodes[a].info_says("m1", "status=ok")

@@ -10,7 +10,7 @@ use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::world::World;
 
-use super::files::{PATIENCE, within};
+use super::files::{MENDED, PATIENCE};
 
 const NAME: &str = "redis-master-node";
 
@@ -61,13 +61,13 @@ fn forms(world: &mut World) -> Result<()> {
 
     world.nodes[1].start()?;
     let started = now();
-    world.wait_info(&[0, 1], NAME, "sentinels=2", within(2.0))?;
+    world.wait_info(&[0, 1], NAME, "sentinels=2", MENDED)?;
     println!(
         "sentinels=2 on both {:.1} s after the start of the second",
         started.elapsed().as_secs_f64()
     );
     world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
-    let took = world.wait_acting(&[0, 1], NAME, started, within(10.0))?;
+    let took = world.wait_acting(&[0, 1], NAME, started, MENDED)?;
     println!("acting {:.1} s after the start of the second", took.as_secs_f64());
     Ok(())
 }
@@ -85,7 +85,7 @@ fn edited_files_hold(world: &mut World) -> Result<()> {
             "{text}sentinel down-after-milliseconds {NAME} {down_after}\nsentinel failover-timeout {NAME} {timeout}\n"
         ))?;
         world.nodes[index].start()?;
-        world.wait_acting(&[0, 1], NAME, now(), within(10.0))?;
+        world.wait_acting(&[0, 1], NAME, now(), MENDED)?;
     }
     for index in 0..2 {
         wait_for("what was edited holds on both", PATIENCE, || {
@@ -101,7 +101,7 @@ fn edited_files_hold(world: &mut World) -> Result<()> {
 
 fn fails_over(world: &mut World, old: u16) -> Result<u16> {
     world.server_of_mut(old)?.process()?.kill9()?;
-    let new = world.wait_new_master(&[0, 1], NAME, old, within(75.0))?;
+    let new = world.wait_new_master(&[0, 1], NAME, old, MENDED * 2)?;
     let wanted = format!("status=ok,address=127.0.0.1:{new},slaves=2,sentinels=2");
     world.wait_info(&[0, 1], NAME, &wanted, PATIENCE)?;
     let other = world

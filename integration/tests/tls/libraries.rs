@@ -18,9 +18,7 @@ const LIBRARY_PATIENCE: Duration = Duration::from_secs(60);
 fn start(world: &World, nodes: &[Node]) -> Result<Vec<(&'static str, Driver)>> {
     let mut drivers = Vec::new();
     for library in libraries::wanted()? {
-        let Some((program, folder)) = library.program()? else {
-            continue;
-        };
+        let (program, folder) = library.program()?;
         let task = Task {
             program,
             folder,

@@ -178,14 +178,9 @@ impl GroupsCore {
                 Touched::None
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
-            GroupsInput::WentOn(all) => {
-                let groups = all.chunk_by(|one, next| one.0 == next.0);
-                Touched::Some(
-                    groups
-                        .filter_map(|of| self.take_progress(of, (now, wall)))
-                        .collect(),
-                )
-            }
+            GroupsInput::WentOn(name, address, progress) => self
+                .take_progress(name, &address, progress, (now, wall))
+                .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => {
                 self.tell(name, |soft| soft.forget_instance(&address))
             }
@@ -253,25 +248,27 @@ impl GroupsCore {
         }
     }
 
-    /// Of servers of one group. Returns its name, if it is to be looked at because of that.
+    /// Returns the name of the group if the progress is a reason to look at it.
     fn take_progress(
         &mut self,
-        servers: &[(MasterName, HostPort, Progress)],
+        name: MasterName,
+        address: &HostPort,
+        progress: Progress,
         (now, wall): (MonoTime, WallTime),
     ) -> Option<MasterName> {
-        let (name, ..) = servers.first()?;
-        let soft = self.groups.get_mut(name)?;
-        for (_, address, progress) in servers {
-            let Some(facts) = soft.instances.get_mut(address) else {
-                continue;
-            };
-            facts.go_on(*progress);
-            let is_master = || self.state.groups.get(name).is_some_and(|g| g.address == *address);
-            if soft.chronicle.awaits_write(now) && is_master() {
-                soft.chronicle.look_for_write(facts, wall);
-            }
+        let soft = self.groups.get_mut(&name)?;
+        let facts = soft.instances.get_mut(address)?;
+        facts.go_on(progress);
+        let is_master = || {
+            self.state
+                .groups
+                .get(&name)
+                .is_some_and(|g| g.address == *address)
+        };
+        if soft.chronicle.awaits_write(now) && is_master() {
+            soft.chronicle.look_for_write(facts, wall);
         }
-        (!soft.rests()).then(|| name.clone())
+        (!soft.rests()).then_some(name)
     }
 
     fn take_state(

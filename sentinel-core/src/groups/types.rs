@@ -30,7 +30,7 @@ pub enum GroupsInput {
     /// Facts of one of this node's monitors.
     Instance(MasterName, Arc<InstanceFacts>),
     /// ... and all that is new of them, for instances that go on as they did.
-    WentOn(Vec<(MasterName, HostPort, Progress)>),
+    WentOn(MasterName, HostPort, Progress),
     /// That monitor ended.
     InstanceGone(MasterName, HostPort),
     /// The master at the address lists these replicas.

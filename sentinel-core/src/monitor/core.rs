@@ -224,9 +224,7 @@ impl MonitorCore {
     }
 
     fn tell(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        // No routine begins before the details of an INFO are told.
-        let is_due = self.is_attentive() || change == Change::Details && self.has_a_slot();
-        let repeat_ms = if is_due { 0 } else { self.repeat_ms() };
+        let repeat_ms = if self.is_attentive() { 0 } else { self.repeat_ms() };
         match self.told.after(change, self.facts.is_well(), repeat_ms, now) {
             Change::None => {}
             Change::Progress if !self.is_attentive() => effects.push(MonitorEffect::WentOn),

@@ -17,7 +17,6 @@
 //! * Evidence starts afresh when the instance's committed role or config epoch changes, so a new master is never
 //!   judged by what was seen of it before.
 //! * Time during which this process itself did not run is not silence of the instance: the clock is moved by the gap.
-//! * In a crowd, what is done for an instance that is well is so little that it is handed out: see [`Routine`].
 //! * Addresses that the instance reports are brought into the spelling of the log: see [`crate::names`].
 //! * A connection that cannot be made by fault of this host (no descriptor, no port, forbidden) is no evidence: the clock
 //!   stands still, and no verdict changes.
@@ -35,7 +34,6 @@ mod kinship;
 mod links;
 mod periods;
 mod reports;
-mod routine;
 mod silence;
 mod spelling;
 mod told;
@@ -46,7 +44,6 @@ pub use self::core::MonitorCore;
 pub use greeting::Greeting;
 pub use judge::{Cause, Judgement, judge};
 pub use periods::{CROWD, Conditions, Periods, hush_ms};
-pub use routine::{Routine, Turn};
 pub use types::{
     Assignment, Attention, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer,
     probe_period_ms,

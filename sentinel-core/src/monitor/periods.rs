@@ -178,12 +178,6 @@ impl MonitorCore {
         }
     }
 
-    /// The period of INFO, if it is asked for with all sections each time, and nothing hurries it.
-    pub(super) fn usual_info_ms(&self) -> Option<u64> {
-        let usual_ms = self.conditions().periods.info_ms;
-        (!self.conditions().is_sparing && self.info_period_ms() == usual_ms).then_some(usual_ms)
-    }
-
     pub(super) fn has_a_slot(&self) -> bool {
         self.conditions().is_crowded && !self.is_attentive()
     }

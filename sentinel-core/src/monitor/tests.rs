@@ -628,8 +628,6 @@ mod lag;
 mod links;
 #[path = "restart_tests.rs"]
 mod restarts;
-#[path = "routine_tests.rs"]
-mod routines;
 #[path = "told_tests.rs"]
 mod told;
 

@@ -46,11 +46,6 @@ impl Told {
         }
     }
 
-    /// Nothing but progress is left to be told.
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.repeats_itself && self.untold <= Change::Progress
-    }
-
     /// Takes in what a step changed. Returns how much is to be told now, which then counts as told: of an instance that is well and goes
     /// on, nothing within `repeat_ms`.
     pub(super) fn after(&mut self, change: Change, is_well: bool, repeat_ms: u64, now: MonoTime) -> Change {

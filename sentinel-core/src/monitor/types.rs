@@ -250,17 +250,6 @@ pub enum MonitorEffect {
     LookUp(String),
 }
 
-impl MonitorEffect {
-    /// Whether it is something to be done with the probe link.
-    #[must_use]
-    pub fn needs_link(&self) -> bool {
-        matches!(
-            self,
-            Self::Connect { .. } | Self::Disconnect | Self::SendProbe { .. } | Self::SendInfo { .. }
-        )
-    }
-}
-
 /// When something is next due.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schedule {

@@ -9,7 +9,6 @@ pub mod messages;
 pub mod monitor;
 pub mod peers;
 pub mod quorum;
-mod round;
 pub mod supervisor;
 mod timer;
 pub mod why;

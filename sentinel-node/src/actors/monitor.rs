@@ -1,12 +1,10 @@
-//! Shell of [`MonitorCore`]: one per Redis instance. It polls the connection of its probe itself, or leaves that to the round
-//! (`round.rs`) for as long as its core has a routine.
+//! Shell of [`MonitorCore`]: one per Redis instance. It polls the connection of its probe itself.
 //!
 //! Mailbox 256; commands await delivery, so nothing is lost. Reports to the quorum actor are coalesced:
 //! when one of them is full, the newest facts are sent again a moment later.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context as TaskContext, Poll};
 
 use actix::fut::ActorFuture;
@@ -15,12 +13,11 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::failover::Reconf;
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput, Routine};
+use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
 use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Stop, ToQuorum};
-use super::round::{Errand, Seat};
 use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::names::Resolver;
@@ -59,7 +56,6 @@ pub struct Monitor {
     ports: Arc<MonitorPorts>,
     cell: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
-    seat: Seat,
     flag: Option<Reconf>,
     listed: Option<Box<Listing>>,
     unsent: bool,
@@ -78,7 +74,6 @@ impl Monitor {
         (link, probe): (LinkHandle, Probe),
         ports: Arc<MonitorPorts>,
         cell: Arc<ArcSwap<InstanceView>>,
-        seat: Seat,
     ) -> Self {
         let timer = Timer::new(&clock);
         let last_answer = Arc::clone(&cell.load().last_answer);
@@ -90,7 +85,6 @@ impl Monitor {
             ports,
             cell,
             timer,
-            seat,
             flag: None,
             listed: None,
             unsent: true,
@@ -121,9 +115,7 @@ impl Monitor {
         }
         // What a healthy instance answers to a probe is no news, or the core says so.
         self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
-        if matches!(input, MonitorInput::Probed { .. }) {
-            self.last_answer.has_lain.store(false, Ordering::Relaxed);
-        }
+
         self.core.step(now, input, &mut effects);
         effects
     }
@@ -142,64 +134,8 @@ impl Monitor {
         self.timer.set(now, next);
     }
 
-    fn routine(&self) -> Option<Routine> {
-        self.core.routine().filter(|_| !self.unsent)
-    }
-
-    /// Leaves its routine to the round, if it has one.
-    fn lend(&mut self, task: &TaskContext<'_>) {
-        let routine = self.probe.can_lend().then(|| self.routine()).flatten();
-        let Some(routine) = routine.filter(|_| self.seat.is_served()) else {
-            return;
-        };
-        let Some(connection) = self.probe.lend() else {
-            return task.waker().wake_by_ref();
-        };
-        self.timer.set(self.clock.mono(), None);
-        self.seat.leave(Errand {
-            routine,
-            connection,
-            master: self.core.assignment().master.clone(),
-            address: self.core.facts().address.clone(),
-            last_answer: Arc::clone(&self.last_answer),
-            names: Arc::clone(self.core.names()),
-            monitor: task.waker().clone(),
-            info: None,
-            is_over: false,
-        });
-    }
-
-    /// Takes the errand back, if there is one. Neither the core nor the probe is used before this.
-    fn recall(&mut self, ctx: &mut Context<Self>) {
-        if let Some(mut errand) = self.seat.take() {
-            errand.is_over = true;
-            self.go_on_from(errand, None, ctx);
-        }
-    }
-
-    /// Takes in what became of an errand, and then `input`. One that is not over is left again, if the core has a routine still.
-    fn go_on_from(&mut self, mut errand: Errand, input: Option<MonitorInput>, ctx: &mut Context<Self>) {
-        let now = self.clock.mono();
-        let mut effects = Vec::from_iter(errand.catch_up(now).then_some(MonitorEffect::WentOn));
-        self.core.resume(&errand.routine);
-        let info = errand.info.take().map(|info| self.probe.take_info(info));
-        let inputs = info.into_iter().chain(input);
-        effects.extend(inputs.flat_map(|input| self.step(input, now)));
-        if !errand.is_over && !effects.iter().any(MonitorEffect::needs_link) {
-            self.conclude(std::mem::take(&mut effects), ctx);
-            if let Some(routine) = self.routine() {
-                return self.seat.put_back(Errand { routine, ..errand });
-            }
-        }
-        self.seat.release(&errand.connection);
-        self.probe.take_back(errand.connection);
-        self.conclude(effects, ctx);
-        self.arm(now);
-    }
-
     /// From a future that is polled after the probe: with a new one all are polled again, and what is asked for now is sent.
     fn input_after(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
-        self.recall(ctx);
         self.input(input, ctx);
         ctx.spawn(std::future::ready(()).into_actor(self));
     }
@@ -286,11 +222,7 @@ impl Monitor {
     /// What did not fit is told with all facts.
     fn report_progress(&mut self) {
         let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
-        let news = ToQuorum(GroupsInput::WentOn(vec![(
-            name,
-            facts.address.clone(),
-            facts.progress(),
-        )]));
+        let news = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
         self.unsent = self.unsent || self.ports.quorum_actor.try_send(news).is_err();
     }
 
@@ -346,19 +278,12 @@ impl ActorFuture<Monitor> for Listening {
         ctx: &mut Context<Monitor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        if let Some(errand) = actor.seat.take_if_stopped() {
-            actor.go_on_from(errand, None, ctx);
-        }
-        if actor.seat.is_busy() {
-            return Poll::Pending;
-        }
         if actor.timer.has_rung(task) {
             actor.wake(ctx);
         }
         while let Poll::Ready(input) = actor.probe.poll(task) {
             actor.input(input, ctx);
         }
-        actor.lend(task);
         Poll::Pending
     }
 }
@@ -377,7 +302,6 @@ impl Handler<Observed> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: Observed, ctx: &mut Context<Self>) {
-        self.recall(ctx);
         self.input(message.0, ctx);
     }
 }
@@ -387,7 +311,6 @@ impl Handler<Assign> for Monitor {
 
     fn handle(&mut self, message: Assign, ctx: &mut Context<Self>) {
         if self.link.change_settings(message.settings) {
-            self.recall(ctx);
             self.probe.request(ProbeRequest::Disconnect);
             let (generation, failure) = (self.core.generation(), LinkFailure::Closed);
             self.input(MonitorInput::LinkFailed { generation, failure }, ctx);
@@ -395,12 +318,7 @@ impl Handler<Assign> for Monitor {
         if message.assignment.expects_orders() {
             self.link.prepare();
         }
-        // All monitors get one when the node is overloaded, and when that is over.
-        let input = MonitorInput::Assigned(message.assignment);
-        match self.seat.take() {
-            Some(errand) => self.go_on_from(errand, Some(input), ctx),
-            None => self.input(input, ctx),
-        }
+        self.input(MonitorInput::Assigned(message.assignment), ctx);
     }
 }
 
@@ -408,7 +326,6 @@ impl Handler<Hush> for Monitor {
     type Result = ();
 
     fn handle(&mut self, Hush(time): Hush, ctx: &mut Context<Self>) {
-        self.recall(ctx);
         ctx.wait(tokio::time::sleep(time).into_actor(self));
     }
 }
@@ -416,19 +333,15 @@ impl Handler<Hush> for Monitor {
 impl Handler<SayHello> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, message: SayHello, ctx: &mut Context<Self>) {
-        if !self.seat.publish(&message.0) {
-            self.recall(ctx);
-            self.probe.request(ProbeRequest::Publish(message.0));
-        }
+    fn handle(&mut self, message: SayHello, _: &mut Context<Self>) {
+        self.probe.request(ProbeRequest::Publish(message.0));
     }
 }
 
 impl Handler<ShowFlag> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, message: ShowFlag, ctx: &mut Context<Self>) {
-        self.recall(ctx);
+    fn handle(&mut self, message: ShowFlag, _: &mut Context<Self>) {
         self.flag = message.0;
         self.unshown = true;
         self.show();

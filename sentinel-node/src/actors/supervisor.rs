@@ -28,7 +28,6 @@ use super::messages::{
     Assign, Hush, LinkChanged, Observed, SayHello, ShowFlag, StateApplied, Stop, ToQuorum, ToSupervisor,
 };
 use super::monitor::{Monitor, MonitorPorts, instance_view};
-use super::round::Round;
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::read::counted::Mailbox;
@@ -95,7 +94,6 @@ pub struct Supervisor {
     listeners: BTreeMap<MasterName, HelloLink>,
     /// This actor, for its links; there once it has started.
     me: Option<Recipient<ToSupervisor>>,
-    round: Round,
 }
 
 impl Supervisor {
@@ -103,7 +101,6 @@ impl Supervisor {
     #[must_use]
     pub fn new(parts: SupervisorParts) -> Self {
         Self {
-            round: Round::new(&parts.clock, &parts.ports, &parts.view),
             parts,
             state: Arc::default(),
             children: BTreeMap::new(),
@@ -417,14 +414,7 @@ impl Supervisor {
             if links.try_send(change).is_err() {
                 Mailbox::Quorum.was_full();
             }
-            Monitor::new(
-                core,
-                clock,
-                (link, probe),
-                ports,
-                Arc::clone(&cell),
-                self.round.seat(),
-            )
+            Monitor::new(core, clock, (link, probe), ports, Arc::clone(&cell))
         });
         // actix runs the closure before `create` returns.
         let Some(link) = started else {

@@ -100,8 +100,8 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
     page.single(
         "servers_in_routine",
         "gauge",
-        "Servers that are well, and are probed in one loop: with more than 32 masters that is cheaper.",
-        get(&context.view.routines),
+        "Deprecated and always 0: every server is probed by its own monitor.",
+        0,
     );
     page.single(
         "applied_index",

@@ -25,11 +25,10 @@ use crate::file::{BufferLimits, OutputLimit};
 use crate::net::stream::{Endpoint, Stream};
 use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 
-use self::reading::{Shortcut, may_repeat, read};
+use self::reading::read;
 use super::context::Context;
 use super::deferred;
 use super::dispatch::{Action, Pattern, dispatch, is_peer};
-use super::memo::Memo;
 use super::session::{ReplyMode, Session};
 use super::sockets::say_goodbye;
 use super::{moderation, pool};
@@ -68,7 +67,6 @@ struct Connection {
     input: BytesMut,
     output: BytesMut,
     deliveries: Option<mpsc::UnboundedReceiver<Delivery>>,
-    memo: Memo,
     /// `maxclients` is reached: only `SENTINEL PEER` is served.
     peer_only: bool,
 }
@@ -104,7 +102,6 @@ pub(super) async fn serve(context: Arc<Context>, stream: Stream, addr: Endpoint,
         input: BytesMut::new(),
         output: BytesMut::new(),
         deliveries: None,
-        memo: Memo::default(),
         peer_only,
         context,
         stream,
@@ -150,16 +147,7 @@ impl Connection {
         let closed = close.clone().cancelled_owned();
         tokio::pin!(closed);
         loop {
-            let patience = self.patience();
-            let is_plain = patience.is_none() && self.deliveries.is_none() && !self.stream.needs_flush();
-            let shortcut = (is_plain && self.decoder.is_idle()).then_some(Shortcut {
-                context: &self.context,
-                info: &self.info,
-                session: &self.session,
-                memo: &self.memo,
-                output: &mut self.output,
-            });
-            let idle = idle(patience);
+            let idle = idle(self.patience());
             tokio::select! {
                 biased;
                 () = &mut closed => return End::Closed,
@@ -169,7 +157,7 @@ impl Connection {
                         return End::Closed;
                     }
                 }
-                count = read(&mut self.stream, &mut self.input, shortcut) => match count {
+                count = read(&mut self.stream, &mut self.input) => match count {
                     Ok(count @ 1..) => match self.process(count, close).await {
                         Ok(None) => {}
                         Ok(Some(end)) => return end,
@@ -256,7 +244,6 @@ impl Connection {
             if self.output.len() >= FLUSH_BYTES {
                 self.flush(close).await?;
             }
-            answered = answered.saturating_add(self.answer_repeated());
             match self.decoder.decode(&mut self.input) {
                 Ok(Some(words)) => {
                     answered = answered.saturating_add(1);
@@ -283,16 +270,7 @@ impl Connection {
         result
     }
 
-    /// The fast path: repetitions of the last address query.
-    fn answer_repeated(&mut self) -> u64 {
-        if !self.decoder.is_idle() || !may_repeat(&self.context, &self.session, &self.memo) {
-            return 0;
-        }
-        self.memo.answer(&mut self.input, &mut self.output, FLUSH_BYTES)
-    }
-
     async fn answer(&mut self, words: Vec<Bytes>, close: &CancellationToken) -> Result<Option<End>, ()> {
-        self.memo.forget();
         if self.peer_only && !is_peer(&words) {
             self.refuse_client();
             return Err(());
@@ -304,21 +282,13 @@ impl Connection {
         let action = dispatch(&self.context, &mut self.session, &words);
         self.decoder.set_authenticated(self.session.is_authenticated());
         self.publish_labels();
-        if let Action::Address(frame, version) = action {
-            let (start, is_sent) = (self.output.len(), self.session.reply_mode == ReplyMode::On);
-            self.reply(&frame);
-            if is_sent {
-                let reply = self.output.get(start..).unwrap_or_default();
-                self.memo.remember(&words, reply, version);
-            }
-            return Ok(None);
-        }
+
         self.act(action, close).await
     }
 
     async fn act(&mut self, action: Action, close: &CancellationToken) -> Result<Option<End>, ()> {
         match action {
-            Action::Reply(frame) | Action::Address(frame, _) => self.reply(&frame),
+            Action::Reply(frame) => self.reply(&frame),
             Action::Silent => {}
             Action::Subscribe(kind, names) => {
                 self.subscribe(kind, names);

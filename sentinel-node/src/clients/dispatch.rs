@@ -16,7 +16,6 @@ use super::acl::{self, AclOperation, Refusal};
 use super::context::Context;
 use super::deferred::{ClientsOperation, Deferred};
 use super::info;
-use super::memo::Version;
 use super::sentinel;
 use super::session::{MAX_CHANNEL_BYTES, MAX_SUBSCRIPTIONS, ReplyMode, Session};
 
@@ -25,8 +24,6 @@ use super::session::{MAX_CHANNEL_BYTES, MAX_SUBSCRIPTIONS, ReplyMode, Session};
 pub(super) enum Action {
     /// Send this.
     Reply(Frame),
-    /// The answer of an address query, with what it was made from: may be remembered.
-    Address(Frame, Version),
     /// Send nothing.
     Silent,
     /// Subscribe to these.

@@ -31,7 +31,6 @@ mod hands_off;
 pub(crate) mod info;
 mod listen;
 mod members;
-mod memo;
 mod moderation;
 mod open_files;
 mod pause;

@@ -26,7 +26,6 @@ use super::deferred::{self, Deferred};
 use super::dispatch::Action;
 use super::downtime;
 use super::members;
-use super::memo::Version;
 use super::set;
 use crate::file::{Change, Parameters, changes};
 use crate::read::instances::{Reader, master_address};
@@ -118,9 +117,13 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
 }
 
 fn address_of(context: &Context, name: &str) -> Action {
-    let (view, version) = (&context.view, Version::of(&context.view));
-    let address = master_address(view, context.clock.mono(), context.settings.stale_reads, name);
-    Action::Address(replies::master_address(address.as_ref()), version)
+    let address = master_address(
+        &context.view,
+        context.clock.mono(),
+        context.settings.stale_reads,
+        name,
+    );
+    Action::Reply(replies::master_address(address.as_ref()))
 }
 
 fn told_role(

@@ -168,7 +168,7 @@ async fn any_words_get_an_answer() {
             _ => context.view.freshness.end(),
         }
         let action = dispatch(&context, &mut session, &request);
-        if let Action::Reply(frame) | Action::Address(frame, _) = action {
+        if let Action::Reply(frame) = action {
             for protocol in [Protocol::Resp2, Protocol::Resp3] {
                 out.clear();
                 encode(&frame, protocol, &mut out);

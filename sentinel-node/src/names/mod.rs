@@ -19,7 +19,7 @@ mod table;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -54,7 +54,6 @@ pub struct Resolver {
 struct Shared {
     snapshot: ArcSwap<Snapshot>,
     changes: watch::Sender<()>,
-    version: AtomicU64,
     accepts: AtomicBool,
     announces: AtomicBool,
     clock: Option<SharedClock>,
@@ -112,7 +111,6 @@ impl Resolver {
     pub fn set_policy(&self, accepts: bool, announces: bool) {
         self.shared.accepts.store(accepts, Ordering::Relaxed);
         self.shared.announces.store(announces, Ordering::Relaxed);
-        self.shared.version.fetch_add(1, Ordering::Release);
     }
 
     /// Whether this node accepts names from clients and servers.
@@ -125,12 +123,6 @@ impl Resolver {
     #[must_use]
     pub fn names(&self) -> Arc<Names> {
         Arc::clone(&self.shared.snapshot.load().names)
-    }
-
-    /// Changes whenever an address may be shown otherwise than before.
-    #[must_use]
-    pub fn version(&self) -> u64 {
-        self.shared.version.load(Ordering::Acquire)
     }
 
     /// The address as clients and servers are told it: with an IP, unless `announce-hostnames` is yes.

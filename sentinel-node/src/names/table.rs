@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use sentinel_core::names::Names;
@@ -273,7 +272,6 @@ impl Table {
         let asked = self.asked.clone();
         self.shared.snapshot.store(Arc::new(Snapshot { names, asked }));
         if changed {
-            self.shared.version.fetch_add(1, Ordering::Release);
             self.shared.changes.send_replace(());
         }
     }

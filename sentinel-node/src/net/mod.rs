@@ -1,6 +1,5 @@
 //! What all connections of the node are made of: [`stream::Stream`], and [`outgoing::Outgoing`] for those that it makes.
 
-pub mod hangups;
 pub mod outgoing;
 mod race;
 pub mod stream;

@@ -76,8 +76,6 @@ pub struct NodeView {
     pub is_overloaded: AtomicBool,
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
-    /// Servers that are probed in the one loop for those that are well.
-    pub routines: AtomicU64,
     /// Times that SENTINEL DEBUG changes.
     pub tuning: Arc<Tuning>,
     /// Host names.
@@ -106,7 +104,6 @@ impl NodeView {
             total_tilt: AtomicU64::new(0),
             is_overloaded: AtomicBool::new(false),
             lag_ms: AtomicU64::new(0),
-            routines: AtomicU64::new(0),
             tuning: Arc::default(),
             names: Resolver::default(),
         }
@@ -136,13 +133,6 @@ impl NodeView {
         self.shown.subscribe()
     }
 
-    /// Whether the state may be read to clients as it is: a majority stands behind it, or nobody else has one that could
-    /// differ.
-    #[must_use]
-    pub fn may_answer(&self) -> bool {
-        self.freshness.is_fresh() || self.state.load().is_lone()
-    }
-
     /// Whether this node is in TILT.
     #[must_use]
     pub fn in_tilt(&self) -> bool {
@@ -164,8 +154,6 @@ impl NodeView {
 pub struct LastAnswer {
     times: AtomicU64,
     offset: AtomicU64,
-    /// A routine reads the answers.
-    pub has_lain: AtomicBool,
 }
 
 impl LastAnswer {
@@ -273,12 +261,11 @@ impl InstanceView {
             .or(self.answered_probe)
     }
 
-    /// How long its last answer took, in milliseconds; `None` = nobody waited for it: a routine looks for it later.
+    /// How long its last answer took, in milliseconds.
     #[must_use]
     pub fn round_trip_ms(&self) -> Option<u64> {
         let sent = self.answered_probe()?;
-        let is_timed = !self.last_answer.has_lain.load(Ordering::Relaxed);
-        is_timed.then(|| self.last_ok().ms_since(sent))
+        Some(self.last_ok().ms_since(sent))
     }
 
     /// Replication offset (a replica's `slave_repl_offset`, a master's `master_repl_offset`).

@@ -34,10 +34,10 @@ const PROBE_BYTES: usize = 128;
 
 thread_local! {
     /// Where all connections of a thread read to. With a buffer of its own each would keep the room for its longest answer.
-    pub(super) static READ: RefCell<[u8; ROOM]> = const { RefCell::new([0; ROOM]) };
+    static READ: RefCell<[u8; ROOM]> = const { RefCell::new([0; ROOM]) };
 }
 
-pub(super) const PONG: &[u8] = b"+PONG\r\n";
+const PONG: &[u8] = b"+PONG\r\n";
 /// How a push on the channel of hellos begins.
 const HELLO: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
 /// Digits of the longest length, and its end.
@@ -83,27 +83,6 @@ impl Dialogue {
             incoming: Inbox::default(),
             output: BytesMut::new(),
             unflushed: false,
-        }
-    }
-
-    /// Goes on with a socket that somebody else had, with what that has read and has not written.
-    pub(super) fn resumed(socket: std::net::TcpStream, unread: &[u8], unsent: &[u8]) -> io::Result<Self> {
-        let mut dialogue = Self::new(tokio::net::TcpStream::from_std(socket)?.into());
-        dialogue.incoming.bytes.extend_from_slice(unread);
-        dialogue.say_encoded(unsent);
-        Ok(dialogue)
-    }
-
-    /// Whether it is nothing but a socket: plain TCP, with nothing half said or half read.
-    pub(super) fn is_bare(&self) -> bool {
-        matches!(self.stream, Stream::Tcp(_)) && self.output.is_empty() && self.incoming.is_between_values()
-    }
-
-    /// The socket of one that is bare, which the runtime does not watch any more. `None` = it is gone.
-    pub(super) fn into_socket(self) -> Option<std::net::TcpStream> {
-        match self.stream {
-            Stream::Tcp(stream) => stream.into_std().ok(),
-            Stream::Tls(_) | Stream::Unix(..) => None,
         }
     }
 
@@ -249,16 +228,6 @@ impl Inbox {
             }
         }
     }
-}
-
-/// The text of the hello that `bytes` begin with, and what follows it; `None` = they begin with something else, or with a part of one.
-pub(super) fn split_hello(bytes: &[u8]) -> Option<(&str, &[u8])> {
-    let Begun::Hello { header, length } = Begun::of(bytes) else {
-        return None;
-    };
-    let (text, rest) = bytes.get(header..)?.split_at_checked(length)?;
-    let text = std::str::from_utf8(text).ok().filter(|_| length <= MAX_PAYLOAD)?;
-    Some((text, rest.strip_prefix(b"\r\n")?))
 }
 
 /// What some bytes are the beginning of.

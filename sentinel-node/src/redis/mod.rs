@@ -16,7 +16,6 @@ pub mod hello;
 pub mod hello_link;
 pub mod hosts;
 pub mod info_text;
-pub mod lent;
 pub mod link;
 mod look;
 mod operate;

@@ -36,7 +36,6 @@ use super::connect::{Conversation, converse};
 use super::dialogue::{Dialogue, Failure, Incoming};
 use super::hello::{Hearing, HelloPort, PublishResult, SharedHearing};
 use super::info_text::InfoText;
-use super::lent::{Info, Lent};
 use super::link::LinkSettings;
 use super::reply;
 
@@ -81,8 +80,6 @@ struct Present {
     held: Option<bool>,
     /// Hellos were asked for on this connection.
     listens: bool,
-    /// Something arrived since the runtime watches it: so it has told of an end of the connection, if there was one.
-    has_received: bool,
 }
 
 /// Hellos are not asked for again until then.
@@ -252,63 +249,6 @@ impl Probe {
         }
     }
 
-    /// Whether its connection is one for a routine, and nothing is on its way there.
-    #[must_use]
-    pub fn can_lend(&self) -> bool {
-        let is_idle =
-            |p: &Present| p.has_received && p.listens && p.unanswered.is_empty() && p.dialogue.is_bare();
-        // Hellos that were refused are asked for again by a timer of its own.
-        self.refusal.is_none()
-            && self
-                .present
-                .as_ref()
-                .is_some_and(|p| !p.has_renamed && is_idle(p))
-    }
-
-    /// Its connection, if [`Self::can_lend`]. It is neither polled nor asked for anything before [`Self::take_back`]. `None` = the
-    /// connection is gone, which the next poll says.
-    pub fn lend(&mut self) -> Option<Lent> {
-        let present = self.present.take()?;
-        let Some(socket) = present.dialogue.into_socket() else {
-            self.lose(present.generation);
-            return None;
-        };
-        Some(Lent {
-            socket,
-            generation: present.generation,
-            settings: present.settings,
-            hellos: Arc::clone(&self.hellos),
-            publishes: false,
-            asked: None,
-            unsent: Box::default(),
-            unread: Box::default(),
-        })
-    }
-
-    /// Goes on with it. A probe without an answer is one that it has sent itself.
-    pub fn take_back(&mut self, lent: Lent) {
-        let Ok(dialogue) = Dialogue::resumed(lent.socket, &lent.unread, &lent.unsent) else {
-            return self.lose(lent.generation);
-        };
-        let mut present = Present::new(lent.generation, lent.settings, dialogue);
-        present.listens = true;
-        let unanswered = &mut present.unanswered;
-        unanswered.extend(lent.publishes.then_some(Asked::Publish));
-        if let Some(asked) = lent.asked {
-            unanswered.push_back(Asked::Ping {
-                with_role: asked.role,
-            });
-            unanswered.extend(asked.role.then_some(Asked::Role));
-            unanswered.extend(asked.info.then_some(Asked::Info { full: true }));
-        }
-        self.present = Some(present);
-    }
-
-    fn lose(&mut self, generation: u64) {
-        self.gone = Some(generation);
-        self.show(Hearing::Unknown);
-    }
-
     fn connected(
         &mut self,
         generation: u64,
@@ -339,7 +279,6 @@ impl Probe {
 
     fn received(&mut self, incoming: Result<Incoming, Failure>) -> Option<MonitorInput> {
         let present = self.present.as_mut()?;
-        present.has_received = true;
         match incoming {
             Ok(Incoming::Reply(reply)) => return self.replied(&reply),
             Ok(Incoming::Hello(payload)) => self.hellos.heard(&present.settings.address, payload),
@@ -414,15 +353,13 @@ impl Probe {
         }
         let text = reply.as_bytes().filter(|_| reply.as_error().is_none())?;
         Some(match full {
-            true => self.take_info(InfoText::with_report(text)),
+            true => {
+                let (text, report) = InfoText::with_report(text);
+                self.info = Some(text);
+                MonitorInput::FullInfo(report)
+            }
             false => MonitorInput::Info(Box::new(InstanceReport::parse(text))),
         })
-    }
-
-    /// Keeps the text of an INFO with all sections; the rest is for the monitor.
-    pub fn take_info(&mut self, (text, report): Info) -> MonitorInput {
-        self.info = Some(text);
-        MonitorInput::FullInfo(report)
     }
 
     fn published(&self, result: PublishResult) {
@@ -497,7 +434,6 @@ impl Present {
             ping: None,
             held: None,
             listens: false,
-            has_received: false,
         }
     }
 

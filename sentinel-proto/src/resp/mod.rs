@@ -10,7 +10,6 @@
 mod decode;
 mod encode;
 mod frame;
-pub mod in_place;
 mod limits;
 mod number;
 mod request;

@@ -48,7 +48,7 @@ impl Connection {
                     self.deliver(delivery);
                     self.flush(close).await?;
                 }
-                count = read(&mut self.stream, &mut self.input, None) => {
+                count = read(&mut self.stream, &mut self.input) => {
                     let count = count.ok().filter(|count| *count > 0).ok_or(())?;
                     let count = u64::try_from(count).unwrap_or(0);
                     self.context.counters.input_bytes.fetch_add(count, Ordering::Relaxed);

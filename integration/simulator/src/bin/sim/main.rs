@@ -1,0 +1,227 @@
+//! The simulator as a program. Ends with 1 if anything broke, or something that must occur did not; with 2 on a wrong argument.
+
+use std::process::ExitCode;
+
+mod data;
+
+use simulator::{AnyMutant, Many, first_caught, kind_of, run, run_many, shrink};
+
+const USAGE: &str = "\
+usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories, and what they broke
+       sim [--data] --seed N [--trace] [--without 1,2]            one; without --trace, the events it fails without
+       sim --script FILE [--trace] [--mutant NAME]                a scenario of integration/scripts, as it goes now
+       sim [--data] --known-mutants                               each rule out of force, where it was noticed before
+       sim [--data] --mutants LIMIT [--mutant NAME]               the same, looked for from the beginning
+       sim [--data] --mutants LIMIT --stale                       ... only those that are not noticed there any more
+
+  --data                  the world of data and failovers, not that of members
+  --invariants all|A,B    with --data: what is checked (default: all)
+  --variations N          with --data --seed or --script: the same faults at other times, N times
+  --variation K           ... one of those
+  --mutant NAME           a rule out of force, in one history or in many";
+
+#[derive(Default)]
+struct Arguments {
+    seed: Option<u64>,
+    from: u64,
+    histories: u64,
+    threads: u64,
+    trace: bool,
+    variation: u64,
+    variations: Option<u64>,
+    without: Vec<usize>,
+    mutant: Option<AnyMutant>,
+    mutants: Option<u64>,
+    /// A scenario in words.
+    script: Option<String>,
+    known: bool,
+    stale: bool,
+    /// The world of data and failovers.
+    data: bool,
+    invariants: Option<String>,
+    data_mutant: Option<String>,
+    help: bool,
+}
+
+fn arguments() -> Result<Arguments, String> {
+    let mut parsed = Arguments {
+        from: 1,
+        histories: 1_500,
+        threads: 2,
+        ..Arguments::default()
+    };
+    let mut given = std::env::args().skip(1);
+    while let Some(argument) = given.next() {
+        let mut value = || given.next().ok_or(format!("{argument} needs a value"));
+        let number = |text: String| text.parse::<u64>().map_err(|e| format!("{text}: {e}"));
+        match argument.as_str() {
+            "--seed" => parsed.seed = Some(number(value()?)?),
+            "--from" => parsed.from = number(value()?)?,
+            "--histories" => parsed.histories = number(value()?)?,
+            "--threads" => parsed.threads = number(value()?)?,
+            "--known-mutants" => parsed.known = true,
+            "--stale" => parsed.stale = true,
+            "--variation" => parsed.variation = number(value()?)?,
+            "--variations" => parsed.variations = Some(number(value()?)?),
+            "--trace" => parsed.trace = true,
+            "--without" => {
+                let list = value()?;
+                let numbers = list
+                    .split(',')
+                    .map(|n| n.parse().map_err(|e| format!("{n}: {e}")));
+                parsed.without = numbers.collect::<Result<_, _>>()?;
+            }
+            "--script" => parsed.script = Some(value()?),
+            "--data" => parsed.data = true,
+            "--invariants" => parsed.invariants = Some(value()?),
+            "--mutant" if parsed.data || parsed.script.is_some() => parsed.data_mutant = Some(value()?),
+            "--mutant" => {
+                let name = value()?;
+                parsed.mutant = Some(AnyMutant::named(&name).ok_or(format!("no mutant {name}"))?);
+            }
+            "--mutants" => parsed.mutants = Some(number(value()?)?),
+            "--help" | "-h" => parsed.help = true,
+            _ => return Err(format!("unknown argument {argument}\n{USAGE}")),
+        }
+    }
+    Ok(parsed)
+}
+
+fn main() -> ExitCode {
+    let arguments = match arguments() {
+        Ok(arguments) => arguments,
+        Err(why) => {
+            eprintln!("{why}");
+            return ExitCode::from(2);
+        }
+    };
+    let good = if arguments.help {
+        println!("{USAGE}");
+        true
+    } else if let Some(file) = &arguments.script {
+        data::script(file, &arguments)
+    } else if arguments.data {
+        data::data(&arguments)
+    } else if let Some(seed) = arguments.seed {
+        one(seed, &arguments)
+    } else if let Some(limit) = arguments.mutants {
+        mutants(limit, &arguments)
+    } else if arguments.known {
+        known_mutants()
+    } else {
+        many(&arguments)
+    };
+    if good {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+fn one(seed: u64, arguments: &Arguments) -> bool {
+    let history = run(seed, &arguments.without, arguments.mutant, arguments.trace);
+    println!(
+        "digest {:016x}, {} virtual ms",
+        history.digest, history.virtual_ms
+    );
+    let Some(failure) = history.failure else {
+        return true;
+    };
+    println!("seed {seed}: {}", failure.what);
+    let shrinks = arguments.without.is_empty() && !arguments.trace;
+    let shrunk = shrinks.then(|| shrink(seed, arguments.mutant)).flatten();
+    if let Some((without, left)) = shrunk {
+        println!(
+            "{left} events are enough: --seed {seed}{}",
+            without_option(&without)
+        );
+    }
+    false
+}
+
+fn mutants(limit: u64, arguments: &Arguments) -> bool {
+    let mut all = true;
+    for (name, mutant) in AnyMutant::all() {
+        let is_noticed = |seed| run(seed, &[], Some(mutant), false).failure.is_some();
+        if arguments.mutant.is_some_and(|only| only != mutant)
+            || arguments.stale && mutant.known_seed().is_some_and(is_noticed)
+        {
+            continue;
+        }
+        match first_caught(arguments.from..arguments.from + limit, mutant) {
+            Some(failure) => println!(
+                "{name:22} {:6}  {}",
+                failure.seed + 1 - arguments.from,
+                failure.what.lines().next().unwrap_or_default()
+            ),
+            None => {
+                println!("{name:22}   none in {limit}");
+                all = false;
+            }
+        }
+    }
+    all
+}
+
+/// Each where it was noticed before.
+fn known_mutants() -> bool {
+    let mut all = true;
+    for (name, mutant) in AnyMutant::all() {
+        let Some(seed) = mutant.known_seed() else { continue };
+        let failure = run(seed, &[], Some(mutant), false).failure;
+        let what = failure.map_or("NOT NOTICED".to_owned(), |failure| failure.what);
+        all &= what != "NOT NOTICED";
+        println!("{name:22} {seed:6}  {}", what.lines().next().unwrap_or_default());
+    }
+    all
+}
+
+fn many(arguments: &Arguments) -> bool {
+    let seeds = arguments.from..arguments.from + arguments.histories;
+    let sum = run_many(seeds, arguments.threads, arguments.mutant);
+    for (what, count) in sum.coverage.iter() {
+        println!("{what:45} {count}");
+    }
+    print_times(&sum);
+    let missing = sum.coverage.missing(arguments.histories);
+    for what in &missing {
+        println!("MISSING {what}");
+    }
+    let mut shown: Vec<String> = Vec::new();
+    for failure in &sum.failures {
+        let kind = kind_of(&failure.what);
+        let same = shown.iter().filter(|known| **known == kind).count();
+        if same < 3 {
+            println!("seed {}: {}", failure.seed, failure.what);
+            println!(
+                "  cargo run --release -p simulator -- --seed {} --trace",
+                failure.seed
+            );
+        }
+        shown.push(kind);
+    }
+    println!("{} histories, {} broken", sum.histories, sum.failed);
+    sum.failed == 0 && missing.is_empty()
+}
+
+fn print_times(sum: &Many) {
+    let rows = [
+        ("clean start, peer lines", &sum.complete),
+        ("clean start, no lines", &sum.plain),
+        ("after healing", &sum.healing),
+    ];
+    for (what, times) in rows {
+        if let Some((median, most, longest)) = times.quantiles() {
+            println!("{what}: median {median} ms, 99 of 100 within {most} ms, longest {longest} ms");
+        }
+    }
+}
+
+/// What leaves these events out, to be appended to a command line.
+fn without_option(events: &[usize]) -> String {
+    let list: Vec<String> = events.iter().map(ToString::to_string).collect();
+    match list.is_empty() {
+        true => String::new(),
+        false => format!(" --without {}", list.join(",")),
+    }
+}

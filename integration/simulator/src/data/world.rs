@@ -1,0 +1,758 @@
+//! The world: time, what happens in it, and the cores of the nodes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use sentinel_core::failover::Operation;
+use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
+use sentinel_core::monitor::{
+    Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
+};
+use sentinel_core::replicated::{Command, Group, GroupOptions, State, apply};
+use sentinel_core::time::MonoTime;
+use sentinel_proto::info::ReportedRole;
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::types::{HostPort, MasterName, SentinelId, WallTime};
+
+use super::super::node::Digest;
+use super::super::rng::Rng;
+use super::client::Client;
+use super::coverage::DataCoverage;
+use super::instances::{SECOND, server_of};
+use super::invariants::{Invariants, Kind};
+use super::log::{Log, node_id};
+use super::mutants::DataMutant;
+use super::net::Net;
+use super::node::{Commands, Inbound, Memory, Node, Request, Watch, Which};
+use super::queue::Queue;
+use super::raft::Proposal;
+use super::redis::Process;
+use super::replication::Servers;
+use super::schedule::{NODES, Schedule};
+
+/// Servers move on, and nodes notice each other, this often.
+const TICK_MS: u64 = 10;
+
+/// Something that is due.
+#[derive(Debug)]
+pub(crate) enum Event {
+    Tick,
+    Fault(usize),
+    Now(super::schedule::Fault),
+    Heal,
+    Back(usize),
+    Uncut(super::schedule::Fault),
+    Start(usize),
+    Wake {
+        node: usize,
+        boot: u64,
+        which: Which,
+        at: u64,
+    },
+    Tell {
+        node: usize,
+        boot: u64,
+        input: Box<Inbound>,
+    },
+    Connected {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        generation: u64,
+        failure: Option<LinkFailure>,
+    },
+    Probe {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        generation: u64,
+        with_role: bool,
+    },
+    Permit {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        number: u64,
+    },
+    Arrives {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        sending: Box<super::links::Sent>,
+    },
+    Answer {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        number: u64,
+        answer: Box<super::links::Answer>,
+    },
+    Timeout {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        number: u64,
+    },
+    Opinions {
+        from: usize,
+        to: usize,
+        boot: u64,
+        opinions: Vec<Opinion>,
+    },
+    AtLeader {
+        proposal: u64,
+        term: u64,
+    },
+    Commit {
+        proposal: u64,
+        term: u64,
+    },
+    Applied {
+        node: usize,
+        boot: u64,
+        entries: usize,
+    },
+    Answered {
+        proposal: u64,
+        index: Option<u64>,
+    },
+    Client(usize),
+    Operator,
+}
+
+pub(crate) struct World {
+    pub(crate) schedule: Schedule,
+    pub(crate) rng: Rng,
+    pub(crate) now: u64,
+    queue: Queue<Event>,
+    pub(crate) inbox: VecDeque<(usize, Inbound)>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) log: Log,
+    pub(crate) proposals: BTreeMap<u64, Proposal>,
+    pub(crate) servers: Servers,
+    pub(crate) net: Net,
+    pub(crate) clients: Vec<Client>,
+    pub(crate) invariants: Invariants,
+    pub(crate) coverage: DataCoverage,
+    pub(crate) digest: Digest,
+    pub(crate) mutant: Option<DataMutant>,
+    pub(crate) trace: bool,
+    /// The transcript of a scenario.
+    pub(crate) told: Option<String>,
+    pub(crate) healed_at: Option<u64>,
+    pub(crate) stable_since: Option<u64>,
+    pub(crate) number: u64,
+    pub(crate) master: MasterName,
+    /// From when on each server closed the connections of its clients.
+    pub(crate) clients_cut_at: Vec<u64>,
+    /// From when on each server was not cut off from the others.
+    pub(crate) whole_since: Vec<u64>,
+    /// By server: since when commands of a node that were sent before are not taken.
+    pub(crate) node_cut_at: Vec<[u64; NODES]>,
+    pub(crate) done: bool,
+    /// Where the stream of the master ended when its writes were last paused; with [`DataMutant::PauseTrusted`].
+    pub(crate) paused_at: Option<u64>,
+}
+
+impl World {
+    pub(crate) fn new(schedule: Schedule, seed: u64, mutant: Option<DataMutant>, trace: bool) -> Self {
+        let mut rng = Rng::new(seed ^ 0x00c0_ffee);
+        let servers = Servers::with(schedule.servers.clone(), rng.fork());
+        let master = MasterName::new("m").unwrap_or_else(|_| unreachable!("a name of one letter"));
+        let log = Log::new(first_state(&schedule, &servers, &master, mutant));
+        let nodes = schedule.clocks.iter().map(|(rate, offset)| Node {
+            boot: 0,
+            rate: *rate,
+            offset: *offset,
+            set_by: 0,
+            stands_until: 0,
+            stalls_until: 0,
+            starved: 0..0,
+            applied: 0,
+            published: 0,
+            back_at: 0,
+            memory: None,
+            heard: [0; NODES],
+        });
+        let count = schedule.servers.len();
+        let mut world = Self {
+            nodes: nodes.collect(),
+            net: Net::new(schedule.travel),
+            clients: schedule.clients.iter().map(|every| Client::new(*every)).collect(),
+            invariants: Invariants::default(),
+            coverage: DataCoverage::default(),
+            digest: Digest(0xcbf2_9ce4_8422_2325),
+            now: 0,
+            queue: Queue::new(),
+            inbox: VecDeque::new(),
+            proposals: BTreeMap::new(),
+            healed_at: None,
+            stable_since: None,
+            number: 0,
+            clients_cut_at: vec![0; count],
+            whole_since: vec![0; count],
+            node_cut_at: vec![[0; NODES]; count],
+            done: false,
+            paused_at: None,
+            schedule,
+            rng,
+            log,
+            servers,
+            mutant,
+            trace,
+            told: None,
+            master,
+        };
+        world.begin();
+        world
+    }
+
+    fn begin(&mut self) {
+        for server in 1..self.servers.list.len() {
+            self.servers.list[server].disk.follows = (!self.is_apart(server)).then_some(0);
+        }
+        for server in 0..self.servers.list.len() {
+            self.servers.start(server);
+        }
+        for node in 0..self.nodes.len() {
+            self.start_node(node);
+        }
+        for number in 0..self.schedule.events.len() {
+            self.at(self.schedule.events[number].0, Event::Fault(number));
+        }
+        self.at(self.schedule.heal_at, Event::Heal);
+        for client in 0..self.clients.len() {
+            self.at(500 + client as u64, Event::Client(client));
+        }
+        self.at(0, Event::Tick);
+    }
+
+    pub(crate) fn at(&mut self, at: u64, event: Event) {
+        self.queue.push(at.max(self.now), event);
+    }
+
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.number += 1;
+        self.number
+    }
+
+    pub(crate) fn say(&self, text: impl FnOnce() -> String) {
+        if self.trace {
+            println!("{:8} {}", self.now, text());
+        }
+    }
+
+    /// Runs to the end; what broke.
+    pub(crate) fn run(&mut self) -> BTreeMap<Kind, String> {
+        let end = self.schedule.ends_at.unwrap_or(self.schedule.heal_at + 75_000);
+        while let Some((at, event)) = self.queue.pop() {
+            self.now = at;
+            self.servers.now = at;
+            self.invariants.at(at);
+            if at > end {
+                match self.schedule.ends_at {
+                    None => self.not_converged(),
+                    Some(_) => self.judge_the_end(),
+                }
+                break;
+            }
+            self.digest.mix(at);
+            self.happen(event);
+            self.settle();
+            if self.done {
+                break;
+            }
+        }
+        std::mem::take(&mut self.invariants.broken)
+    }
+
+    fn happen(&mut self, event: Event) {
+        match event {
+            Event::Tick => self.tick(),
+            Event::Fault(number) => self.fault(self.schedule.events[number].1),
+            Event::Now(fault) => self.fault(fault),
+            Event::Heal => self.heal(),
+            Event::Back(node) => self.node_back(node),
+            Event::Uncut(fault) => self.uncut(fault),
+            Event::Start(server) => self.start_server(server),
+            Event::Wake {
+                node,
+                boot,
+                which,
+                at,
+            } => self.woken(node, boot, which, at),
+            Event::Tell { node, boot, input } => {
+                if self.postponed(node, boot) {
+                    let until = self.nodes[node].stands_until;
+                    self.at(until, Event::Tell { node, boot, input });
+                } else if self.nodes[node].boot == boot {
+                    self.inbox.push_back((node, *input));
+                }
+            }
+            Event::Connected { .. }
+            | Event::Probe { .. }
+            | Event::Permit { .. }
+            | Event::Arrives { .. }
+            | Event::Answer { .. }
+            | Event::Timeout { .. } => self.link_event(event),
+            Event::Opinions {
+                from,
+                to,
+                boot,
+                opinions,
+            } => {
+                let peer = self.nodes[to]
+                    .memory
+                    .as_ref()
+                    .is_some_and(|m| m.peers.contains(&from));
+                if self.nodes[to].boot == boot && peer {
+                    let input = GroupsInput::Opinions(node_id(from), opinions);
+                    self.tell(to, 0, Inbound::Groups(input));
+                }
+            }
+            Event::AtLeader { .. }
+            | Event::Commit { .. }
+            | Event::Applied { .. }
+            | Event::Answered { .. } => {
+                self.log_event(event);
+            }
+            Event::Client(client) => self.client_acts(client),
+            Event::Operator => self.operator_looks(),
+        }
+    }
+
+    /// Whether this node runs as that process, and stands still now.
+    fn postponed(&self, node: usize, boot: u64) -> bool {
+        self.nodes[node].boot == boot && self.now < self.nodes[node].stands_until
+    }
+
+    /// An input for a node, after a while; a node that stands still gets it later.
+    pub(crate) fn tell(&mut self, node: usize, after: u64, input: Inbound) {
+        let boot = self.nodes[node].boot;
+        let at = (self.now + after).max(self.nodes[node].stands_until);
+        if at == self.now {
+            self.inbox.push_back((node, input));
+        } else {
+            let input = Box::new(input);
+            self.at(at, Event::Tell { node, boot, input });
+        }
+    }
+
+    fn tick(&mut self) {
+        self.servers.tick(self.now);
+        self.judge_news();
+        if self.now % 50 == 0 {
+            self.raft_tick();
+        }
+        if self.now % 100 == 0 {
+            self.watch();
+        }
+        self.expire();
+        self.at(self.now + TICK_MS, Event::Tick);
+    }
+
+    fn settle(&mut self) {
+        let mut rounds = 0;
+        while let Some((node, input)) = self.inbox.pop_front() {
+            rounds += 1;
+            if rounds > 5_000 {
+                self.invariants.fail(
+                    Kind::Convergence,
+                    format!("a step of n{node} does not come to an end"),
+                );
+                return;
+            }
+            if self.nodes[node].memory.is_some() {
+                self.input(node, input);
+            }
+        }
+        self.judge_news();
+    }
+
+    fn input(&mut self, node: usize, input: Inbound) {
+        match input {
+            Inbound::Monitor(instance, input) => self.step_monitor(node, instance, input),
+            Inbound::Groups(input) => self.step_groups(node, input),
+        }
+    }
+
+    fn woken(&mut self, node: usize, boot: u64, which: Which, at: u64) {
+        if self.nodes[node].boot != boot {
+            return;
+        }
+        let stands_until = self.nodes[node].stands_until;
+        let Some(memory) = self.nodes[node].memory.as_mut() else {
+            return;
+        };
+        let armed = match which {
+            Which::Monitor(instance) => memory.watches.get_mut(&instance).map(|w| &mut w.wake),
+            Which::Groups => Some(&mut memory.groups_wake),
+        };
+        let Some(armed) = armed.filter(|armed| **armed == Some(at)) else {
+            return;
+        };
+        if self.now < stands_until {
+            *armed = Some(stands_until);
+            let at = stands_until;
+            return self.at(
+                at,
+                Event::Wake {
+                    node,
+                    boot,
+                    which,
+                    at,
+                },
+            );
+        }
+        *armed = None;
+        let input = match which {
+            Which::Monitor(instance) => Inbound::Monitor(instance, MonitorInput::Timer),
+            Which::Groups => Inbound::Groups(GroupsInput::Timer),
+        };
+        self.inbox.push_back((node, input));
+    }
+
+    /// Arms a timer, unless an earlier one is armed.
+    fn arm(&mut self, node: usize, which: Which, due: Option<MonoTime>) {
+        let Some(due) = due else { return };
+        let at = self.nodes[node].real(due).max(self.now + 1);
+        let boot = self.nodes[node].boot;
+        let Some(memory) = self.nodes[node].memory.as_mut() else {
+            return;
+        };
+        let armed = match which {
+            Which::Monitor(instance) => memory.watches.get_mut(&instance).map(|w| &mut w.wake),
+            Which::Groups => Some(&mut memory.groups_wake),
+        };
+        let Some(armed) = armed else { return };
+        if armed.is_none_or(|armed| at < armed) {
+            *armed = Some(at);
+            self.at(
+                at,
+                Event::Wake {
+                    node,
+                    boot,
+                    which,
+                    at,
+                },
+            );
+        }
+    }
+
+    fn step_monitor(&mut self, node: usize, instance: usize, input: MonitorInput) {
+        let now = self.nodes[node].mono(self.now);
+        let Some(memory) = self.nodes[node].memory.as_mut() else {
+            return;
+        };
+        let Some(watch) = memory.watches.get_mut(&instance) else {
+            return;
+        };
+        let mut effects = Vec::new();
+        let is_refused = matches!(
+            input,
+            MonitorInput::LinkFailed {
+                failure: LinkFailure::Refused,
+                ..
+            }
+        );
+        watch.core.step(now, input, &mut effects);
+        let due = watch.core.poll_timeout(now);
+        if is_refused {
+            self.judge_unanswered(node, instance);
+        }
+        for effect in effects {
+            self.monitor_effect(node, instance, effect);
+        }
+        self.arm(node, Which::Monitor(instance), due);
+    }
+
+    fn monitor_effect(&mut self, node: usize, instance: usize, effect: MonitorEffect) {
+        self.coverage.monitor(&effect);
+        match effect {
+            MonitorEffect::Connect {
+                generation,
+                timeout_ms,
+            } => self.connect(node, instance, generation, timeout_ms),
+            MonitorEffect::Disconnect => {
+                if let Some(watch) = self.watch_mut(node, instance) {
+                    watch.link = None;
+                }
+            }
+            MonitorEffect::SendProbe {
+                generation,
+                with_role,
+            } => self.probe(node, instance, generation, with_role),
+            MonitorEffect::SendInfo { full } => self.ask_info(node, instance, full),
+            MonitorEffect::KillScript => self.kill_script(node, instance),
+            MonitorEffect::Event(event) => self.event(node, &event),
+            MonitorEffect::Changed => self.report(node, instance),
+            MonitorEffect::WentOn => self.report_progress(node, instance),
+            MonitorEffect::ReplicasListed(_) if self.ignores_listing(server_of(instance)) => {}
+            MonitorEffect::ReplicasListed(listing) => {
+                let by = self.servers.address_of(instance);
+                let input = GroupsInput::Listed(self.master.clone(), by, listing);
+                self.inbox.push_back((node, Inbound::Groups(input)));
+            }
+            MonitorEffect::LookUp(_) => {}
+        }
+    }
+
+    pub(crate) fn watch_mut(&mut self, node: usize, instance: usize) -> Option<&mut Watch> {
+        self.nodes[node].memory.as_mut()?.watches.get_mut(&instance)
+    }
+
+    fn report(&mut self, node: usize, instance: usize) {
+        let Some(facts) = self.watch_mut(node, instance).map(|w| w.core.facts().clone()) else {
+            return;
+        };
+        let mut told = facts;
+        self.as_seen(node, server_of(instance), &mut told);
+        let input = GroupsInput::Instance(self.master.clone(), told.into());
+        self.inbox.push_back((node, Inbound::Groups(input)));
+    }
+
+    fn report_progress(&mut self, node: usize, instance: usize) {
+        // What a rule out of force makes of facts may change with time alone.
+        if self.mutant.is_some() {
+            return self.report(node, instance);
+        }
+        if let Some(progress) = self.watch_mut(node, instance).map(|w| w.core.facts().progress()) {
+            let address = self.servers.address_of(instance);
+            let input = GroupsInput::WentOn(self.master.clone(), address, progress);
+            self.inbox.push_back((node, Inbound::Groups(input)));
+        }
+    }
+
+    fn step_groups(&mut self, node: usize, input: GroupsInput) {
+        let (now, wall) = (self.nodes[node].mono(self.now), self.nodes[node].wall(self.now));
+        let Some(memory) = self.nodes[node].memory.as_mut() else {
+            return;
+        };
+        let mut effects = Vec::new();
+        memory.groups.step(now, wall, input, &mut effects);
+        let due = memory.groups.poll_timeout(now);
+        self.judge_announcements(node, &effects);
+        for effect in effects {
+            self.groups_effect(node, effect);
+        }
+        self.arm(node, Which::Groups, Some(due));
+    }
+
+    fn groups_effect(&mut self, node: usize, effect: GroupsEffect) {
+        self.coverage.groups(&effect);
+        match effect {
+            GroupsEffect::Broadcast(opinions) => self.broadcast(node, &opinions),
+            GroupsEffect::Attention(_, attention) => {
+                self.say(|| format!("n{node} attention {attention:?}"));
+                if let Some(memory) = self.nodes[node].memory.as_mut() {
+                    memory.attention = attention;
+                }
+                self.reassign(node);
+            }
+            GroupsEffect::Event(event) => self.event(node, &event),
+            GroupsEffect::Tilt(since) => {
+                if let Some(memory) = self.nodes[node].memory.as_mut() {
+                    memory.in_tilt = since.is_some();
+                }
+                self.reassign(node);
+            }
+            GroupsEffect::Note(command) => self.propose(node, None, command),
+            GroupsEffect::Propose(_, by, command) => self.propose(node, Some(by), command),
+            GroupsEffect::Execute {
+                operation,
+                instance,
+                what,
+                guard,
+            } => {
+                let Some(mut instance) = self.servers.instance_at(&instance) else {
+                    return;
+                };
+                if matches!(what, Operation::Promote { .. })
+                    && self.mutant == Some(DataMutant::PromotesAnother)
+                {
+                    instance = (instance + 1) % self.servers.list.len();
+                }
+                if matches!(what, Operation::Follow { .. }) {
+                    self.say(|| format!("n{node} decides on order {operation}, {}", self.explain(node)));
+                }
+                let request = Request::Operate {
+                    operation,
+                    what,
+                    guard: Box::new(guard),
+                };
+                self.command(node, instance, request);
+            }
+            GroupsEffect::Answer { number, answer } => self.failover_answered(node, number, answer),
+            GroupsEffect::Changed(_)
+            | GroupsEffect::Digest(_)
+            | GroupsEffect::Confirmed(..)
+            | GroupsEffect::ReplicaFlag(..)
+            | GroupsEffect::Crash(_) => {}
+        }
+    }
+
+    /// As the supervisor does: a monitor for each server of the group in the state that this node shows.
+    pub(crate) fn reassign(&mut self, node: usize) {
+        let state = Arc::clone(&self.log.states[self.nodes[node].applied]);
+        let Some(group) = state.groups.get(&self.master).cloned() else {
+            return;
+        };
+        let now = self.nodes[node].mono(self.now);
+        let members = Arc::new(group.addresses());
+        if let Some(memory) = self.nodes[node].memory.as_mut() {
+            memory
+                .watches
+                .retain(|_, watch| members.contains(&watch.core.facts().address));
+        }
+        for address in members.iter() {
+            let Some(instance) = self.servers.instance_at(address) else {
+                continue;
+            };
+            let Some(memory) = self.nodes[node].memory.as_mut() else {
+                return;
+            };
+            let is_master = *address == group.address;
+            let assignment = Assignment {
+                master: group.name.clone(),
+                number: 0,
+                master_address: group.address.clone(),
+                role: if is_master {
+                    ReportedRole::Master
+                } else {
+                    ReportedRole::Replica
+                },
+                config_epoch: group.config_epoch,
+                down_after_ms: group.options.down_after_ms,
+                crash_down_after_ms: group.options.crash_down_after_ms,
+                reboot_down_after_ms: group.options.master_reboot_down_after_ms,
+                group: Arc::clone(&members),
+                lineage: Arc::clone(&group.lineage),
+                is_settled: true,
+                attention: memory.attention,
+                conditions: Conditions {
+                    in_tilt: memory.in_tilt,
+                    ..Conditions::default()
+                },
+            };
+            match memory.watches.get_mut(&instance) {
+                Some(watch) if watch.assignment == assignment => continue,
+                Some(watch) => {
+                    watch.assignment = assignment.clone();
+                    let input = Inbound::Monitor(instance, MonitorInput::Assigned(assignment));
+                    self.inbox.push_back((node, input));
+                }
+                None => {
+                    let watch = Watch {
+                        core: MonitorCore::new(address.clone(), assignment.clone(), now),
+                        assignment,
+                        link: None,
+                        commands: Commands::default(),
+                        wake: None,
+                    };
+                    memory.watches.insert(instance, watch);
+                    self.inbox
+                        .push_back((node, Inbound::Monitor(instance, MonitorInput::Timer)));
+                }
+            }
+        }
+    }
+
+    /// Starts a node from what it had applied, or a little less.
+    pub(crate) fn start_node(&mut self, node: usize) {
+        let again = self.rng.range(0, 3) as usize;
+        let of = &mut self.nodes[node];
+        of.applied = of.applied.saturating_sub(again);
+        of.boot += 1;
+        of.stands_until = 0;
+        of.heard = [0; NODES];
+        let state = Arc::clone(&self.log.states[of.applied]);
+        let now = of.mono(self.now);
+        of.memory = Some(Box::new(Memory {
+            watches: BTreeMap::new(),
+            groups: GroupsCore::new(node_id(node), state, now),
+            groups_wake: None,
+            attention: Attention::default(),
+            in_tilt: false,
+            raft: None,
+            fresh_until: None,
+            peers: BTreeSet::new(),
+            told_peers: false,
+            asked: BTreeMap::new(),
+        }));
+        self.reassign(node);
+        self.inbox.push_back((node, Inbound::Groups(GroupsInput::Timer)));
+        // What was committed meanwhile comes when it is in touch again.
+        self.catch_up(node);
+    }
+
+    /// The group as far as a node has applied the log.
+    pub(crate) fn group_at(&self, node: usize) -> Option<&Arc<Group>> {
+        self.log.states[self.nodes[node].applied].groups.get(&self.master)
+    }
+
+    /// Whether a server has nothing to do with the committed master, by the operator's will.
+    pub(crate) fn is_apart(&self, server: usize) -> bool {
+        let apart = &self.schedule.apart;
+        !apart.is_empty() && apart.contains(&server) != apart.contains(&self.committed_master())
+    }
+
+    /// Number of the committed master.
+    pub(crate) fn committed_master(&self) -> usize {
+        let group = self.log.last().groups.get(&self.master);
+        group
+            .and_then(|g| self.servers.number_of(&g.address))
+            .unwrap_or(0)
+    }
+
+    /// The process at a server, if a node could talk to it now.
+    pub(crate) fn answering(&self, node: usize, server: usize) -> Option<&Process> {
+        let process = self.servers.process(server)?;
+        (self.net.reaches(node, server) && !process.is_hung(self.now)).then_some(process)
+    }
+}
+
+fn first_state(
+    schedule: &Schedule,
+    servers: &Servers,
+    master: &MasterName,
+    mutant: Option<DataMutant>,
+) -> State {
+    let mut options = GroupOptions::with_quorum(schedule.odown_quorum);
+    options.down_after_ms = schedule.down_after;
+    options.failover_timeout_ms = schedule.failover_timeout;
+    options.replica_witness = schedule.witness;
+    options.data_park = schedule.park;
+    if let Some(mutant) = mutant {
+        mutant.change_options(&mut options);
+    }
+    let members = (0..schedule.nodes).map(|node| Command::SetMember {
+        node: node_id(node),
+        myid: SentinelId::from_bytes([node as u8 + 1; 20]),
+        address: HostPort::new(format!("10.1.0.{}", node + 1), 26379),
+    });
+    let is_known = |server: &usize| !schedule.apart.contains(server) && !schedule.unknown.contains(server);
+    let twice = schedule.known_twice.iter().map(|server| server + SECOND);
+    let known = (1..servers.list.len()).filter(is_known).chain(twice);
+    let monitor = Command::Monitor {
+        master: master.clone(),
+        address: servers.address_of(0),
+        options,
+        at: WallTime(1),
+    };
+    let replicas = Command::AddReplicas {
+        master: master.clone(),
+        listed_by: servers.address_of(0),
+        replicas: known.map(|instance| servers.address_of(instance)).collect(),
+        at: WallTime(1),
+    };
+    let settle = Command::Settle {
+        master: master.clone(),
+    };
+    let mut state = State::default();
+    Arc::make_mut(&mut state.membership).gid = 1;
+    state.understood = sentinel_proto::peer::LOG_VERSION;
+    for (index, command) in (1..).zip(members.chain([monitor, replicas, settle])) {
+        let _ = apply(&mut state, index, &command);
+    }
+    state
+}

@@ -1,0 +1,53 @@
+//! The simulator's share of the tests: histories, coverage, mutants, and that a seed means the same each time.
+
+use simulator::{AnyMutant, first_caught, run, run_many};
+
+/// As many as a debug build does in about a minute. More, and for longer: `make sim`, `make sim-long`.
+const HISTORIES: u64 = 1_000;
+
+/// Where a rule out of force is looked for when its known seed says nothing any more: rules changed, and with them every history.
+/// Which are noticed more rarely than that `make sim` asks for.
+const SOON: u64 = 1_000;
+
+fn threads() -> u64 {
+    std::thread::available_parallelism().map_or(1, |n| u64::try_from(n.get()).unwrap_or(1))
+}
+
+#[test]
+fn histories_break_nothing() {
+    let sum = run_many(1..1 + HISTORIES, threads(), None);
+    for failure in &sum.failures {
+        println!(
+            "seed {}: {}\n  cargo run --release -p simulator -- --seed {} --trace",
+            failure.seed, failure.what, failure.seed
+        );
+    }
+    assert_eq!(sum.failed, 0, "of {} histories", sum.histories);
+    let missing = sum.coverage.missing(HISTORIES);
+    assert!(missing.is_empty(), "did not occur: {missing:?}");
+}
+
+#[test]
+fn rules_out_of_force_are_noticed() {
+    let mutants = AnyMutant::all()
+        .filter_map(|(name, mutant)| Some((name, mutant, mutant.known_seed()?)))
+        .filter(|(.., seed)| *seed < SOON);
+    let unnoticed: Vec<&str> = mutants
+        .filter(|(_, mutant, seed)| {
+            let noticed = run(*seed, &[], Some(*mutant), false).failure.is_some();
+            !noticed && first_caught(1..SOON, *mutant).is_none()
+        })
+        .map(|(name, _, _)| name)
+        .collect();
+    assert!(unnoticed.is_empty(), "{unnoticed:?}");
+}
+
+#[test]
+fn a_seed_is_one_history() {
+    for seed in 1..30 {
+        assert_eq!(
+            run(seed, &[], None, false).digest,
+            run(seed, &[], None, false).digest
+        );
+    }
+}

@@ -1,0 +1,42 @@
+//! Scenarios, and what comes of them line by line: `integration/scripts`. They are documentation, so they are compared whole.
+//!
+//! `UPDATE_TRANSCRIPTS=1 cargo test --workspace --test simulation transcripts` writes what comes of them now; read the difference.
+
+use std::path::PathBuf;
+
+use simulator::data::Scenario;
+
+#[test]
+fn scenarios_go_as_written() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scripts");
+    let update = std::env::var_os("UPDATE_TRANSCRIPTS").is_some();
+    let mut files: Vec<PathBuf> = std::fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|ext| ext == "txt"))
+        .collect();
+    files.sort();
+    let mut wrong = Vec::new();
+    for file in &files {
+        let name = file.file_name().unwrap().to_string_lossy().into_owned();
+        let scenario = Scenario::parse(&std::fs::read_to_string(file).unwrap()).expect(&name);
+        let (transcript, broken) = scenario.run();
+        wrong.extend(
+            broken
+                .into_iter()
+                .map(|failure| format!("{name}: {}", failure.what)),
+        );
+        if transcript == scenario.expected() {
+            continue;
+        }
+        if update {
+            std::fs::write(file, scenario.with(&transcript)).unwrap();
+            continue;
+        }
+        let mut lines = transcript.lines().zip(scenario.expected().lines());
+        let first = lines.find(|(now, then)| now != then);
+        wrong.push(format!("{name}: (now, as written) {first:?}"));
+    }
+    assert!(files.len() >= 25, "{} scenarios", files.len());
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

@@ -1,0 +1,201 @@
+//! Who changed what is in the log: the same on all sentinels, after restarts too, and without passwords.
+//!
+//! The second test upgrades a group sentinel by sentinel. It needs a `sentinel-node` of a build without the audit, which
+//! `SENTINEL_TEST_PREVIOUS` names; it is ignored by default.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cli::{cli, options};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, scenario};
+use serde_json::Value;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const PREVIOUS: &str = "SENTINEL_TEST_PREVIOUS";
+const SECRET: &str = "hunter2-hunter2";
+
+fn audit(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
+    let all = get_json(cluster.node(node)?.admin_port(), "/v1/audit")?;
+    all.as_array().cloned().context("no list")
+}
+
+/// By whom, and what.
+fn told(audit: &[Value]) -> Vec<(String, String)> {
+    let text = |entry: &Value, field: &str| entry[field].as_str().unwrap_or_default().to_owned();
+    let each = audit.iter().map(|entry| (text(entry, "by"), text(entry, "what")));
+    each.collect()
+}
+
+fn set(cluster: &Cluster, node: usize, option: &str, value: &str) -> Result<()> {
+    let reply = cluster
+        .node(node)?
+        .command(&["SENTINEL", "SET", GROUP, option, value])?;
+    ensure!(reply.is_ok(), "SET {option}: {reply}");
+    Ok(())
+}
+
+/// Until then changes are made, and not signed.
+fn wait_signing(cluster: &Cluster) -> Result<()> {
+    let mut grace = 40_000;
+    wait_for("changes are signed", PATIENCE, || {
+        grace += 1;
+        set(cluster, 0, "data-grace", &grace.to_string())?;
+        ensure!(!audit(cluster, 0)?.is_empty(), "nothing in the audit");
+        Ok(())
+    })
+}
+
+fn same_everywhere(cluster: &Cluster, expected: &[Value]) -> Result<()> {
+    wait_for("all sentinels have the same audit", PATIENCE, || {
+        for node in 0..cluster.nodes.len() {
+            let found = audit(cluster, node)?;
+            ensure!(found == expected, "node {node}: {:?}", told(&found));
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn who_changed_what_is_known_everywhere() {
+    let name = "who_changed_what_is_known_everywhere";
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        wait_signing(cluster)?;
+        let before = audit(cluster, 0)?.len();
+        set(cluster, 1, "auth-pass", SECRET)?;
+        let answer = cli(cluster, 2, &["set", GROUP, "auth-pass=", "parallel-syncs=3"], "")?;
+        ensure!(answer.status == 0, "{answer:?}");
+        let paused = cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?;
+        ensure!(paused.is_ok(), "{paused}");
+        let answer = cli(cluster, 1, &["resume", GROUP], "")?;
+        ensure!(answer.status == 0, "{answer:?}");
+        // Nothing changes: no entry.
+        set(cluster, 0, "parallel-syncs", "3")?;
+
+        let all = wait_for("the last change is in the audit", PATIENCE, || {
+            let all = audit(cluster, 0)?;
+            ensure!(all.len() == before + 4, "{:?}", told(&all));
+            Ok(all)
+        })?;
+        let expected = [
+            ("default", format!("SENTINEL SET {GROUP} auth-pass ******")),
+            (
+                "admin-token",
+                format!("SENTINEL SET {GROUP} auth-pass ****** parallel-syncs 3"),
+            ),
+            ("default", format!("SENTINEL PAUSE {GROUP}")),
+            ("admin-token", format!("SENTINEL RESUME {GROUP}")),
+        ];
+        let expected = expected.map(|(by, what)| (by.to_owned(), what));
+        ensure!(told(&all)[before..] == expected, "{:?}", told(&all));
+        let by_http = &all[before + 1];
+        ensure!(by_http["role"] == "admin", "{by_http}");
+        ensure!(
+            by_http["from"]
+                .as_str()
+                .is_some_and(|from| from.starts_with("127.0.0.1:")),
+            "{by_http}"
+        );
+        ensure!(
+            by_http["options"][1]
+                == serde_json::json!({"option": "parallel-syncs", "before": "1", "after": "3"}),
+            "{by_http}"
+        );
+        ensure!(!format!("{all:?}").contains(SECRET), "a password is in the audit");
+        same_everywhere(cluster, &all)?;
+
+        told_to_people_and_clients(cluster)?;
+
+        for node in &mut cluster.nodes {
+            node.process()?.kill9()?;
+        }
+        for node in &mut cluster.nodes {
+            node.start()?;
+        }
+        same_everywhere(cluster, &all)?;
+        cluster.wait_ready()?;
+        taken_back(cluster, &by_http["index"].to_string())
+    });
+}
+
+fn told_to_people_and_clients(cluster: &Cluster) -> Result<()> {
+    let printed = cli(cluster, 0, &["audit", GROUP, "--limit", "1"], "")?;
+    ensure!(printed.text.contains("parallel-syncs: 1 -> 3"), "{printed:?}");
+    let latest = cluster.node(2)?.command(&["SENTINEL", "RAFT", "AUDIT", "1"])?;
+    let latest = latest.array()?.first().context("no entry")?.pairs()?;
+    ensure!(
+        latest["command"] == format!("SENTINEL RESUME {GROUP}"),
+        "{latest:?}"
+    );
+    Ok(())
+}
+
+/// The options are as they were before that entry; the password of then nobody knows.
+fn taken_back(cluster: &Cluster, index: &str) -> Result<()> {
+    let syncs = |expected: &str| -> Result<()> {
+        let master = cluster.node(0)?.master()?;
+        ensure!(master["parallel-syncs"] == expected, "{master:?}");
+        Ok(())
+    };
+    let dry = cli(cluster, 0, &["rollback", GROUP, index, "--dry-run"], "")?;
+    ensure!(
+        dry.status == 2 && dry.text.contains("parallel-syncs 3 -> 1"),
+        "{dry:?}"
+    );
+    syncs("3")?;
+    let done = cli(cluster, 0, &["rollback", GROUP, index], "")?;
+    ensure!(done.status == 0 && done.text.contains("SENTINEL SET"), "{done:?}");
+    ensure!(done.text.contains("auth-pass was another one then"), "{done:?}");
+    syncs("1")?;
+    let again = cli(cluster, 0, &["rollback", GROUP, index], "")?;
+    ensure!(again.text.contains("The options are as they were."), "{again:?}");
+    let unknown = cli(cluster, 0, &["rollback", GROUP, "999999999"], "")?;
+    ensure!(
+        unknown.status == 1 && unknown.errors.contains("no entry"),
+        "{unknown:?}"
+    );
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs SENTINEL_TEST_PREVIOUS, a sentinel-node without the audit log"]
+fn a_group_is_upgraded_sentinel_by_sentinel() {
+    let name = "a_group_is_upgraded_sentinel_by_sentinel";
+    let previous = PathBuf::from(std::env::var_os(PREVIOUS).expect(PREVIOUS));
+    let mut options = options();
+    options.program = Some(Program::Ours(previous));
+    scenario(name, options, |cluster| {
+        set(cluster, 0, "parallel-syncs", "4")?;
+        for node in 0..cluster.nodes.len() {
+            let is_last = node + 1 == cluster.nodes.len();
+            let sentinel = cluster.node_mut(node)?;
+            sentinel.process()?.kill9()?;
+            sentinel.run_from_now_on(Program::built_here()?)?;
+            sentinel.start()?;
+            cluster.wait_ready()?;
+            let syncs = cluster.node(node)?.master()?;
+            ensure!(syncs["parallel-syncs"] == (4 + node).to_string(), "{syncs:?}");
+            // Through the new one: those of before have to follow.
+            let value = (5 + node).to_string();
+            set(cluster, node, "parallel-syncs", &value)?;
+            wait_for("all sentinels have the change", PATIENCE, || {
+                for other in &cluster.nodes {
+                    let master = other.master()?;
+                    ensure!(master["parallel-syncs"] == value, "node {}", other.index());
+                }
+                Ok(())
+            })?;
+            if !is_last {
+                let found = audit(cluster, node)?;
+                ensure!(found.is_empty(), "signed too early: {:?}", told(&found));
+            }
+        }
+        wait_signing(cluster)?;
+        let all = audit(cluster, 0)?;
+        same_everywhere(cluster, &all)
+    });
+}

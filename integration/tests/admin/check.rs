@@ -1,0 +1,230 @@
+//! `check` with real servers: it is silent when all is well, finds each planted fault, and changes nothing.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cli::{cli, options};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+use integration::harness::writer::Writer;
+use integration::harness::{Cluster, redis, scenario};
+use serde_json::Value;
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// What `check` finds.
+fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
+    let found = get_json(cluster.node(0)?.admin_port(), "/v1/check")?;
+    Ok(found.as_array().context("no list")?.clone())
+}
+
+/// The codes of all findings are these.
+fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
+    wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
+        let findings = findings(cluster)?;
+        let found: Vec<&str> = findings.iter().filter_map(|f| f["code"].as_str()).collect();
+        ensure!(found == codes, "{findings:?}");
+        Ok(findings)
+    })
+}
+
+/// This one fault is found, and its remedy has these words.
+fn expect_remedy(cluster: &Cluster, code: &str, words: &str) -> Result<()> {
+    let findings = expect(cluster, &[code])?;
+    let remedy = findings[0]["remedy"].as_str().unwrap_or_default();
+    println!("{code}: {remedy}");
+    ensure!(remedy.contains(words), "{code}: {remedy}");
+    Ok(())
+}
+
+fn order(cluster: &Cluster, port: u16, words: &str) -> Result<()> {
+    let words: Vec<&str> = words.split(' ').map(|word| word.trim_matches('"')).collect();
+    let reply = cluster.server_at(port)?.client()?.command(&words)?;
+    ensure!(reply.is_ok(), "{words:?}: {reply}");
+    Ok(())
+}
+
+fn set(cluster: &Cluster, [option, value]: &[&str; 2]) -> Result<()> {
+    sentinel(cluster, &["SENTINEL", "SET", GROUP, option, value])
+}
+
+fn sentinel(cluster: &Cluster, words: &[&str]) -> Result<()> {
+    let reply = cluster.node(0)?.command(words)?;
+    ensure!(reply.is_ok(), "{words:?}: {reply}");
+    Ok(())
+}
+
+#[test]
+fn planted_faults_are_found() {
+    scenario("planted_faults_are_found", options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        let (first, second) = (replicas[0], replicas[1]);
+        expect(cluster, &["keeps-nothing"])?;
+        order(cluster, master, "CONFIG SET appendonly yes")?;
+        expect(cluster, &[])?;
+        ensure!(cli(cluster, 0, &["check"], "")?.status == 0, "all is well");
+
+        rights_are_missed(cluster, second)?;
+        for (port, fault, end, code, remedy) in [
+            (
+                first,
+                "CONFIG SET min-replicas-to-write 2",
+                "CONFIG SET min-replicas-to-write 0",
+                "min-replicas",
+                "CONFIG SET min-replicas-to-write 1",
+            ),
+            (
+                first,
+                "CONFIG SET replica-read-only no",
+                "CONFIG SET replica-read-only yes",
+                "writable-replica",
+                "CONFIG SET replica-read-only yes",
+            ),
+            (
+                second,
+                "CONFIG SET maxmemory 100000000",
+                "CONFIG SET maxmemory 0",
+                "less-memory",
+                "CONFIG SET maxmemory",
+            ),
+        ] {
+            order(cluster, port, fault)?;
+            expect_remedy(cluster, code, remedy)?;
+            order(cluster, port, end)?;
+            expect(cluster, &[])?;
+        }
+        for (fault, end, code) in [
+            (["quorum", "4"], ["quorum", "2"], "quorum"),
+            (
+                ["failover-timeout", "500"],
+                ["failover-timeout", "60000"],
+                "failover-timeout",
+            ),
+        ] {
+            set(cluster, &fault)?;
+            expect_remedy(
+                cluster,
+                code,
+                &format!("SENTINEL SET {GROUP} {} {}", end[0], end[1]),
+            )?;
+            set(cluster, &end)?;
+            expect(cluster, &[])?;
+        }
+
+        outages(cluster, master, first, second)
+    });
+}
+
+/// Those of a failover, and those of the check itself.
+fn rights_are_missed(cluster: &Cluster, port: u16) -> Result<()> {
+    for (right, code) in [
+        ("config|rewrite", "no-right"),
+        ("failover", "no-right"),
+        ("client|list", "no-right"),
+        ("config|get", "not-looked-at"),
+        ("time", "not-looked-at"),
+    ] {
+        order(cluster, port, &format!("ACL SETUSER default -{right}"))?;
+        expect_remedy(cluster, code, &format!("+{right}"))?;
+        order(cluster, port, &format!("ACL SETUSER default +{right}"))?;
+        expect(cluster, &[])?;
+    }
+    Ok(())
+}
+
+/// What comes with load, passwords and dead servers.
+fn outages(cluster: &mut Cluster, master: u16, first: u16, second: u16) -> Result<()> {
+    for port in [first, second] {
+        order(cluster, port, "CONFIG SET replica-priority 0")?;
+    }
+    expect_remedy(cluster, "no-candidate", "CONFIG SET replica-priority 100")?;
+    order(cluster, first, "CONFIG SET replica-priority 100")?;
+
+    order(cluster, second, "CONFIG SET repl-backlog-size 16384")?;
+    let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(1), None);
+    expect_remedy(cluster, "small-backlog", "CONFIG SET repl-backlog-size")?;
+    writer.stop()?;
+    order(cluster, second, "CONFIG SET repl-backlog-size 1048576")?;
+
+    order(cluster, second, "CONFIG SET requirepass another")?;
+    let auth = format!("SENTINEL SET {GROUP} auth-pass");
+    expect_remedy(cluster, "credentials", &auth)?;
+    cluster.server_at_mut(second)?.process()?.kill9()?;
+    expect_remedy(cluster, "unreachable", "start it")?;
+    let told = cli(cluster, 1, &["check", GROUP], "")?;
+    ensure!(told.status == 2 && told.text.contains("what to do"), "{told:?}");
+    ensure!(cluster.master_port()? == master, "a check changes nothing");
+    ensure!(
+        cluster.server_at(first)?.role()? == "slave",
+        "a check changes nothing"
+    );
+    Ok(())
+}
+
+/// Faults of how servers are started, and of the deployment.
+#[test]
+fn faults_of_the_installation_are_found() {
+    scenario("faults_of_the_installation_are_found", options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        let (first, second) = (replicas[0], replicas[1]);
+        order(cluster, master, "CONFIG SET appendonly yes")?;
+        expect(cluster, &[])?;
+
+        let server = cluster.server_at_mut(first)?;
+        server.process()?.kill9()?;
+        server.launch_as(&["--rename-command", "CONFIG", "HIDDEN"].map(str::to_owned))?;
+        let renamed = format!("SENTINEL SET {GROUP} rename-command CONFIG");
+        expect_remedy(cluster, "renamed-command", &renamed)?;
+        let server = cluster.server_at_mut(first)?;
+        server.process()?.kill9()?;
+        let dir = server.config_path().with_file_name("").display().to_string();
+        let program = redis::program()?.display().to_string();
+        server.launch_through(&format!(
+            "exec {program} --port {first} --bind 127.0.0.1 --dir {dir} --logfile redis.log --replicaof 127.0.0.1 {master}"
+        ))?;
+        expect_remedy(cluster, "no-config-file", "sentinel-node boot-role")?;
+        let server = cluster.server_at_mut(first)?;
+        server.process()?.kill9()?;
+        server.restart()?;
+        expect(cluster, &[])?;
+
+        let port = master.to_string();
+        sentinel(
+            cluster,
+            &["SENTINEL", "MONITOR", "renamed", "127.0.0.1", &port, "2"],
+        )?;
+        wait_for("both names are told", PATIENCE, || {
+            let findings = findings(cluster)?;
+            let told = findings.iter().filter(|f| f["code"] == "two-names");
+            let remedy = format!("SENTINEL REMOVE the old one of {GROUP} and renamed");
+            let mut remedies = told.map(|f| f["remedy"].as_str().unwrap_or_default());
+            ensure!(remedies.any(|own| own == remedy), "{findings:?}");
+            Ok(())
+        })?;
+        sentinel(cluster, &["SENTINEL", "REMOVE", "renamed"])?;
+        expect(cluster, &[])?;
+
+        // The sentinels know the password of all, the servers know none for each other.
+        set(cluster, &["auth-pass", "secret"])?;
+        order(cluster, first, "CONFIG SET requirepass secret")?;
+        let found = expect(cluster, &["no-masterauth", "no-masterauth"])?;
+        let remedy = found[0]["remedy"].as_str().unwrap_or_default();
+        ensure!(remedy.contains("CONFIG SET masterauth"), "{remedy}");
+        for port in [master, second] {
+            order(cluster, port, "CONFIG SET masterauth secret")?;
+        }
+        expect(cluster, &[])?;
+
+        for port in [first, second] {
+            cluster.server_at_mut(port)?.process()?.kill9()?;
+        }
+        let reply = cluster.node(0)?.command(&["SENTINEL", "RESET", GROUP])?;
+        println!("RESET: {reply}");
+        expect_remedy(cluster, "no-replica", &format!("replicaof 127.0.0.1 {master}"))
+    });
+}

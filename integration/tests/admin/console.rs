@@ -1,0 +1,235 @@
+//! The console: served without a token, and used by an operator in a real browser while the master dies.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::browser::{Browser, Key, chromium};
+use integration::harness::cli::{TOKEN, options};
+use integration::harness::http::{get, get_whole};
+use integration::harness::sentinel::GROUP;
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+const HEADERS: [&str; 5] = [
+    "content-security-policy: default-src 'none'; script-src 'self'; style-src 'self';",
+    "frame-ancestors 'none'",
+    "x-content-type-options: nosniff",
+    "x-frame-options: deny",
+    "referrer-policy: same-origin",
+];
+
+fn expect_served(port: u16, path: &str, kind: &str) -> Result<String> {
+    let (head, body) = get_whole(port, path)?;
+    let head = head.to_lowercase();
+    ensure!(head.starts_with("http/1.1 200"), "{path}: {head}");
+    for wanted in HEADERS.iter().chain([&format!("content-type: {kind}").as_str()]) {
+        ensure!(head.contains(wanted), "{path} lacks '{wanted}': {head}");
+    }
+    Ok(body)
+}
+
+#[test]
+fn the_page_needs_no_token_where_reads_do() {
+    let mut options = ClusterOptions {
+        sentinels: 1,
+        replicas: 0,
+        ..ClusterOptions::default()
+    };
+    options.settings.odown_quorum = 1;
+    options.settings.extra = vec![format!("admin-token {TOKEN}"), "admin-bind 0.0.0.0".to_owned()];
+    scenario("the_page_needs_no_token_where_reads_do", options, |cluster| {
+        cluster.require_ours();
+        let port = cluster.node(0)?.admin_port();
+        ensure!(get(port, "/v1/status")?.0 == 401, "reads need a token here");
+        let page = expect_served(port, "/", "text/html")?;
+        ensure!(page == expect_served(port, "/console", "text/html")?, "two pages");
+        ensure!(!page.contains(GROUP), "the page tells something");
+        expect_served(port, "/console/main.js", "text/javascript")?;
+        expect_served(port, "/console/style.css", "text/css")?;
+        expect_served(port, "/console/icon.svg", "image/svg+xml")?;
+        for path in ["/console/", "/console/other.js", "/console/%2e%2e/routes.rs"] {
+            ensure!(get(port, path)?.0 == 404, "{path}");
+        }
+        Ok(())
+    });
+}
+
+/// Where the pictures go: `target/console`.
+fn folder() -> Result<PathBuf> {
+    let own = std::env::current_exe().context("own path")?;
+    let folder = own
+        .ancestors()
+        .nth(3)
+        .context("no target folder")?
+        .join("console");
+    std::fs::create_dir_all(&folder).context("no folder")?;
+    Ok(folder)
+}
+
+#[test]
+fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
+    let name = "an_operator_sees_a_failover_and_switches_over_in_the_browser";
+    let program = chromium().expect("Chromium is not installed: run deploy/install-deps.sh browser");
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        let mut browser = Browser::start(&program)?;
+        browser.open(&format!("http://127.0.0.1:{}/", cluster.node(0)?.admin_port()))?;
+        let page = &mut browser;
+        page.wait_text("#verdict", &format!("{GROUP} is healthy"), PATIENCE)?;
+        page.wait_text("#members", "3 voters, 1 may fail", PATIENCE)?;
+        page.value("window.isTheSamePage = true")?;
+
+        let new = see_failover(cluster, page)?;
+        take_pictures(page)?;
+        switch_over(cluster, page, new)?;
+        pause_and_resume(page)?;
+        drain(cluster, page)?;
+
+        ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
+        // The browser writes down each refused request, also of the question whether the dead server could take over.
+        let mut complaints = page.complaints()?.iter();
+        let complaint = complaints.find(|text| !text.contains("dry_run=true"));
+        ensure!(complaint.is_none(), "the page complains: {complaint:?}");
+        Ok(())
+    });
+}
+
+/// The master dies; its port is returned with that of the new one.
+fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
+    let old = cluster.master_port()?;
+    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{old}"), PATIENCE)?;
+    page.wait_text(".parts", "There was none yet", PATIENCE)?;
+    cluster.server_at_mut(old)?.process()?.kill9()?;
+    let new = cluster.wait_new_master(old, PATIENCE)?;
+    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{new}"), PATIENCE)?;
+    let headline = format!("127.0.0.1:{new} took the place of 127.0.0.1:{old}");
+    page.wait_text(".headline", &headline, PATIENCE)?;
+    page.wait_text(".timeline", "clients are told the new address", PATIENCE)?;
+    page.wait_text(".tree .bad", &format!("127.0.0.1:{old}"), PATIENCE)?;
+    page.wait_text("#events", "+switch-master", PATIENCE)?;
+    Ok(new)
+}
+
+fn take_pictures(page: &mut Browser) -> Result<()> {
+    let folder = folder()?;
+    for (width, scheme, name) in [
+        (1280, "light", "desktop-light.png"),
+        (1280, "dark", "desktop-dark.png"),
+        (390, "light", "phone-light.png"),
+        (390, "dark", "phone-dark.png"),
+    ] {
+        page.picture(width, scheme, &folder.join(name))?;
+        let wide = page.value("document.documentElement.scrollWidth")?;
+        ensure!(
+            wide == width,
+            "the page is {wide} pixels wide, on a screen of {width}"
+        );
+    }
+    println!("pictures: {}", folder.display());
+    Ok(())
+}
+
+/// With the keyboard alone: signs in, chooses the only replica that lives, reads whom that demotes, and confirms.
+fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result<()> {
+    ensure!(
+        page.value("document.querySelector('[data-do=switchover]')")?
+            .is_null(),
+        "before the token"
+    );
+    page.focus("[data-do=sign-in]")?;
+    page.press(Key::Enter)?;
+    page.focus("#token")?;
+    page.type_text(TOKEN)?;
+    page.press(Key::Enter)?;
+    page.wait_text("#access", "Signed in as admin", PATIENCE)?;
+
+    announce_work(page)?;
+
+    page.focus("[data-do=switchover]")?;
+    page.press(Key::Enter)?;
+    page.wait_text("dialog .refused", "127.0.0.1", PATIENCE)?;
+    page.focus("dialog input:enabled")?;
+    let next = page.value("document.activeElement.value")?;
+    let next = next.as_str().context("no replica can be chosen")?;
+    page.press(Key::Space)?;
+    let said = format!("This demotes 127.0.0.1:{master}, and makes {next} the master");
+    page.wait_text("dialog .effect", &said, PATIENCE)?;
+    page.picture(1280, "light", &folder()?.join("switchover.png"))?;
+    ensure!(
+        cluster.master_port()? == master,
+        "it did not wait for the confirmation"
+    );
+    page.focus("[data-do=confirm]")?;
+    page.press(Key::Enter)?;
+    page.wait_text(".tree > li > .server", next, PATIENCE)?;
+    let now = cluster.wait_new_master(master, PATIENCE)?;
+    ensure!(next == format!("127.0.0.1:{now}"), "{now} is the master");
+    page.wait_text(".parts", "ordered by an operator", PATIENCE)?;
+    page.wait_text("#changes", &format!("SENTINEL FAILOVER {GROUP} TO"), PATIENCE)
+}
+
+/// Somebody is about to work on the dead server, and is done.
+fn announce_work(page: &mut Browser) -> Result<()> {
+    let dead = ".tree .bad [data-do=downtime]";
+    page.focus(dead)?;
+    page.press(Key::Enter)?;
+    page.wait_text("dialog .effect", "Until then nobody is called", PATIENCE)?;
+    page.focus("dialog input")?;
+    page.press(Key::Space)?;
+    page.wait_text("[data-do=confirm]", "Announce 30 minutes", PATIENCE)?;
+    page.picture(390, "light", &folder()?.join("downtime.png"))?;
+    let wide = page.value(
+        "Math.max(...[...document.querySelectorAll('.acts')].map((e) => e.getBoundingClientRect().right))",
+    )?;
+    ensure!(
+        wide.as_f64().is_some_and(|right| right <= 390.0),
+        "buttons end at {wide}"
+    );
+    page.focus("[data-do=confirm]")?;
+    page.press(Key::Enter)?;
+    page.wait_text(".tree .warn .state", "in downtime until", PATIENCE)?;
+    page.wait_text("#events", "+downtime", PATIENCE)?;
+    page.focus(".tree .warn [data-do=downtime]")?;
+    page.press(Key::Enter)?;
+    page.wait_text("[data-do=confirm]", "End the downtime", PATIENCE)?;
+    page.focus("[data-do=confirm]")?;
+    page.press(Key::Enter)?;
+    page.wait_text("#events", "-downtime", PATIENCE)
+}
+
+/// Presses a button, reads what that would mean, and confirms it.
+fn order(page: &mut Browser, button: &str, confirmation: &str) -> Result<()> {
+    page.focus(button)?;
+    page.press(Key::Enter)?;
+    page.wait_text("[data-do=confirm]", confirmation, PATIENCE)?;
+    page.focus("[data-do=confirm]")?;
+    page.press(Key::Enter)
+}
+
+fn pause_and_resume(page: &mut Browser) -> Result<()> {
+    order(page, "[data-do=pause]", &format!("Pause {GROUP}"))?;
+    page.wait_text("#changes", &format!("SENTINEL PAUSE {GROUP}"), PATIENCE)?;
+    order(page, "[data-do=resume]", &format!("Resume {GROUP}"))?;
+    page.wait_text("#changes", &format!("RESUME {GROUP}"), PATIENCE)
+}
+
+/// The master is to be stopped.
+fn drain(cluster: &mut Cluster, page: &mut Browser) -> Result<()> {
+    let master = cluster.master_port()?;
+    for server in &mut cluster.servers {
+        if !server.is_running() {
+            server.restart()?;
+        }
+    }
+    cluster.wait_ready()?;
+    let button = format!("[data-do=drain][data-server=\"127.0.0.1:{master}\"]");
+    order(
+        page,
+        &button,
+        &format!("Take the master role from 127.0.0.1:{master}"),
+    )?;
+    page.wait_text("dialog .effect", "it may be stopped", PATIENCE)?;
+    ensure!(cluster.master_port()? != master, "it is the master yet");
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! `sentinel-node apply`, `auto` and `set`: what an operator declares, and how it is undone.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cli::{cli, options};
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn option(cluster: &Cluster, name: &str, expected: &str) -> Result<()> {
+    wait_for(&format!("{name} is {expected} everywhere"), PATIENCE, || {
+        for node in &cluster.nodes {
+            let value = node.master()?.remove(name).context("no such field")?;
+            ensure!(value == expected, "node {}: {value}", node.index());
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn masters_become_what_a_file_says_and_what_they_were() {
+    scenario(
+        "masters_become_what_a_file_says_and_what_they_were",
+        options(),
+        |cluster| {
+            cluster.require_ours();
+            let master = cluster.master_port()?;
+            let before = cluster.node(0)?.master()?["failover-timeout"].clone();
+            let file = cluster.folder().context("no folder")?.join("declared.conf");
+            let text = format!(
+                "sentinel monitor {GROUP} 127.0.0.1 {master} 2\nsentinel failover-timeout {GROUP} 77777\n\
+                 sentinel monitor other 127.0.0.1 {master} 1\n"
+            );
+            std::fs::write(&file, text)?;
+            let file = file.to_str().context("a path without text")?;
+
+            let dry = cli(cluster, 0, &["apply", file, "--dry-run"], "")?;
+            ensure!(dry.status == 2 && dry.text.contains("-> 77777"), "{dry:?}");
+            option(cluster, "failover-timeout", &before)?;
+            let done = cli(cluster, 1, &["apply", file], "")?;
+            ensure!(done.status == 0, "{done:?}");
+            option(cluster, "failover-timeout", "77777")?;
+            let again = cli(cluster, 2, &["apply", file, "--dry-run"], "")?;
+            ensure!(again.status == 0, "{again:?}");
+
+            let undo = done
+                .text
+                .lines()
+                .filter_map(|line| line.trim().strip_prefix("SENTINEL "));
+            for command in undo {
+                let words: Vec<&str> = std::iter::once("SENTINEL").chain(command.split(' ')).collect();
+                let reply = cluster.node(0)?.command(&words)?;
+                ensure!(reply.is_ok(), "{command}: {reply}");
+            }
+            option(cluster, "failover-timeout", &before)?;
+            let masters = cluster.node(0)?.command(&["SENTINEL", "MASTERS"])?;
+            ensure!(masters.array()?.len() == 1, "{masters}");
+
+            let off = cli(cluster, 0, &["auto", "off", GROUP], "")?;
+            ensure!(off.status == 0, "{off:?}");
+            let why = cli(cluster, 0, &["why", GROUP], "")?;
+            ensure!(why.text.contains("auto-failover"), "{why:?}");
+            ensure!(cli(cluster, 0, &["auto", "on", GROUP], "")?.status == 0, "on");
+            let set = cli(cluster, 0, &["set", GROUP, "failover-timeout=x"], "")?;
+            ensure!(
+                set.status == 1 && set.errors.contains("failover-timeout"),
+                "{set:?}"
+            );
+            Ok(())
+        },
+    );
+}

@@ -1,0 +1,115 @@
+//! `SENTINEL DOWNTIME`: a server on which somebody works is not promoted, is no trouble while it is away, and as the master is not
+//! replaced before the time has passed.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cli::{cli, options};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::{ms_since, now};
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Long enough to be seen by all, and beyond what a failover takes here.
+const WORK_S: u32 = 8;
+
+fn announce(cluster: &Cluster, port: u16, time: &str) -> Result<()> {
+    let server = format!("127.0.0.1:{port}");
+    // A group that was just founded does not know yet that all of it understand.
+    wait_for("the downtime is taken", PATIENCE, || {
+        let args = ["downtime", &server, time, "--reason", "a new disk"];
+        let answer = cli(cluster, 0, &args, "")?;
+        ensure!(answer.status == 0, "{answer:?}");
+        Ok(())
+    })?;
+    wait_for("all sentinels know it", PATIENCE, || {
+        for node in &cluster.nodes {
+            let master = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+            let known = master["downtimes"].to_string().contains(&server);
+            ensure!(
+                known == (time != "0"),
+                "node {}: {}",
+                node.index(),
+                master["downtimes"]
+            );
+        }
+        Ok(())
+    })
+}
+
+/// Who would be promoted, as every sentinel sees it.
+fn expect_successor(cluster: &Cluster, port: u16) -> Result<()> {
+    wait_for(&format!("{port} would take over"), PATIENCE, || {
+        for node in &cluster.nodes {
+            let why = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+            let target = why["forecast"]["target"].as_str().unwrap_or_default();
+            ensure!(
+                target == format!("127.0.0.1:{port}"),
+                "node {}: {why}",
+                node.index()
+            );
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn work_on_a_server_is_no_trouble_and_ends_by_itself() {
+    let name = "work_on_a_server_is_no_trouble_and_ends_by_itself";
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        let (resting, other) = (replicas[0], replicas[1]);
+        announce(cluster, resting, "1h")?;
+        expect_successor(cluster, other)?;
+        announce(cluster, resting, "0")?;
+        announce(cluster, other, "1h")?;
+        expect_successor(cluster, resting)?;
+
+        // It is away: the tree says so, and finds nothing wrong.
+        cluster.server_at_mut(other)?.process()?.kill9()?;
+        let tree = wait_for("it is down", PATIENCE, || {
+            let tree = cli(cluster, 1, &["topology", GROUP], "")?;
+            ensure!(tree.text.contains("DOWN for"), "{tree:?}");
+            Ok(tree)
+        })?;
+        ensure!(tree.status == 0 && tree.text.contains("a new disk"), "{tree:?}");
+        let found = cli(cluster, 1, &["check", GROUP], "")?;
+        ensure!(!found.text.contains("unreachable"), "{found:?}");
+        let (_, metrics) = integration::harness::http::get(cluster.node(0)?.admin_port(), "/metrics")?;
+        let line =
+            format!("sentinel_instance_downtime{{master=\"{GROUP}\",instance=\"127.0.0.1:{other}\"}} 1");
+        ensure!(metrics.contains(&line), "no line {line}");
+        let listed = cluster.node(2)?.command(&["SENTINEL", "DOWNTIME"])?;
+        let listed = listed.array()?.first().context("none")?.pairs()?;
+        ensure!(listed["port"] == other.to_string(), "{listed:?}");
+        cluster.server_at_mut(other)?.restart()?;
+        announce(cluster, other, "0")?;
+        cluster.wait_attached()?;
+
+        // The master: nobody takes its place before the time has passed, and then somebody does.
+        announce(cluster, master, &format!("{WORK_S}s"))?;
+        let start = now();
+        cluster.server_at_mut(master)?.process()?.kill9()?;
+        wait_for("the failover is held for the downtime", PATIENCE, || {
+            let admin = cluster.node(0)?.admin_port();
+            let why = get_json(admin, &format!("/v1/masters/{GROUP}/why"))?;
+            ensure!(
+                why["state"] == "down" && why["obstacle"]["reason"] == "downtime",
+                "{why}"
+            );
+            let until = why["obstacle"]["until_ms"].as_u64().context("no end")?;
+            ensure!(until <= u64::from(WORK_S) * 1_000, "{why}");
+            Ok(())
+        })?;
+        cluster.wait_new_master(master, PATIENCE)?;
+        // Announced a moment before the clock of this test was read.
+        let waited = ms_since(start);
+        let least = f64::from(WORK_S) * 1_000.0 - 2_000.0;
+        ensure!(waited >= least, "replaced after {waited} ms");
+        Ok(())
+    });
+}

@@ -1,0 +1,121 @@
+//! `drain`: a data server is taken out of service by plan, while clients write.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cli::{cli, options};
+use integration::harness::time::now;
+use integration::harness::wait::wait_for;
+use integration::harness::writer::Writer;
+use integration::harness::{Cluster, runs, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+#[test]
+fn a_drained_server_can_be_stopped_without_a_loss() {
+    scenario(
+        "a_drained_server_can_be_stopped_without_a_loss",
+        options(),
+        |cluster| {
+            cluster.require_ours();
+            let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
+            writer.wait_more(100, PATIENCE)?;
+            let copied = full_syncs(cluster)?;
+            let mut moments = vec![now()];
+            for _ in 0..runs(2, 50) {
+                let old = cluster.master_port()?;
+                let drained = cli(cluster, 0, &["drain", &address(old)], "")?;
+                ensure!(drained.status == 0, "{drained:?}");
+                ensure!(cluster.master_port()? != old, "it is the master yet");
+                writer.wait_more(100, PATIENCE)?;
+                files_follow(cluster, old)?;
+                moments.push(now());
+            }
+            ensure!(full_syncs(cluster)? == copied, "a server had to copy everything");
+            let stopped = stop_a_replica(cluster)?;
+            writer.wait_more(100, PATIENCE)?;
+            let master = cluster.master_port()?;
+            let written = writer.stop()?;
+            let mut gaps = written.longest_gaps(&moments);
+            gaps.sort_unstable();
+            println!(
+                "longest gap of a client in {} drains: median {:?}, at most {:?}",
+                gaps.len(),
+                gaps[gaps.len() / 2],
+                gaps[gaps.len() - 1]
+            );
+            let missing = written.missing(master, None)?;
+            ensure!(missing.is_empty(), "lost: {missing:?}");
+
+            // The last one that could take over.
+            let last = cluster.ports_but(master);
+            let last = last.iter().find(|port| **port != stopped).unwrap().to_string();
+            wait_for("the last replica is needed", PATIENCE, || {
+                let reply = cluster
+                    .node(1)?
+                    .command(&["SENTINEL", "DRAIN", "127.0.0.1", &last])?;
+                let refused = reply.error().unwrap_or_default().to_owned();
+                ensure!(refused.starts_with("TRYAGAIN no other replica"), "{reply}");
+                Ok(())
+            })?;
+            let dry = cli(cluster, 0, &["drain", &address(master), "--dry-run"], "")?;
+            ensure!(dry.status == 2 && cluster.master_port()? == master, "{dry:?}");
+            let unknown = cli(cluster, 0, &["drain", "127.0.0.1:1"], "")?;
+            ensure!(
+                unknown.status == 1 && unknown.errors.contains("no master has a server"),
+                "{unknown:?}"
+            );
+            Ok(())
+        },
+    );
+}
+
+/// Of each server. One whose writes were left paused needs one when its master changes the next time.
+fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
+    let count = |port| {
+        let info = cluster.server_at(port)?.client()?.command(&["INFO", "stats"])?;
+        let info = info.text()?;
+        let line = info.lines().find(|line| line.starts_with("sync_full:"));
+        Ok(line.context("no sync_full")?.to_owned())
+    };
+    cluster.ports_but(0).into_iter().map(count).collect()
+}
+
+/// Each would be started again as what it is, though their files are written after clients have moved.
+fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
+    let master = cluster.master_port()?;
+    wait_for("the files say the new roles", PATIENCE, || {
+        let text = |port| anyhow::Ok(std::fs::read_to_string(cluster.server_at(port)?.config_path())?);
+        let (of_new, of_old) = (text(master)?, text(old)?);
+        ensure!(!of_new.contains("replicaof "), "{of_new}");
+        ensure!(
+            of_old.contains(&format!("replicaof 127.0.0.1 {master}")),
+            "{of_old}"
+        );
+        Ok(())
+    })
+}
+
+fn stop_a_replica(cluster: &mut Cluster) -> Result<u16> {
+    let master = cluster.master_port()?;
+    let port = *cluster.ports_but(master).first().unwrap();
+    let other = address(*cluster.ports_but(master).last().unwrap());
+    ensure!(cli(cluster, 0, &["downtime", &other, "1h"], "")?.status == 0);
+    let needed = cli(cluster, 0, &["drain", &address(port), "--dry-run", "--json"], "")?;
+    let answer: serde_json::Value = serde_json::from_str(&needed.text)?;
+    ensure!(
+        needed.status == 2 && answer["state"] == "no-other-replica",
+        "somebody works on the other one: {needed:?}"
+    );
+    ensure!(cli(cluster, 0, &["downtime", &other, "0"], "")?.status == 0);
+    ensure!(
+        cli(cluster, 0, &["drain", &address(port)], "")?.status == 0,
+        "a replica"
+    );
+    cluster.server_at_mut(port)?.process()?.terminate()?;
+    Ok(port)
+}

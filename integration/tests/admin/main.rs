@@ -1,0 +1,20 @@
+//! The admin RPC, the command line, the console and the metrics.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod alerts;
+mod api_document;
+mod audit;
+mod check;
+mod console;
+mod declared;
+mod downtime;
+mod drain;
+mod limits;
+mod load_balancer;
+mod operations;
+mod pause;
+mod rpc;
+mod sight;
+mod switchover;
+mod why;
+mod why_held;

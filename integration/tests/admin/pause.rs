@@ -1,0 +1,101 @@
+//! `SENTINEL PAUSE`: a master that somebody works on is left alone, by all sentinels and over their restarts, until RESUME.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::harness::http::{get, get_json};
+use integration::harness::sentinel::{GROUP, Sentinel};
+use integration::harness::time::{ms_since, now, pause_ms};
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Four times what a failover would take here.
+const LEFT_ALONE_MS: f64 = 5_000.0;
+
+fn expect_paused(cluster: &Cluster, paused: bool) -> Result<()> {
+    wait_for(&format!("all sentinels say paused: {paused}"), PATIENCE, || {
+        for node in &cluster.nodes {
+            let master = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+            ensure!(
+                master["paused"] == paused,
+                "node {}: {}",
+                node.index(),
+                master["not_acting"]
+            );
+        }
+        Ok(())
+    })
+}
+
+fn is_ready(node: &Sentinel) -> Result<()> {
+    let (status, body) = get(node.admin_port(), "/readyz")?;
+    ensure!(status == 200, "{status} {body}");
+    Ok(())
+}
+
+#[test]
+fn a_paused_master_is_left_alone() {
+    scenario(
+        "a_paused_master_is_left_alone",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.require_ours();
+            let old = cluster.master_port()?;
+            ensure!(
+                cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.text()? == "OK",
+                "PAUSE"
+            );
+            ensure!(
+                cluster.node(1)?.command(&["SENTINEL", "PAUSE"])?.text()? == "OK",
+                "again, and all"
+            );
+            expect_paused(cluster, true)?;
+            cluster.node_mut(2)?.process()?.kill9()?;
+            cluster.node_mut(2)?.start()?;
+            expect_paused(cluster, true)?;
+
+            // Without it a sentinel names nobody whom it does not reach; the restarted one may have been the raft_leader.
+            wait_for("all sentinels have a majority", PATIENCE, || {
+                cluster.nodes.iter().try_for_each(is_ready)
+            })?;
+
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let start = now();
+            while ms_since(start) < LEFT_ALONE_MS {
+                for node in &cluster.nodes {
+                    ensure!(
+                        node.master_port()? == old,
+                        "node {} names another master",
+                        node.index()
+                    );
+                }
+                pause_ms(100);
+            }
+            let admin = cluster.node(0)?.admin_port();
+            let why = get_json(admin, &format!("/v1/masters/{GROUP}/why"))?;
+            println!("{}", why["summary"]);
+            ensure!(why["obstacle"]["reason"] == "paused", "{why}");
+            let (status, body) = get(admin, "/readyz")?;
+            ensure!(
+                status == 200,
+                "a pause is wanted, clients are served: {status} {body}"
+            );
+            let refused = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
+            ensure!(
+                refused
+                    .error()
+                    .is_some_and(|text| text.contains("SENTINEL RESUME")),
+                "{refused}"
+            );
+
+            ensure!(
+                cluster.node(1)?.command(&["SENTINEL", "RESUME", GROUP])?.text()? == "OK",
+                "RESUME"
+            );
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            println!("after RESUME: {old} -> {new}");
+            expect_paused(cluster, false)
+        },
+    );
+}

@@ -1,0 +1,74 @@
+//! `switchover` asks before it changes anything, and `topology` shows the servers before and after.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use integration::harness::cli::{cli, options};
+use integration::harness::scenario;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+#[test]
+fn a_switchover_says_whom_it_demotes_and_asks() {
+    scenario(
+        "a_switchover_says_whom_it_demotes_and_asks",
+        options(),
+        |cluster| {
+            cluster.require_ours();
+            let old = cluster.master_port()?;
+            let new = *cluster.ports_but(old).last().unwrap();
+            for typed in ["", "\nno\n", "nonsense\n"] {
+                let refused = cli(cluster, 0, &["switchover"], typed)?;
+                ensure!(refused.status == 1, "{typed:?}: {refused:?}");
+                ensure!(refused.errors.contains("nothing was changed"), "{refused:?}");
+            }
+            ensure!(cluster.master_port()? == old, "it did not wait for a yes");
+
+            let dry = cli(cluster, 0, &["failover", GROUP, "--dry-run", "--json"], "")?;
+            let predicted: serde_json::Value = serde_json::from_str(&dry.text)?;
+            ensure!(
+                predicted["from"] == address(old) && predicted["loss_bytes"] == 0,
+                "{dry:?}"
+            );
+
+            let done = cli(cluster, 1, &["switchover"], &format!("{}\nyes\n", address(new)))?;
+            ensure!(done.status == 0, "{done:?}");
+            let told = format!(
+                "This demotes {}, and makes {} the master",
+                address(old),
+                address(new)
+            );
+            ensure!(done.text.contains(&told), "{done:?}");
+            ensure!(cluster.master_port()? == new, "another one");
+            let (_, after) = done.text.rsplit_once(GROUP).unwrap();
+            ensure!(after.contains(&format!("{}  master", address(new))), "{after}");
+            ensure!(after.matches("behind").count() == 2, "{after}");
+
+            let back = ["switchover", GROUP, "--yes", "--to", &address(old)];
+            ensure!(cli(cluster, 2, &back, "")?.status == 0, "back");
+            ensure!(cluster.master_port()? == old, "not back");
+            // Who is offered, and confirmed, is named.
+            ensure!(
+                cli(cluster, 0, &["switchover"], "\nyes\n")?.status == 0,
+                "the best one"
+            );
+            let named = format!("TO 127.0.0.1 {}", cluster.master_port()?);
+            let audit = cli(cluster, 0, &["audit", "--limit", "1"], "")?;
+            ensure!(audit.text.contains(&named), "{audit:?}");
+            ensure!(cli(cluster, 0, &back, "")?.status == 0, "back again");
+            ensure!(cli(cluster, 0, &["topology"], "")?.status == 0, "all is well");
+            cluster.server_at_mut(new)?.process()?.kill9()?;
+            wait_for("the tree shows the dead one", PATIENCE, || {
+                let tree = cli(cluster, 0, &["topology", GROUP], "")?;
+                ensure!(tree.status == 2 && tree.text.contains("DOWN"), "{tree:?}");
+                Ok(())
+            })
+        },
+    );
+}

@@ -1,0 +1,357 @@
+//! Why a master is not replaced: each cause is made with real processes, `why` must name it before the master dies and after, and when
+//! the cause is taken away the master is replaced. So the reason that was given was the reason.
+
+mod passing;
+mod rare;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use integration::harness::cli::options;
+use integration::harness::data::{holds, save, write};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::pause_ms;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, scenario};
+use serde_json::Value;
+
+const PATIENCE: Duration = Duration::from_secs(40);
+
+/// Does something to a cluster whose master is at that port.
+type Act = fn(&mut Cluster, u16) -> Result<()>;
+
+struct Cause {
+    reason: &'static str,
+    begin: Act,
+    end: Act,
+}
+
+/// All running sentinels give this reason, or none.
+fn expect_reason(cluster: &mut Cluster, reason: Option<&str>) -> Result<Value> {
+    let running = cluster.running();
+    let first = wait_for(&format!("the reason is {reason:?}"), PATIENCE, || {
+        let mut told = Vec::new();
+        for index in &running {
+            let why = why(cluster, *index)?;
+            let given = why["obstacle"]["reason"].as_str();
+            ensure!(given == reason, "node {index}: {why}");
+            told.push(why);
+        }
+        told.into_iter().next().context("no sentinel runs")
+    })?;
+    println!("{reason:?}: {} {}", first["summary"], first["obstacle"]["remedy"]);
+    ensure!(first["can_fail_over"] == reason.is_none(), "{first}");
+    Ok(first)
+}
+
+fn why(cluster: &Cluster, index: usize) -> Result<Value> {
+    get_json(
+        cluster.node(index)?.admin_port(),
+        &format!("/v1/masters/{GROUP}/why"),
+    )
+}
+
+/// The reason why a replica would not be promoted.
+fn expect_refused(cluster: &mut Cluster, replica: u16, reason: &str) -> Result<()> {
+    let address = format!("127.0.0.1:{replica}");
+    wait_for(&format!("{address} is refused: {reason}"), PATIENCE, || {
+        let why = why(cluster, 0)?;
+        let refused = why["forecast"]["refused"].as_array().context("no list")?;
+        let is_it = |r: &Value| r["replica"] == address.as_str() && r["reason"] == reason;
+        let found = refused
+            .iter()
+            .find(|r| is_it(r))
+            .with_context(|| why.to_string())?;
+        println!("refused: {found}");
+        Ok(())
+    })
+}
+
+fn sentinel(cluster: &Cluster, words: &[&str]) -> Result<()> {
+    let reply = cluster.node(0)?.command(&[&["SENTINEL"], words].concat())?;
+    ensure!(reply.is_ok(), "{words:?} was answered {reply}");
+    Ok(())
+}
+
+fn set(cluster: &Cluster, option: &str, value: &str) -> Result<()> {
+    sentinel(cluster, &["SET", GROUP, option, value])
+}
+
+fn order(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
+    let reply = cluster.server_at(port)?.client()?.command(words)?;
+    ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
+    Ok(())
+}
+
+fn order_replicas(cluster: &Cluster, master: u16, words: &[&str]) -> Result<()> {
+    cluster
+        .ports_but(master)
+        .into_iter()
+        .try_for_each(|port| order(cluster, port, words))
+}
+
+fn kill_nodes(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
+    nodes
+        .iter()
+        .try_for_each(|node| cluster.node_mut(*node)?.process()?.kill9())
+}
+
+fn announce(cluster: &Cluster, port: u16, seconds: &str) -> Result<()> {
+    sentinel(cluster, &["DOWNTIME", "127.0.0.1", &port.to_string(), seconds])
+}
+
+/// One of the replicas is never promoted, and somebody works on the other one.
+fn rest_of_replicas(cluster: &Cluster, master: u16, priority: &str, seconds: &str) -> Result<()> {
+    let replicas = cluster.ports_but(master);
+    order(
+        cluster,
+        replicas[0],
+        &["CONFIG", "SET", "replica-priority", priority],
+    )?;
+    announce(cluster, replicas[1], seconds)
+}
+
+const CAUSES: [Cause; 7] = [
+    Cause {
+        reason: "paused",
+        begin: |cluster, _| sentinel(cluster, &["PAUSE", GROUP]),
+        end: |cluster, _| sentinel(cluster, &["RESUME", GROUP]),
+    },
+    Cause {
+        reason: "auto-failover-off",
+        begin: |cluster, _| set(cluster, "auto-failover", "no"),
+        end: |cluster, _| set(cluster, "auto-failover", "yes"),
+    },
+    Cause {
+        reason: "downtime",
+        begin: |cluster, master| announce(cluster, master, "600"),
+        end: |cluster, master| announce(cluster, master, "0"),
+    },
+    Cause {
+        reason: "downtime",
+        begin: |cluster, master| rest_of_replicas(cluster, master, "0", "600"),
+        end: |cluster, master| rest_of_replicas(cluster, master, "100", "0"),
+    },
+    Cause {
+        reason: "no-good-replica",
+        begin: |cluster, master| order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"]),
+        end: |cluster, master| order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "100"]),
+    },
+    Cause {
+        reason: "too-few-sentinels",
+        begin: |cluster, _| {
+            set(cluster, "quorum", "3")?;
+            kill_nodes(cluster, &[2])
+        },
+        end: |cluster, _| {
+            cluster.node_mut(2)?.start()?;
+            set(cluster, "quorum", "2")
+        },
+    },
+    Cause {
+        reason: "no-majority",
+        begin: |cluster, _| kill_nodes(cluster, &[1, 2]),
+        end: |cluster, _| {
+            cluster.node_mut(1)?.start()?;
+            cluster.node_mut(2)?.start()
+        },
+    },
+];
+
+#[test]
+fn the_reason_given_is_the_reason() {
+    scenario("the_reason_given_is_the_reason", options(), |cluster| {
+        cluster.require_ours();
+        for cause in &CAUSES {
+            cluster.wait_ready()?;
+            expect_reason(cluster, None)?;
+            replaced_after(cluster, cause).with_context(|| format!("cause {}", cause.reason))?;
+        }
+        Ok(())
+    });
+}
+
+fn replaced_after(cluster: &mut Cluster, cause: &Cause) -> Result<()> {
+    let master = cluster.master_port()?;
+    (cause.begin)(cluster, master)?;
+    let told = expect_reason(cluster, Some(cause.reason))?;
+    ensure!(told["state"] == "healthy", "{told}");
+    cluster.server_at_mut(master)?.process()?.kill9()?;
+    expect_held(cluster, master, cause.reason)?;
+    (cause.end)(cluster, master)?;
+    let new = cluster.wait_new_master(master, PATIENCE)?;
+    println!("without that cause: {master} -> {new}");
+    cluster.server_at_mut(master)?.restart()
+}
+
+/// The master is down, it is not replaced, and that is the reason.
+fn expect_held(cluster: &mut Cluster, master: u16, reason: &str) -> Result<()> {
+    wait_for("the sentinels notice", PATIENCE, || {
+        let state = why(cluster, 0)?["state"].clone();
+        ensure!(state == "down" || state == "suspect", "it is {state}");
+        Ok(())
+    })?;
+    expect_reason(cluster, Some(reason))?;
+    let running = cluster.running();
+    holds_for("it is not replaced", Duration::from_millis(1_500), || {
+        for index in &running {
+            // Without a majority no master is named.
+            if let Ok(named) = cluster.node(*index)?.master_port() {
+                ensure!(named == master, "{named} is the master");
+            }
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_master_that_only_its_replicas_hear_is_not_replaced() {
+    let name = "a_master_that_only_its_replicas_hear_is_not_replaced";
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let mut client = cluster.server_at(master)?.client()?;
+        // Nobody gets a connection any more, and the sentinels lose theirs.
+        for words in [
+            ["CONFIG", "SET", "maxclients", "1"].as_slice(),
+            &["CLIENT", "KILL", "TYPE", "pubsub"],
+            &["CLIENT", "KILL", "TYPE", "normal"],
+        ] {
+            let reply = client.command(words)?;
+            ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
+        }
+        // Until it is killed.
+        let writer = std::thread::spawn(move || {
+            while client.command(&["INCR", "writes"]).is_ok() {
+                pause_ms(5);
+            }
+        });
+        expect_held(cluster, master, "replica-witness")?;
+        cluster.server_at_mut(master)?.process()?.kill9()?;
+        cluster.wait_new_master(master, PATIENCE)?;
+        writer.join().map_err(|_| anyhow!("the writer panicked"))
+    });
+}
+
+#[test]
+fn who_is_waited_for_is_named() {
+    scenario("who_is_waited_for_is_named", options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        let (full, stale) = (replicas[0], replicas[1]);
+        write(cluster, master, "early", 300)?;
+        holds(cluster, stale, 300)?;
+        save(cluster, stale)?;
+        write(cluster, master, "late", 300)?;
+        holds(cluster, full, 600)?;
+        save(cluster, full)?;
+        cluster.recorded()?;
+        // Nobody knows of what was written in the moment before all is gone.
+        holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))?;
+        for port in [master, full, stale] {
+            cluster.server_at_mut(port)?.process()?.kill9()?;
+        }
+        cluster.server_at_mut(stale)?.restart()?;
+        let told = expect_reason(cluster, Some("awaiting-data"))?;
+        ensure!(told["obstacle"]["until_ms"].as_u64().is_some(), "no end: {told}");
+        expect_refused(cluster, stale, "awaiting-data")?;
+        cluster.server_at_mut(full)?.restart()?;
+        ensure!(
+            cluster.wait_new_master(master, PATIENCE)? == full,
+            "the older data won"
+        );
+        Ok(())
+    });
+}
+
+#[test]
+fn each_refused_replica_has_its_reason() {
+    scenario("each_refused_replica_has_its_reason", options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let replica = cluster.ports_but(master)[0];
+        order(cluster, replica, &["CONFIG", "SET", "replica-priority", "200"])?;
+        expect_refused(cluster, replica, "ranked-lower")?;
+        order(cluster, replica, &["CONFIG", "SET", "replica-priority", "0"])?;
+        expect_refused(cluster, replica, "priority-zero")?;
+        order(cluster, replica, &["CONFIG", "SET", "replica-priority", "200"])?;
+        announce(cluster, replica, "600")?;
+        expect_refused(cluster, replica, "downtime")?;
+        announce(cluster, replica, "0")?;
+        // Else it would be told at once whom to follow.
+        sentinel(cluster, &["PAUSE", GROUP])?;
+        order(cluster, replica, &["REPLICAOF", "127.0.0.1", "1"])?;
+        expect_refused(cluster, replica, "foreign-master")?;
+        sentinel(cluster, &["RESUME", GROUP])?;
+        expect_refused(cluster, replica, "ranked-lower")?;
+        cluster.server_at_mut(replica)?.process()?.kill9()?;
+        expect_refused(cluster, replica, "down")?;
+
+        for port in cluster.ports_but(master) {
+            if cluster.server_at_mut(port)?.is_running() {
+                cluster.server_at_mut(port)?.process()?.kill9()?;
+            }
+        }
+        expect_reason(cluster, Some("no-good-replica"))?;
+        // What the master listed a moment before they died still counts: an operator would say it again.
+        wait_for("nobody is listed any more", PATIENCE, || {
+            cluster.node(0)?.command(&["SENTINEL", "RESET", GROUP])?;
+            holds_for("they stay forgotten", Duration::from_millis(1_500), || {
+                let why = why(cluster, 0)?;
+                ensure!(why["obstacle"]["reason"] == "no-replica", "{why}");
+                Ok(())
+            })
+        })?;
+        expect_reason(cluster, Some("no-replica"))?;
+        for port in cluster.ports_but(master) {
+            cluster.server_at_mut(port)?.restart()?;
+        }
+        expect_reason(cluster, None).map(drop)
+    });
+}
+
+#[test]
+fn sentinels_that_are_not_a_group_yet_say_whom_they_wait_for() {
+    let run = || -> Result<()> {
+        let mut cluster = Cluster::start_servers(options())?;
+        cluster.require_ours();
+        cluster.node_mut(0)?.start()?;
+        expect_reason(&mut cluster, Some("lone"))?;
+        cluster.node_mut(1)?.start()?;
+        expect_reason(&mut cluster, Some("not-settled"))?;
+        cluster.node_mut(2)?.start()?;
+        expect_reason(&mut cluster, None).map(drop)
+    };
+    run().unwrap();
+}
+
+#[test]
+fn a_failed_attempt_is_tried_again_and_that_is_said() {
+    let name = "a_failed_attempt_is_tried_again_and_that_is_said";
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        let rights = |cluster: &Cluster, sign: &str| {
+            let rule = [format!("{sign}slaveof"), format!("{sign}replicaof")];
+            order_replicas(
+                cluster,
+                master,
+                &["ACL", "SETUSER", "default", &rule[0], &rule[1]],
+            )
+        };
+        rights(cluster, "-")?;
+        cluster.server_at_mut(master)?.process()?.kill9()?;
+        wait_for("it is said that an attempt failed", PATIENCE, || {
+            let mut told = Vec::new();
+            for index in 0..3 {
+                told.push(why(cluster, index)?["obstacle"]["reason"].clone());
+            }
+            ensure!(told.iter().any(|reason| reason == "backoff"), "{told:?}");
+            Ok(())
+        })?;
+        rights(cluster, "+")?;
+        cluster.wait_new_master(master, PATIENCE).map(drop)
+    });
+}

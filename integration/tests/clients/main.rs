@@ -1,0 +1,9 @@
+//! Client libraries, access control and misbehaving clients.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod bad_input;
+mod libraries;
+mod manners;
+mod replay_switch;
+mod rules;
+mod users;

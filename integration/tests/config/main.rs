@@ -1,0 +1,14 @@
+//! Configuration files, addresses, scripts, logging and the data directory.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod classic_takeover;
+mod errors;
+mod every_directive;
+mod hostnames;
+mod ipv6;
+mod log_and_title;
+mod rewrite_config;
+mod scripts;
+mod stale_file;
+mod stock_file;
+mod storage_errors;

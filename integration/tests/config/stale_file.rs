@@ -1,0 +1,145 @@
+//! Files that classic sentinels wrote, two of them stale: the former master answers, as a master, and the sentinel whose
+//! file names the true one is the last to speak. The true master must keep its data, whoever says what and when.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::resp::Value;
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::pause_ms;
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+
+/// What Sentinel adds to a file at a failover.
+fn learned(epoch: u64, replicas: [u16; 2]) -> String {
+    let [one, two] = replicas.map(|port| format!("sentinel known-replica {GROUP} 127.0.0.1 {port}\n"));
+    format!("sentinel config-epoch {GROUP} {epoch}\nsentinel current-epoch {epoch}\n{one}{two}")
+}
+
+/// The first server was the master once and is alone; the third follows the second.
+fn move_on(cluster: &Cluster) -> Result<[u16; 3]> {
+    let [old, new, other] = cluster.servers.as_slice() else {
+        anyhow::bail!("not three servers");
+    };
+    let ports = [old.port(), new.port(), other.port()];
+    ensure!(new.client()?.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+    let follow = ["REPLICAOF", "127.0.0.1", &ports[1].to_string()];
+    ensure!(other.client()?.command(&follow)?.is_ok());
+    ensure!(new.client()?.command(&["SET", "true", "master"])?.is_ok());
+    ensure!(old.client()?.command(&["SET", "former", "master"])?.is_ok());
+    wait_for("the third server follows the second", PATIENCE, || {
+        let size = other.client()?.command(&["EXISTS", "true"])?;
+        ensure!(matches!(size, Value::Int(1)), "{size:?}");
+        Ok(())
+    })?;
+    Ok(ports)
+}
+
+fn append(cluster: &Cluster, index: usize, text: &str) -> Result<()> {
+    let path = cluster.node(index)?.config_path();
+    let before = std::fs::read_to_string(&path)?;
+    std::fs::write(path, before + text).context("sentinel.conf")
+}
+
+fn holds_the_truth(cluster: &Cluster, port: u16) -> Result<()> {
+    let server = cluster.server_at(port)?;
+    ensure!(server.role()? == "master", "the true master was demoted");
+    let size = server.client()?.command(&["EXISTS", "true"])?;
+    ensure!(matches!(size, Value::Int(1)), "its data are gone");
+    Ok(())
+}
+
+/// It took a write that is nowhere else: nobody else gives that up.
+fn an_operator_gives_up_what_only_the_former_master_has(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
+    wait_for(
+        "it is said that the former master is left alone",
+        PATIENCE,
+        || {
+            let held = format!("+data-held slave 127.0.0.1:{old} ");
+            let counts = cluster.nodes.iter().map(|node| node.log_count(&held));
+            ensure!(counts.sum::<Result<usize>>()? > 0, "nobody says {held}");
+            Ok(())
+        },
+    )?;
+    let kept = cluster.server_at(old)?.client()?.command(&["EXISTS", "former"])?;
+    ensure!(
+        matches!(kept, Value::Int(1)),
+        "what it had taken is gone: {kept:?}"
+    );
+    // An operator does.
+    let follow = ["REPLICAOF", "127.0.0.1", &new.to_string()];
+    ensure!(cluster.server_at(old)?.client()?.command(&follow)?.is_ok());
+    Ok(())
+}
+
+fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
+    let [old, new, other] = move_on(cluster)?;
+    let ports = cluster.sentinel_ports();
+    let knows = (0..ports.len())
+        .max_by_key(|index| ports[*index])
+        .context("none")?;
+    for index in 0..ports.len() {
+        if index == knows {
+            let line = |port: u16| format!("sentinel monitor {GROUP} 127.0.0.1 {port} ");
+            cluster.node(index)?.edit_config(&line(old), &line(new))?;
+            append(cluster, index, &learned(5, [old, other]))?;
+        } else {
+            append(cluster, index, &learned(2, [new, other]))?;
+        }
+    }
+    let stale: Vec<usize> = (0..ports.len()).filter(|index| *index != knows).collect();
+    for index in &stale {
+        cluster.node_mut(*index)?.launch()?;
+    }
+    wait_for("the two with stale files are one group", PATIENCE, || {
+        let gids = stale.iter().map(|index| Ok(cluster.node(*index)?.members()?.gid));
+        let gids: BTreeSet<Option<String>> = gids.collect::<Result<_>>()?;
+        ensure!(gids.len() == 1 && !gids.contains(&None), "{gids:?}");
+        Ok(())
+    })?;
+    // Longer than it takes to settle, to look at a server, and to re-point one.
+    for _ in 0..150 {
+        pause_ms(100);
+        holds_the_truth(cluster, new)?;
+    }
+    // They would settle, if they did not see that another server is a master, too, and wait for the third.
+    wait_for("they say what they wait for", PATIENCE, || {
+        let names = stale
+            .iter()
+            .map(|index| Ok(cluster.node(*index)?.members()?.names));
+        let names = names.collect::<Result<Vec<_>>>()?;
+        let says = format!("127.0.0.1:{new} says that it is a master, too");
+        let reasons = names.iter().filter_map(|names| Some(&names.get(GROUP)?.reason));
+        ensure!(
+            reasons.into_iter().any(|reason| reason.contains(&says)),
+            "{names:?}"
+        );
+        Ok(())
+    })?;
+    cluster.node_mut(knows)?.launch()?;
+    wait_for("all name the true master", PATIENCE, || {
+        holds_the_truth(cluster, new)?;
+        for node in &cluster.nodes {
+            ensure!(node.master_port()? == new, "node {} names another", node.index());
+        }
+        Ok(())
+    })?;
+    an_operator_gives_up_what_only_the_former_master_has(cluster, old, new)?;
+    cluster.wait_ready()?;
+    holds_the_truth(cluster, new)
+}
+
+#[test]
+fn the_true_master_keeps_its_data_until_the_file_that_names_it_has_come() {
+    let name = "the_true_master_keeps_its_data_until_the_file_that_names_it_has_come";
+    let mut cluster = Cluster::start_servers(ClusterOptions::default()).expect("servers");
+    if let Err(reason) = the_last_file_wins(&mut cluster) {
+        eprintln!("{}", cluster.tails(60));
+        panic!(
+            "{name}: {reason:#}\nREPRODUCE WITH: cargo test --workspace --test config stale_file -- --exact --nocapture {name}"
+        );
+    }
+}

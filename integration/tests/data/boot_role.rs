@@ -1,0 +1,393 @@
+//! `boot-role`: data servers ask what they are to be before they start. After an outage of everything no data is lost, in any order of
+//! starts: not even to a master that comes back empty, or with an old snapshot.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::boot_role::launch_asking;
+use integration::harness::cases::seed;
+use integration::harness::cli::{cli, options};
+use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
+use integration::harness::http::get_json;
+use integration::harness::process::Process;
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::{ms_since, now, pause_ms};
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::watch::two_masters;
+use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{Rng as _, SeedableRng as _};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Keys that a snapshot has more than the one before it: less than a KiB is not worth another master (docs/DATA.md).
+const STEP: i64 = 100;
+
+/// The role that a server is told, as the arguments that say so; `None` = it has to wait.
+fn role(cluster: &Cluster, port: u16) -> Result<Option<Vec<String>>> {
+    let server = format!("127.0.0.1:{port}");
+    let dir = cluster.server_at(port)?.config_path().with_file_name("");
+    let dir = dir.display().to_string();
+    let told = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
+    if told.status != 0 {
+        return Ok(None);
+    }
+    let words = format!("--{}", told.text);
+    Ok(Some(words.split_whitespace().map(str::to_owned).collect()))
+}
+
+/// Starts each server as soon as it is told what to be, in this order where nobody has to wait.
+fn start_all(cluster: &mut Cluster, mut waiting: Vec<u16>) -> Result<()> {
+    wait_for("all are told what to be", PATIENCE, || {
+        let mut left = Vec::new();
+        for port in &waiting {
+            match role(cluster, *port)? {
+                Some(role) => cluster.server_at_mut(*port)?.launch_as(&role)?,
+                None => left.push(*port),
+            }
+        }
+        waiting = left;
+        ensure!(waiting.is_empty(), "{waiting:?} wait");
+        Ok(())
+    })
+}
+
+fn kill_all(cluster: &mut Cluster) -> Result<()> {
+    for server in &mut cluster.servers {
+        server.process()?.kill9()?;
+    }
+    for node in &mut cluster.nodes {
+        node.process()?.kill9()?;
+    }
+    Ok(())
+}
+
+fn expect_keys(cluster: &mut Cluster, expected: i64) -> Result<()> {
+    wait_for("all have all keys", PATIENCE, || {
+        for server in &cluster.servers {
+            let port = server.port();
+            let keys = keys(cluster, port)?;
+            ensure!(keys == expected, "{port} has {keys} of {expected} keys");
+        }
+        Ok(())
+    })?;
+    cluster.wait_ready()
+}
+
+/// The log knows the present history of the data: by that a server is told from somebody else's when it comes back.
+fn expect_recorded(cluster: &mut Cluster) -> Result<()> {
+    cluster.recorded()?;
+    wait_for("the log knows the master's history", PATIENCE, || {
+        let id = cluster
+            .master_server()?
+            .info("replication")?
+            .remove("master_replid");
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        let known = &master["lineage"]["replication_ids"];
+        let id = id.context("no master_replid")?;
+        ensure!(known.to_string().contains(&id), "{id} is not in {known}");
+        Ok(())
+    })
+}
+
+/// The log has that there is something to lose.
+fn expect_recorded_keys(cluster: &Cluster) -> Result<()> {
+    wait_for("the log knows who holds data", PATIENCE, || {
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        let servers = master["lineage"]["servers"].as_array().context("no servers")?;
+        let holds = |server: &serde_json::Value| server["keys"] != 0 && server["persists"] == true;
+        ensure!(servers.len() == 3 && servers.iter().all(holds), "{servers:?}");
+        Ok(())
+    })
+}
+
+#[test]
+fn nobody_copies_an_empty_master() {
+    scenario("nobody_copies_an_empty_master", options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.master_port()?;
+        write(cluster, master, "key", 100)?;
+        let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
+        for port in &ports {
+            save(cluster, *port)?;
+        }
+        expect_recorded_keys(cluster)?;
+        kill_all(cluster)?;
+        let dump = cluster
+            .server_at(master)?
+            .config_path()
+            .with_file_name("dump.rdb");
+        std::fs::remove_file(&dump).context("no snapshot")?;
+        for node in &mut cluster.nodes {
+            node.start()?;
+        }
+        wait_for("the master has to wait for whoever holds data", PATIENCE, || {
+            let server = format!("127.0.0.1:{master}");
+            let dir = dump.with_file_name("").display().to_string();
+            let told = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
+            ensure!(
+                told.status == 2 && told.errors.contains("come back empty"),
+                "{told:?}"
+            );
+            Ok(())
+        })?;
+        start_all(cluster, ports)?;
+        expect_keys(cluster, 100)?;
+        ensure!(cluster.master_port()? != master, "the empty one is the master");
+        expect_recorded(cluster)
+    });
+}
+
+/// Nothing is left of the time for which servers were waited for: in outages that follow each other at once it is summed.
+fn expect_calm(cluster: &Cluster) -> Result<()> {
+    wait_for("the master is back for good", PATIENCE, || {
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        let held = &master["lineage"]["held_ms"];
+        ensure!(*held == 0, "held for {held} ms");
+        Ok(())
+    })
+}
+
+/// What a server keeps its data in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Keeps {
+    Snapshots,
+    AppendOnlyFile,
+}
+
+/// Everything is killed, and starts in any order; each data server as the shipped unit has it.
+fn cold_starts(name: &str, keeps: &[Keeps]) {
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        let seed = seed();
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut expected = 0;
+        let mut took = Vec::new();
+        let kept = configure(cluster, keeps, &mut rng)?;
+        expect_recorded(cluster)?;
+        for round in 0..runs(2, 100) {
+            let told = format!("seed {seed}, round {round}, {kept:?}");
+            took.push(cold_start(cluster, &kept, round, &mut expected, &mut rng).context(told)?);
+        }
+        took.sort_by(f64::total_cmp);
+        println!(
+            "{name}: {} cold starts, {expected} keys, all up after the last start: median {:.1} s, at most {:.1} s",
+            took.len(),
+            took[took.len() / 2] / 1000.0,
+            took[took.len() - 1] / 1000.0
+        );
+        Ok(())
+    });
+}
+
+fn configure(cluster: &Cluster, keeps: &[Keeps], rng: &mut StdRng) -> Result<Vec<Keeps>> {
+    let mut kept = Vec::new();
+    for server in &cluster.servers {
+        let own = *keeps.choose(rng).context("no way to keep data")?;
+        if own == Keeps::AppendOnlyFile {
+            append_only(cluster, server.port())?;
+        }
+        kept.push(own);
+    }
+    Ok(kept)
+}
+
+fn append_only(cluster: &Cluster, port: u16) -> Result<()> {
+    tell(cluster, port, &["CONFIG", "SET", "appendfsync", "always"])?;
+    tell(cluster, port, &["CONFIG", "SET", "appendonly", "yes"])?;
+    tell(cluster, port, &["CONFIG", "REWRITE"])
+}
+
+/// Returns after how many milliseconds all were up, from the last start on.
+fn cold_start(
+    cluster: &mut Cluster,
+    kept: &[Keeps],
+    round: usize,
+    expected: &mut i64,
+    rng: &mut StdRng,
+) -> Result<f64> {
+    let mut servers: Vec<(u16, Keeps)> = cluster
+        .servers
+        .iter()
+        .map(|server| server.port())
+        .zip(kept.iter().copied())
+        .collect();
+    servers.shuffle(rng);
+    // Each has an older snapshot than the one after it.
+    for (port, keeps) in &servers {
+        let master = cluster.master_port()?;
+        write(cluster, master, &format!("{round}:{port}"), STEP)?;
+        *expected += STEP;
+        holds(cluster, *port, *expected)?;
+        if *keeps == Keeps::Snapshots {
+            save(cluster, *port)?;
+        }
+    }
+    expect_recorded_keys(cluster)?;
+    expect_calm(cluster)?;
+    let old = cluster.master_port()?;
+    let mut all: Vec<usize> = (0..cluster.servers.len() + cluster.nodes.len()).collect();
+    all.shuffle(rng);
+    for index in &all {
+        process(cluster, *index)?.kill9()?;
+        pause_ms(rng.random_range(0..300));
+    }
+    let ports: Vec<u16> = servers.iter().map(|(port, _)| *port).collect();
+    let watch = two_masters(ports);
+    all.shuffle(rng);
+    for index in &all {
+        pause_ms(rng.random_range(0..2_000));
+        match index.checked_sub(cluster.servers.len()) {
+            Some(node) => cluster.node_mut(node)?.launch()?,
+            None => launch_asking(cluster, *index)?,
+        }
+    }
+    let start = now();
+    expect_keys(cluster, *expected)?;
+    let took = ms_since(start);
+    expect_recorded(cluster)?;
+    if let Some(seen) = watch.end() {
+        anyhow::bail!("{seen}");
+    }
+    println!(
+        "round {round}: started in the order {all:?}, {old} -> {}, up after {took:.0} ms",
+        cluster.master_port()?
+    );
+    latency::record("cold start with boot-role", took, 30_000.0)?;
+    Ok(took)
+}
+
+/// The data servers come first.
+fn process(cluster: &mut Cluster, index: usize) -> Result<&mut Process> {
+    match index.checked_sub(cluster.servers.len()) {
+        Some(node) => cluster.node_mut(node)?.process(),
+        None => cluster.servers[index].process(),
+    }
+}
+
+#[test]
+fn cold_starts_in_any_order_lose_nothing() {
+    cold_starts("cold_starts_in_any_order_lose_nothing", &[Keeps::Snapshots]);
+}
+
+#[test]
+fn cold_starts_with_append_only_files_lose_nothing() {
+    let keeps = [Keeps::Snapshots, Keeps::AppendOnlyFile];
+    cold_starts("cold_starts_with_append_only_files_lose_nothing", &keeps);
+}
+
+#[test]
+fn an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet() {
+    let name = "an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet";
+    // It is back long before anybody would replace it.
+    scenario(name, ClusterOptions::down_after(60_000), |cluster| {
+        let old = cluster.master_port()?;
+        cluster.recorded()?;
+        // Else that lasts for ten seconds at most.
+        for period in ["100", "600000"] {
+            for node in &cluster.nodes {
+                ensure!(
+                    node.command(&["SENTINEL", "DEBUG", "INFO-PERIOD", period])?
+                        .is_ok()
+                );
+            }
+            holds_for("the monitors take it", Duration::from_millis(1_200), || Ok(()))?;
+        }
+        write(cluster, old, "cached", 100)?;
+        wait_for("it would be compared first", PATIENCE, || {
+            let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
+            ensure!(
+                told.text.trim() == format!("replicaof 127.0.0.1 {old}"),
+                "{told:?}"
+            );
+            Ok(())
+        })?;
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        remove_snapshot(cluster, old)?;
+        launch_asking(cluster, 0)?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        holds(cluster, new, 100)?;
+        holds(cluster, old, 100)
+    });
+}
+
+#[test]
+fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
+    let name = "a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files";
+    scenario(name, options(), |cluster| {
+        let master = cluster.master_port()?;
+        let replicas = cluster.ports_but(master);
+        replicas.iter().try_for_each(|port| append_only(cluster, *port))?;
+        write(cluster, master, "recorded", STEP)?;
+        save(cluster, master)?;
+        expect_recorded_keys(cluster)?;
+        // The snapshot has all that the log knows of.
+        let nodes = cluster.end_sentinels()?;
+        save(cluster, master)?;
+        write(cluster, master, "later", STEP)?;
+        replicas
+            .iter()
+            .try_for_each(|port| holds(cluster, *port, 2 * STEP))?;
+        for server in &mut cluster.servers {
+            server.process()?.kill9()?;
+        }
+        cluster.start_sentinels(&nodes)?;
+        for index in 0..cluster.servers.len() {
+            launch_asking(cluster, index)?;
+        }
+        expect_keys(cluster, 2 * STEP)
+    });
+}
+
+#[test]
+fn the_time_without_sentinels_is_none_in_which_others_were_waited_for() {
+    let name = "the_time_without_sentinels_is_none_in_which_others_were_waited_for";
+    const GRACE_MS: u64 = 6_000;
+    scenario(name, options(), |cluster| {
+        let grace = GRACE_MS.to_string();
+        let set = ["SENTINEL", "SET", GROUP, "data-grace", &grace];
+        ensure!(cluster.node(0)?.command(&set)?.is_ok());
+        let master = cluster.master_port()?;
+        write(cluster, master, "key", STEP)?;
+        for port in cluster.ports_but(0) {
+            holds(cluster, port, STEP)?;
+            save(cluster, port)?;
+        }
+        expect_recorded_keys(cluster)?;
+        let nodes = cluster.end_sentinels()?;
+        for server in &mut cluster.servers {
+            server.process()?.kill9()?;
+        }
+        launch_asking(cluster, 0)?;
+        let waits = |cluster: &Cluster| {
+            ensure!(cluster.server_at(master)?.role().is_err(), "it has started");
+            Ok(())
+        };
+        let longer = Duration::from_millis(GRACE_MS + 1_000);
+        holds_for("nobody can tell it anything", longer, || waits(cluster))?;
+        cluster.start_sentinels(&nodes)?;
+        let port = master.to_string();
+        let told = |cluster: &Cluster, waited_ms: &str| {
+            let asked = [
+                "SENTINEL",
+                "BOOT-ROLE",
+                "127.0.0.1",
+                &port,
+                "DATA",
+                "WAITED",
+                waited_ms,
+            ];
+            anyhow::Ok(cluster.node(0)?.command(&asked)?.to_string())
+        };
+        wait_for("the sentinels can say it", PATIENCE, || {
+            ensure!(cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{port}")], "")?.status == 2);
+            Ok(())
+        })?;
+        holds_for("the replicas are waited for", Duration::from_secs(1), || {
+            waits(cluster)
+        })?;
+        ensure!(told(cluster, "0")?.contains("wait"), "before data-grace");
+        ensure!(!told(cluster, &grace)?.contains("wait"), "after it");
+        holds(cluster, master, STEP)
+    });
+}

@@ -1,0 +1,83 @@
+//! What a failover lost is counted once its old master is made a replica, and the count is the real loss.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::data::{holds, write};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+const KEYS: i64 = 200;
+const LOST: i64 = 50;
+/// What else may be in a stream: a few PINGs of the master to its replicas.
+const PINGS: u64 = 14 * 4;
+
+fn number(cluster: &Cluster, port: u16, field: &str) -> Result<u64> {
+    let info = cluster.server_at(port)?.info("replication")?;
+    info.get(field)
+        .with_context(|| format!("no {field}"))?
+        .parse()
+        .context("not a number")
+}
+
+fn recorded_loss(cluster: &Cluster) -> Result<Option<u64>> {
+    let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+    let history = master["history"].as_array().context("no history")?;
+    let last = history.last().context("no failover")?;
+    Ok(last["loss_bound_bytes"].as_u64())
+}
+
+#[test]
+fn the_loss_of_a_hung_master_is_counted_when_it_wakes() {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} 3000")];
+    scenario(
+        "the_loss_of_a_hung_master_is_counted_when_it_wakes",
+        options,
+        |cluster| {
+            cluster.wait_ready()?;
+            let old = cluster.master_port()?;
+            write(cluster, old, "group", KEYS)?;
+            let replicas = cluster.ports_but(old);
+            for port in &replicas {
+                holds(cluster, *port, KEYS)?;
+            }
+            cluster.recorded()?;
+            // Acknowledged by the master, and received by nobody: replicas may not synchronise any more.
+            let mut client = cluster.server_at(old)?.client()?;
+            for words in [
+                &["ACL", "SETUSER", "default", "-psync", "-sync"][..],
+                &["CLIENT", "KILL", "TYPE", "replica"],
+            ] {
+                let reply = client.command(words)?;
+                ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
+            }
+            wait_for("the replicas are gone", PATIENCE, || {
+                ensure!(number(cluster, old, "connected_slaves")? == 0);
+                Ok(())
+            })?;
+            write(cluster, old, "lost", LOST)?;
+            let end = number(cluster, old, "master_repl_offset")?;
+            cluster.server_at_mut(old)?.process()?.freeze()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let fork = number(cluster, new, "second_repl_offset")? - 1;
+            let estimated = wait_for("the failover is over", PATIENCE, || recorded_loss(cluster))?;
+            cluster.server_at_mut(old)?.process()?.thaw()?;
+            holds(cluster, old, KEYS)?;
+            let real = end - fork;
+            ensure!(real > 0, "nothing was lost");
+            wait_for("the loss is counted", PATIENCE, || {
+                let recorded = recorded_loss(cluster)?;
+                let exact = recorded.is_some_and(|bytes| (real..=real + PINGS).contains(&bytes));
+                ensure!(
+                    exact,
+                    "{recorded:?} is recorded, {real} bytes were lost; at first {estimated:?}"
+                );
+                Ok(())
+            })
+        },
+    );
+}

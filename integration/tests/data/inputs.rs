@@ -1,0 +1,282 @@
+//! Small inputs and sequences from the field about what is seen of servers: credentials that are set where there are none, a
+//! killed server, a node without descriptors, a node that slept.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cases::alone;
+use integration::harness::redis::Access;
+use integration::harness::resp::Value;
+use integration::harness::time::now;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::world::World;
+
+const NAME: &str = "mymaster";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// One master, two replicas and three sentinels that act.
+fn acting(world: &mut World, down_after_ms: u64) -> Result<Vec<usize>> {
+    let master = world.group(Access::Open, 2)?;
+    let master = world.servers[master].port();
+    let mut nodes = Vec::new();
+    for port in world.free_ports(3)? {
+        nodes.push(world.node(port, |dir| {
+            format!(
+                "port {port}\ndir {}\nlogfile process.log\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
+                 sentinel down-after-milliseconds {NAME} {down_after_ms}\nsentinel failover-timeout {NAME} 10000\n",
+                dir.display()
+            )
+        })?);
+    }
+    world.start_nodes(&nodes)?;
+    world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
+    Ok(nodes)
+}
+
+fn nobody_is_missed(world: &World, nodes: &[usize]) -> Result<()> {
+    for node in nodes {
+        let master = world.nodes[*node].master(NAME)?;
+        ensure!(
+            master["flags"] == "master",
+            "node {node} says {}",
+            master["flags"]
+        );
+        for replica in world.nodes[*node].instances("REPLICAS", NAME)? {
+            let flags = &replica["flags"];
+            ensure!(
+                flags == "slave",
+                "node {node} says {flags} of {}",
+                replica["name"]
+            );
+        }
+    }
+    Ok(())
+}
+
+/// `SENTINEL SET auth-pass` where no server has a password: a hint, said once, and nothing else changes.
+#[test]
+fn a_password_that_no_server_has_changes_nothing_and_is_said_once() {
+    alone(
+        "a_password_that_no_server_has_changes_nothing_and_is_said_once",
+        &|world| {
+            let nodes = acting(world, 1_000)?;
+            for word in ["auth-pass", "auth-user"] {
+                world.nodes[nodes[0]].do_it(&["SENTINEL", "SET", NAME, word, "s3"])?;
+                wait_for("all are connected again", PATIENCE, || {
+                    nobody_is_missed(world, &nodes)
+                })?;
+                holds_for("all stay connected", Duration::from_secs(3), || {
+                    nobody_is_missed(world, &nodes)
+                })?;
+            }
+            for node in &nodes {
+                for server in &world.servers {
+                    let said = format!(":{} does not take 'sentinel auth-pass'", server.port());
+                    // Once for the password, and once more for the user, which is refused with other words.
+                    let count = world.nodes[*node].logged(&said);
+                    ensure!((1..=2).contains(&count), "node {node} says {count} times {said}");
+                }
+            }
+            world.fail_over(&nodes, NAME, PATIENCE).map(drop)
+        },
+    );
+}
+
+fn number(instance: &BTreeMap<String, String>, field: &str) -> Result<u64> {
+    let value = instance.get(field).with_context(|| format!("no {field}"))?;
+    value.parse().with_context(|| format!("{field} {value}"))
+}
+
+/// As an exporter looks at somebody who was killed: the PING is unanswered for longer and longer.
+fn is_shown_as_asked(what: &str, mut look: impl FnMut() -> Result<BTreeMap<String, String>>) -> Result<()> {
+    let mut last = 0;
+    for at_least in [1_000, 3_000, 5_000] {
+        let sent = wait_for(
+            &format!("{what} has not answered for {at_least} ms"),
+            PATIENCE,
+            || {
+                let seen = look()?;
+                let sent = number(&seen, "last-ping-sent")?;
+                let (acceptable, any) = (
+                    number(&seen, "last-ok-ping-reply")?,
+                    number(&seen, "last-ping-reply")?,
+                );
+                let pending = number(&seen, "link-pending-commands")?;
+                ensure!(
+                    sent > last && sent >= at_least && acceptable >= at_least && any >= at_least,
+                    "{seen:?}"
+                );
+                ensure!(acceptable + 200 >= sent && any + 200 >= sent, "{seen:?}");
+                ensure!(pending > 0, "{what} has no pending commands: {seen:?}");
+                Ok(sent)
+            },
+        )?;
+        ensure!(sent > last, "{what}: {sent} after {last}");
+        last = sent;
+    }
+    Ok(())
+}
+
+#[test]
+fn of_a_killed_server_the_last_ping_is_unanswered() {
+    alone("of_a_killed_server_the_last_ping_is_unanswered", &|world| {
+        let nodes = acting(world, 2_000)?;
+        wait_for("answered PINGs are not pending", PATIENCE, || {
+            let master = world.nodes[nodes[0]].master(NAME)?;
+            ensure!(number(&master, "last-ping-sent")? == 0, "{master:?}");
+            ensure!(number(&master, "link-pending-commands")? == 0, "{master:?}");
+            Ok(())
+        })?;
+        // The replicas first: nobody is left to be promoted.
+        for index in [1, 2, 0] {
+            world.servers[index].kill()?;
+        }
+        world.nodes[nodes[2]].kill()?;
+        let node = &world.nodes[nodes[0]];
+        is_shown_as_asked("the master", || node.master(NAME))?;
+        is_shown_as_asked("the replica", || {
+            let mut replicas = node.instances("REPLICAS", NAME)?;
+            replicas.pop().context("no replica")
+        })?;
+        is_shown_as_asked("the sentinel", || {
+            let sentinels = node.instances("SENTINELS", NAME)?;
+            let killed = |s: &BTreeMap<String, String>| s["flags"].contains("disconnected");
+            sentinels.into_iter().find(killed).context("all are connected")
+        })
+    });
+}
+
+fn limit_files(pid: u32, limit: &str) -> Result<()> {
+    let status = Command::new("prlimit")
+        .args([format!("--pid={pid}"), format!("--nofile={limit}:")])
+        .status()
+        .context("prlimit")?;
+    ensure!(status.success(), "prlimit: {status}");
+    Ok(())
+}
+
+/// EMFILE: a sentinel that has no descriptor left calls nobody down for it, says so, and goes on when it has some.
+#[test]
+fn a_node_without_descriptors_calls_nobody_down() {
+    alone("a_node_without_descriptors_calls_nobody_down", &|world| {
+        let nodes = acting(world, 1_000)?;
+        let poor = nodes[0];
+        let pid = world.nodes[poor].process()?.id();
+        // Asked over a connection that is there already.
+        let mut client = world.nodes[poor].client()?;
+        // Standard input, output and error: a connection that is closed makes room for no other.
+        limit_files(pid, "3")?;
+        for server in &world.servers {
+            server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"])?;
+            server.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
+        }
+        let mut flags = || -> Result<String> {
+            let master = client.command(&["SENTINEL", "MASTER", NAME])?.pairs()?;
+            Ok(master["flags"].clone())
+        };
+        wait_for("it has lost the master", PATIENCE, || {
+            let flags = flags()?;
+            ensure!(flags == "master,disconnected", "{flags}");
+            Ok(())
+        })?;
+        holds_for("nobody is down", Duration::from_secs(4), || {
+            let flags = flags()?;
+            ensure!(flags == "master,disconnected", "{flags}");
+            Ok(())
+        })?;
+        for server in &world.servers {
+            let said = format!(
+                "127.0.0.1:{} cannot be connected to by fault of this host",
+                server.port()
+            );
+            let count = world.nodes[poor].logged(&said);
+            ensure!(count == 1, "{count} times: {said}");
+        }
+        ensure!(
+            world.nodes[poor].logged("LimitNOFILE") >= 3,
+            "the remedy is not said"
+        );
+        limit_files(pid, "1024")?;
+        wait_for("it watches again", PATIENCE, || nobody_is_missed(world, &nodes))?;
+        for node in &nodes {
+            ensure!(
+                world.nodes[*node].logged("+sdown") == 0,
+                "node {node} called somebody down"
+            );
+        }
+        Ok(())
+    });
+}
+
+/// A node that is stopped while the others fail over never names the old master again.
+#[test]
+fn a_node_that_wakes_does_not_name_the_master_of_before() {
+    alone("a_node_that_wakes_does_not_name_the_master_of_before", &|world| {
+        let mut nodes = acting(world, 1_000)?;
+        for round in 0..3 {
+            let sleeper = nodes.remove(0);
+            let mut clients = Vec::new();
+            for _ in 0..8 {
+                clients.push(world.nodes[sleeper].client()?);
+            }
+            world.nodes[sleeper].process()?.freeze()?;
+            let frozen = now();
+            let (old, new) = world.fail_over(&nodes, NAME, PATIENCE)?;
+            // The old master is back before the node wakes, as a server that may be named if it says so.
+            world.return_as_replica(old, new, PATIENCE)?;
+            wait_for("8 s have passed", PATIENCE, || {
+                ensure!(
+                    now().saturating_duration_since(frozen) > Duration::from_secs(8),
+                    "not yet"
+                );
+                Ok(())
+            })?;
+            // All ask before it wakes: they are answered first.
+            for client in &mut clients {
+                client.send(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
+            }
+            world.nodes[sleeper].process()?.thaw()?;
+            for client in &mut clients {
+                is_not(&client.read()?, old)?;
+            }
+            let client = clients.first_mut().context("no client")?;
+            wait_for("it names the new one", PATIENCE, || {
+                let reply = client.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
+                match is_not(&reply, old) {
+                    Ok(named) => {
+                        let status = client.command(&["SENTINEL", "RAFT", "STATUS"])?;
+                        ensure!(named == Some(new), "it names {named:?}: {status}");
+                        Ok(Ok(()))
+                    }
+                    // No use in waiting longer.
+                    Err(reason) => Ok(Err(reason)),
+                }
+            })??;
+            holds_for("it stays so", Duration::from_secs(1), || {
+                let reply = client.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
+                is_not(&reply, old).map(drop)
+            })?;
+            println!("round {round}: from {old} to {new}");
+            nodes.push(sleeper);
+            world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
+            world.wait_info(&nodes, NAME, "status=ok,slaves=2", PATIENCE)?;
+        }
+        Ok(())
+    });
+}
+
+/// The port that is named, if any; an error if it is `old`.
+fn is_not(reply: &Value, old: u16) -> Result<Option<u16>> {
+    let Ok(words) = reply.array() else {
+        return Ok(None);
+    };
+    let Some(port) = words.get(1) else {
+        return Ok(None);
+    };
+    let port: u16 = port.text()?.parse()?;
+    ensure!(port != old, "it names the master of before");
+    Ok(Some(port))
+}

@@ -1,0 +1,18 @@
+//! Data safety: restarts, outages, manual promotions and unrelated servers.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod boot_role;
+mod counted_loss;
+mod empty_master;
+mod inputs;
+mod lineage;
+mod manual_promotion;
+mod ordinary_life;
+mod outages;
+mod parking;
+mod planned_failover;
+mod quick_restart;
+mod rare;
+mod redis_model;
+mod total_outage;
+mod unrelated;

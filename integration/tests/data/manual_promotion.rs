@@ -1,0 +1,359 @@
+//! Masters that somebody made by hand: what was written to them is not given up for an older copy.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::data::{holds, keys, write};
+use integration::harness::events::Events;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+const KEYS: i64 = 300;
+
+fn make_master(cluster: &Cluster, port: u16) -> Result<()> {
+    let mut client = cluster.server_at(port)?.client()?;
+    ensure!(client.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+    Ok(())
+}
+
+#[test]
+fn a_replica_made_master_by_hand_while_the_master_is_dead_is_adopted() {
+    scenario(
+        "a_replica_made_master_by_hand_while_the_master_is_dead_is_adopted",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            let old = cluster.master_port()?;
+            write(cluster, old, "group", KEYS)?;
+            let replicas = cluster.ports_but(old);
+            for port in &replicas {
+                holds(cluster, *port, KEYS)?;
+            }
+            let made = *replicas.first().context("no replica")?;
+            cluster.recorded()?;
+            // No sentinel is there when it is needed: an operator helps himself.
+            let nodes = cluster.end_sentinels()?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            make_master(cluster, made)?;
+            write(cluster, made, "later", KEYS)?;
+            cluster.start_sentinels(&nodes)?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == made, "{new} was promoted, which lacks what {made} holds");
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.wait_ready()?;
+            ensure!(
+                keys(cluster, made)? == 2 * KEYS,
+                "writes to the new master are gone"
+            );
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
+    scenario(
+        "a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            let master = cluster.master_port()?;
+            write(cluster, master, "group", KEYS)?;
+            let made = *cluster.ports_but(master).first().context("no replica")?;
+            holds(cluster, made, KEYS)?;
+            cluster.recorded()?;
+            let mut events = cluster.events()?;
+            make_master(cluster, made)?;
+            write(cluster, made, "own", KEYS)?;
+            events.wait("+data-held", PATIENCE, |e| {
+                e.name == "+data-held" && e.payload.contains(&format!(":{made} "))
+            })?;
+            holds_for("its writes are there", Duration::from_secs(10), || {
+                ensure!(keys(cluster, made)? == 2 * KEYS);
+                ensure!(cluster.server_at(made)?.role()? == "master");
+                Ok(())
+            })?;
+            // An operator gives them up.
+            let mut client = cluster.server_at(made)?.client()?;
+            client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
+            cluster.wait_ready()?;
+            events.wait("-data-held", PATIENCE, |e| e.name == "-data-held")?;
+            Ok(())
+        },
+    );
+}
+
+/// R2 is made a master, clients go there, and only then R1 is told to follow it.
+#[test]
+fn a_slow_switchover_by_hand_loses_nothing() {
+    scenario(
+        "a_slow_switchover_by_hand_loses_nothing",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            let old = cluster.master_port()?;
+            write(cluster, old, "group", KEYS)?;
+            let made = *cluster.ports_but(old).first().context("no replica")?;
+            holds(cluster, made, KEYS)?;
+            cluster.recorded()?;
+            make_master(cluster, made)?;
+            write(cluster, made, "later", KEYS)?;
+            holds_for("nobody is in the way", Duration::from_secs(1), || {
+                ensure!(cluster.server_at(made)?.role()? == "master");
+                Ok(())
+            })?;
+            let mut client = cluster.server_at(old)?.client()?;
+            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            wait_for("the sentinels name the one made by hand", PATIENCE, || {
+                ensure!(cluster.node(0)?.master_port()? == made);
+                ensure!(
+                    cluster
+                        .node(0)?
+                        .command(&["SENTINEL", "CKQUORUM", GROUP])?
+                        .error()
+                        .is_none()
+                );
+                Ok(())
+            })?;
+            cluster.wait_ready()?;
+            ensure!(keys(cluster, made)? == 2 * KEYS);
+            Ok(())
+        },
+    );
+}
+
+/// R2 was made a master by hand and written to: the group, with that held.
+fn held(cluster: &mut Cluster) -> Result<(u16, u16, Events)> {
+    cluster.wait_ready()?;
+    let master = cluster.master_port()?;
+    write(cluster, master, "group", KEYS)?;
+    let made = *cluster.ports_but(master).first().context("no replica")?;
+    holds(cluster, made, KEYS)?;
+    cluster.recorded()?;
+    let mut events = cluster.events()?;
+    make_master(cluster, made)?;
+    write(cluster, made, "own", KEYS)?;
+    events.wait("+data-held", PATIENCE, |e| {
+        e.name == "+data-held" && e.payload.contains(&format!(":{made} "))
+    })?;
+    Ok((master, made, events))
+}
+
+fn accept_loss(cluster: &Cluster, words: &[&str]) -> Result<()> {
+    let words: Vec<&str> = ["SENTINEL", "ACCEPT-LOSS", GROUP]
+        .iter()
+        .chain(words)
+        .copied()
+        .collect();
+    let reply = cluster.node(1)?.command(&words)?;
+    ensure!(reply.is_ok(), "{words:?} was answered {reply}");
+    Ok(())
+}
+
+#[test]
+fn an_operator_gives_up_what_the_master_does_not_have() {
+    scenario(
+        "an_operator_gives_up_what_the_master_does_not_have",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, made, mut events) = held(cluster)?;
+            accept_loss(cluster, &[])?;
+            events.wait("+loss-accepted", PATIENCE, |e| e.name == "+loss-accepted")?;
+            cluster.wait_ready()?;
+            ensure!(cluster.node(0)?.master_port()? == master);
+            ensure!(keys(cluster, master)? == KEYS);
+            holds(cluster, made, KEYS)?;
+            // The word was about what was there then: what the same server is given by hand later is kept again.
+            cluster.recorded()?;
+            make_master(cluster, made)?;
+            write(cluster, made, "again", KEYS)?;
+            holds_for("its new writes are there", Duration::from_secs(10), || {
+                ensure!(keys(cluster, made)? == 2 * KEYS);
+                Ok(())
+            })
+        },
+    );
+}
+
+#[test]
+fn an_operator_says_that_another_server_holds_the_truth() {
+    scenario(
+        "an_operator_says_that_another_server_holds_the_truth",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, made, _events) = held(cluster)?;
+            write(cluster, master, "lost", 1)?;
+            accept_loss(cluster, &["127.0.0.1", &made.to_string()])?;
+            wait_for("the one that was named is master", PATIENCE, || {
+                let named = cluster.node(0)?.master_port()?;
+                ensure!(named == made, "{named}");
+                Ok(())
+            })?;
+            cluster.wait_ready()?;
+            ensure!(keys(cluster, made)? == 2 * KEYS);
+            holds(cluster, master, 2 * KEYS)
+        },
+    );
+}
+
+#[test]
+fn a_truth_that_nobody_can_see_is_refused_with_a_remedy() {
+    scenario(
+        "a_truth_that_nobody_can_see_is_refused_with_a_remedy",
+        ClusterOptions::down_after(60_000),
+        |cluster| {
+            cluster.wait_ready()?;
+            let master = cluster.master_port()?;
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            let ask = |words: &[&str]| -> Result<String> {
+                let reply = cluster.node(0)?.command(words)?;
+                Ok(reply.error().unwrap_or_default().to_owned())
+            };
+            wait_for("the dead master is no truth", PATIENCE, || {
+                let error = ask(&["SENTINEL", "ACCEPT-LOSS", GROUP])?;
+                ensure!(error.contains("name the server whose data counts"), "{error}");
+                Ok(())
+            })?;
+            let error = ask(&["SENTINEL", "ACCEPT-LOSS", "nobody"])?;
+            ensure!(error == "ERR No such master with that name", "{error}");
+            let error = ask(&["SENTINEL", "ACCEPT-LOSS", GROUP, "127.0.0.1", "0"])?;
+            ensure!(error.contains("port"), "{error}");
+            let error = ask(&["SENTINEL", "ACCEPT-LOSS", GROUP, "127.0.0.1", "1"])?;
+            ensure!(error.contains("is not a known replica"), "{error}");
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn a_planned_failover_keeps_what_a_master_by_hand_was_given() {
+    scenario(
+        "a_planned_failover_keeps_what_a_master_by_hand_was_given",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, made, _events) = held(cluster)?;
+            write(cluster, master, "beside", 1)?;
+            wait_for("the writes beside it are seen", PATIENCE, || {
+                let words = [
+                    "SENTINEL",
+                    "FAILOVER",
+                    GROUP,
+                    "TO",
+                    "127.0.0.1",
+                    &made.to_string(),
+                ];
+                let reply = cluster.node(0)?.command(&words)?;
+                ensure!(
+                    reply.error().is_some_and(|e| e.contains("say ACCEPT-LOSS")),
+                    "{reply}"
+                );
+                Ok(())
+            })?;
+            let _ = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
+            holds_for("its writes are there", Duration::from_secs(10), || {
+                ensure!(keys(cluster, made)? == 2 * KEYS);
+                Ok(())
+            })
+        },
+    );
+}
+
+/// A sentinel says a hello on it before any has seen that it is no replica any more: that moves its offset, and is no write.
+#[test]
+fn a_hello_on_a_master_by_hand_is_no_reason_to_hold_it() {
+    scenario(
+        "a_hello_on_a_master_by_hand_is_no_reason_to_hold_it",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            cluster.recorded()?;
+            let master = cluster.master_port()?;
+            let made = *cluster.ports_but(master).first().context("no replica")?;
+            // Its count of changes is another one than at the last look.
+            write(cluster, master, "group", KEYS)?;
+            holds(cluster, made, KEYS)?;
+            let mut events = cluster.events()?;
+            let mut client = cluster.server_at(made)?.client()?;
+            client.command(&["REPLICAOF", "NO", "ONE"])?;
+            client.command(&["PUBLISH", "__sentinel__:hello", &"a".repeat(150)])?;
+            let said = events.wait("it is judged", PATIENCE, |e| {
+                ["+data-held", "+convert-to-slave"].contains(&e.name.as_str())
+            })?;
+            ensure!(said.name == "+convert-to-slave", "{said:?}");
+            cluster.wait_attached()
+        },
+    );
+}
+
+/// Its offset is higher than the master's, and counts in another stream.
+#[test]
+fn a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date() {
+    scenario(
+        "a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, made, mut events) = held(cluster)?;
+            let others = cluster.ports_but(master);
+            let named = *others.iter().find(|port| **port != made).context("no replica")?;
+            let mut client = cluster.server_at(named)?.client()?;
+            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            holds(cluster, named, 2 * KEYS)?;
+            write(cluster, master, "later", 1)?;
+            let words = [
+                "SENTINEL",
+                "FAILOVER",
+                GROUP,
+                "TO",
+                "127.0.0.1",
+                &named.to_string(),
+            ];
+            let reply = cluster.node(0)?.command(&words)?;
+            ensure!(reply.is_ok(), "{reply}");
+            let end = events.wait("the failover ends", PATIENCE, |e| {
+                e.name == "+switch-master" || e.name.starts_with("-failover-abort")
+            })?;
+            ensure!(end.name != "+switch-master", "{end:?}");
+            ensure!(keys(cluster, master)? == KEYS + 1);
+            Ok(())
+        },
+    );
+}
+
+/// The master by hand dies before anybody has decided about it: its replica has the only copy of what it was written.
+#[test]
+fn the_replica_of_a_master_by_hand_keeps_its_copy() {
+    scenario(
+        "the_replica_of_a_master_by_hand_keeps_its_copy",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.wait_ready()?;
+            let master = cluster.master_port()?;
+            write(cluster, master, "group", KEYS)?;
+            let [made, copy] = cluster.ports_but(master)[..] else {
+                anyhow::bail!("not two replicas");
+            };
+            holds(cluster, made, KEYS)?;
+            cluster.recorded()?;
+            let mut events = cluster.events()?;
+            make_master(cluster, made)?;
+            write(cluster, made, "own", KEYS)?;
+            let is_held = |port: u16| format!("slave 127.0.0.1:{port} ");
+            events.wait("+data-held", PATIENCE, |e| {
+                e.name == "+data-held" && e.payload.contains(&is_held(made))
+            })?;
+            let mut client = cluster.server_at(copy)?.client()?;
+            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            holds(cluster, copy, 2 * KEYS)?;
+            cluster.server_at_mut(made)?.process()?.kill9()?;
+            events.wait("+data-held of the copy", PATIENCE, |e| {
+                e.name == "+data-held" && e.payload.contains(&is_held(copy))
+            })?;
+            holds_for("the copy is there", Duration::from_secs(5), || {
+                ensure!(keys(cluster, copy)? == 2 * KEYS);
+                Ok(())
+            })
+        },
+    );
+}

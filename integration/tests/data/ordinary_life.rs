@@ -1,0 +1,159 @@
+//! What happens every week, under a client that writes: crashes, restarts, hangs, upgrades, reboots. Nothing of it is ever
+//! held or asked about, and everything is attached afterwards, whatever the servers keep on disk.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::cases::seed;
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::pause_ms;
+use integration::harness::wait::wait_for;
+use integration::harness::writer::Writer;
+use integration::harness::{Cluster, ClusterOptions, runs, scenario};
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rand::{Rng, SeedableRng};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const EVERY: Duration = Duration::from_millis(5);
+
+/// What happens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Event {
+    /// The master dies, and comes back once it was replaced.
+    Crash,
+    /// It dies, and is started again at once.
+    Restart,
+    /// It stands still for half of `down-after-milliseconds`.
+    Hang,
+    /// One replica after the other, then the master after a failover by command.
+    Upgrade,
+    /// A data server and a sentinel on one machine, whichever role they have.
+    Reboot,
+    /// All sentinels at once.
+    Sentinels,
+}
+
+const ALL: [Event; 6] = [
+    Event::Crash,
+    Event::Restart,
+    Event::Hang,
+    Event::Upgrade,
+    Event::Reboot,
+    Event::Sentinels,
+];
+
+fn life(name: &str, settings: &[(&str, &str)]) {
+    scenario(name, ClusterOptions::default(), |cluster| {
+        let seed = seed();
+        let mut rng = StdRng::seed_from_u64(seed);
+        for server in &cluster.servers {
+            let mut client = server.client()?;
+            for (key, value) in settings {
+                ensure!(client.command(&["CONFIG", "SET", key, value])?.is_ok(), "{key}");
+            }
+            ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
+        }
+        for round in 0..runs(1, 20) {
+            let mut events = ALL;
+            events.shuffle(&mut rng);
+            println!("{name}: seed {seed} round {round}: {events:?}");
+            for event in events {
+                let told = || format!("seed {seed}, round {round}, {event:?}");
+                one(cluster, event, &mut rng).with_context(told)?;
+                never_asked(cluster).with_context(told)?;
+            }
+        }
+        Ok(())
+    });
+}
+
+fn one(cluster: &mut Cluster, event: Event, rng: &mut StdRng) -> Result<()> {
+    let master = cluster.master_port()?;
+    let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
+    writer.wait_more(100, PATIENCE)?;
+    match event {
+        Event::Crash => {
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            cluster.wait_new_master(master, PATIENCE)?;
+            cluster.server_at_mut(master)?.restart()?;
+        }
+        Event::Restart => {
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            cluster.server_at_mut(master)?.restart()?;
+        }
+        Event::Hang => {
+            cluster.server_at_mut(master)?.process()?.freeze()?;
+            pause_ms(500);
+            cluster.server_at_mut(master)?.process()?.thaw()?;
+        }
+        Event::Upgrade => upgrade(cluster, master)?,
+        Event::Reboot => {
+            let index = rng.random_range(0..cluster.nodes.len());
+            cluster.node_mut(index)?.process()?.kill9()?;
+            cluster
+                .servers
+                .get_mut(index)
+                .context("no server")?
+                .process()?
+                .kill9()?;
+            pause_ms(rng.random_range(100..3_000));
+            cluster.servers.get_mut(index).context("no server")?.restart()?;
+            cluster.start_sentinels(&[index])?;
+        }
+        Event::Sentinels => {
+            for node in &mut cluster.nodes {
+                node.process()?.kill9()?;
+            }
+            let all: Vec<usize> = (0..cluster.nodes.len()).collect();
+            cluster.start_sentinels(&all)?;
+        }
+    }
+    writer.wait_more(100, PATIENCE)?;
+    writer.stop()?;
+    cluster.wait_ready()
+}
+
+fn upgrade(cluster: &mut Cluster, master: u16) -> Result<()> {
+    for port in cluster.ports_but(master) {
+        cluster.server_at_mut(port)?.process()?.terminate()?;
+        cluster.server_at_mut(port)?.restart()?;
+        cluster.wait_ready()?;
+    }
+    wait_for("the failover is accepted", PATIENCE, || {
+        let reply = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
+        ensure!(reply.is_ok(), "it was answered {reply}");
+        Ok(())
+    })?;
+    cluster.wait_new_master(master, PATIENCE)?;
+    cluster.wait_ready()?;
+    cluster.server_at_mut(master)?.process()?.terminate()?;
+    cluster.server_at_mut(master)?.restart()
+}
+
+/// No sentinel held or left alone anything.
+fn never_asked(cluster: &Cluster) -> Result<()> {
+    for node in &cluster.nodes {
+        let lines = node.log_messages()?;
+        let asked = lines
+            .iter()
+            .find(|line| line.contains("+data-held") || line.contains("+foreign-instance"));
+        ensure!(asked.is_none(), "sentinel {}: {asked:?}", node.index());
+    }
+    Ok(())
+}
+
+#[test]
+fn with_snapshots() {
+    life("with_snapshots", &[("save", "1 1")]);
+}
+
+#[test]
+fn with_append_only_files() {
+    life("with_append_only_files", &[("appendonly", "yes")]);
+}
+
+#[test]
+fn with_nothing_on_disk() {
+    life("with_nothing_on_disk", &[]);
+}

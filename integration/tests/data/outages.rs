@@ -1,0 +1,276 @@
+//! Servers that come back, empty or with an older copy, one after the other: the best data that is there wins.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
+use integration::harness::redis::info_fields;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const KEYS: i64 = 300;
+
+/// A group with `KEYS` keys on each server. Returns the master and its replicas.
+fn filled(cluster: &mut Cluster) -> Result<(u16, Vec<u16>)> {
+    cluster.wait_ready()?;
+    let master = cluster.master_port()?;
+    write(cluster, master, "group", KEYS)?;
+    let replicas = cluster.ports_but(master);
+    for port in &replicas {
+        holds(cluster, *port, KEYS)?;
+    }
+    cluster.recorded()?;
+    Ok((master, replicas))
+}
+
+/// Nobody knows of what was written in the moment before all is gone.
+fn observed() -> Result<()> {
+    holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))
+}
+
+/// One replica has a snapshot of `KEYS` keys, the other one of twice as many, as the master has.
+fn an_older_and_a_newer(cluster: &mut Cluster) -> Result<(u16, u16, u16)> {
+    let (old, replicas) = filled(cluster)?;
+    let stale = *replicas.first().context("no replica")?;
+    let best = *replicas.get(1).context("no other replica")?;
+    save(cluster, stale)?;
+    write(cluster, old, "later", KEYS)?;
+    holds(cluster, best, 2 * KEYS)?;
+    save(cluster, best)?;
+    observed()?;
+    Ok((old, stale, best))
+}
+
+fn kill(cluster: &mut Cluster, port: u16) -> Result<()> {
+    cluster.server_at_mut(port)?.process()?.kill9()
+}
+
+#[test]
+fn a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_master() {
+    scenario(
+        "a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_master",
+        ClusterOptions::down_after(10_000),
+        |cluster| {
+            let (old, replicas) = filled(cluster)?;
+            let full = *replicas.first().context("no replica")?;
+            save(cluster, full)?;
+            for port in replicas.iter().chain([&old]) {
+                kill(cluster, *port)?;
+            }
+            remove_snapshot(cluster, old)?;
+            // Its file does not make it a replica any more.
+            let path = cluster.server_at(full)?.config_path();
+            let text = std::fs::read_to_string(&path)?;
+            let kept: String = text
+                .lines()
+                .filter(|l| !l.starts_with("replicaof"))
+                .map(|l| format!("{l}\n"))
+                .collect();
+            std::fs::write(&path, kept)?;
+            cluster.server_at_mut(full)?.restart()?;
+            cluster.server_at_mut(old)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == full, "{new} was promoted");
+            holds_for("the data stays", Duration::from_secs(5), || {
+                let found = keys(cluster, full)?;
+                ensure!(found == KEYS, "{found} keys");
+                Ok(())
+            })?;
+            holds(cluster, old, KEYS)
+        },
+    );
+}
+
+#[test]
+fn a_replica_that_came_back_empty_is_not_promoted_whatever_its_priority() {
+    scenario(
+        "a_replica_that_came_back_empty_is_not_promoted_whatever_its_priority",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, replicas) = filled(cluster)?;
+            let blank = *replicas.first().context("no replica")?;
+            let full = *replicas.get(1).context("no other replica")?;
+            let mut client = cluster.server_at(blank)?.client()?;
+            client.command(&["CONFIG", "SET", "replica-priority", "1"])?;
+            client.command(&["CONFIG", "REWRITE"])?;
+            kill(cluster, blank)?;
+            remove_snapshot(cluster, blank)?;
+            // Nobody can feed it any more.
+            cluster.server_at_mut(old)?.process()?.freeze()?;
+            cluster.server_at_mut(blank)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == full, "the empty one was promoted");
+            ensure!(keys(cluster, new)? == KEYS, "the data is gone");
+            cluster.server_at_mut(old)?.process()?.thaw()
+        },
+    );
+}
+
+#[test]
+fn after_a_power_loss_the_first_to_return_does_not_win_with_an_older_copy() {
+    scenario(
+        "after_a_power_loss_the_first_to_return_does_not_win_with_an_older_copy",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, replicas) = filled(cluster)?;
+            let stale = *replicas.first().context("no replica")?;
+            let best = *replicas.get(1).context("no other replica")?;
+            save(cluster, stale)?;
+            write(cluster, old, "later", KEYS)?;
+            for port in &replicas {
+                holds(cluster, *port, 2 * KEYS)?;
+            }
+            save(cluster, best)?;
+            observed()?;
+            let mut events = cluster.events()?;
+            for port in [old, stale, best] {
+                kill(cluster, port)?;
+            }
+            cluster.server_at_mut(stale)?.restart()?;
+            events.wait("+data-held", PATIENCE, |e| e.name == "+data-held")?;
+            holds_for("it is held", Duration::from_secs(5), || {
+                ensure!(cluster.server_at(stale)?.role()? == "slave", "it was promoted");
+                Ok(())
+            })?;
+            cluster.server_at_mut(best)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == best, "the older copy won");
+            holds(cluster, stale, 2 * KEYS)?;
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.wait_ready()?;
+            ensure!(keys(cluster, best)? == 2 * KEYS);
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn who_is_waited_for_in_vain_does_not_leave_the_group_without_a_master() {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} 6000")];
+    scenario(
+        "who_is_waited_for_in_vain_does_not_leave_the_group_without_a_master",
+        options,
+        |cluster| {
+            let (old, stale, best) = an_older_and_a_newer(cluster)?;
+            for port in [old, stale, best] {
+                kill(cluster, port)?;
+            }
+            cluster.server_at_mut(stale)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == stale);
+            // What was not waited for is still there to go back to.
+            write(cluster, new, "new", 10)?;
+            cluster.server_at_mut(best)?.restart()?;
+            holds_for("nobody wipes the better data", Duration::from_secs(5), || {
+                let found = keys(cluster, best)?;
+                ensure!(found == 2 * KEYS, "{found} keys");
+                Ok(())
+            })
+        },
+    );
+}
+
+#[test]
+fn after_an_outage_longer_than_data_grace_the_first_to_return_does_not_win() {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} 6000")];
+    scenario(
+        "after_an_outage_longer_than_data_grace_the_first_to_return_does_not_win",
+        options,
+        |cluster| {
+            let (old, stale, best) = an_older_and_a_newer(cluster)?;
+            let mut events = cluster.events()?;
+            for port in [old, stale, best] {
+                kill(cluster, port)?;
+            }
+            holds_for("nobody is there", Duration::from_secs(9), || Ok(()))?;
+            cluster.server_at_mut(stale)?.restart()?;
+            events.wait("+data-held", PATIENCE, |e| e.name == "+data-held")?;
+            cluster.server_at_mut(best)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == best, "the older copy won");
+            holds(cluster, stale, 2 * KEYS)
+        },
+    );
+}
+
+#[test]
+fn after_a_long_time_without_sentinels_a_replica_is_promoted() {
+    scenario(
+        "after_a_long_time_without_sentinels_a_replica_is_promoted",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, replicas) = filled(cluster)?;
+            let nodes = cluster.end_sentinels()?;
+            kill(cluster, old)?;
+            // More than ten times down-after.
+            wait_for("the links have been down for long", PATIENCE, || {
+                for port in &replicas {
+                    let mut client = cluster.server_at(*port)?.client()?;
+                    let info = info_fields(&mut client, "replication")?;
+                    let down = info.get("master_link_down_since_seconds").context("not down")?;
+                    ensure!(down.parse::<u64>()? >= 14, "{down} s");
+                }
+                Ok(())
+            })?;
+            cluster.start_sentinels(&nodes)?;
+            let new = cluster.wait_new_master(old, Duration::from_secs(20))?;
+            ensure!(keys(cluster, new)? == KEYS);
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
+    let name = "a_cache_whose_replicas_come_back_empty_gets_a_master";
+    scenario(name, ClusterOptions::default(), |cluster| {
+        let (old, replicas) = filled(cluster)?;
+        for port in replicas.iter().chain([&old]) {
+            kill(cluster, *port)?;
+            remove_snapshot(cluster, *port)?;
+        }
+        for port in &replicas {
+            cluster.server_at_mut(*port)?.restart()?;
+        }
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        write(cluster, new, "anew", 1)?;
+        replicas.iter().try_for_each(|port| holds(cluster, *port, 1))
+    });
+}
+
+#[test]
+fn a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted() {
+    let name = "a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted";
+    scenario(name, ClusterOptions::default(), |cluster| {
+        let (old, replicas) = filled(cluster)?;
+        let (chosen, full) = (replicas[0], replicas[1]);
+        tell(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
+        let executor = cluster.raft_leader()?;
+        wait_for("the executor knows of that priority", PATIENCE, || {
+            let known = cluster
+                .node(executor)?
+                .command(&["SENTINEL", "REPLICAS", GROUP])?;
+            let mut known = known.array()?.iter().filter_map(|replica| replica.pairs().ok());
+            ensure!(known.any(|replica| replica["slave-priority"] == "1"));
+            Ok(())
+        })?;
+        // Without a majority nobody takes the failover over.
+        let away = (executor + 1) % 3;
+        cluster.node_mut(away)?.process()?.kill9()?;
+        let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-choose"];
+        ensure!(cluster.node(executor)?.command(&arm)?.is_ok());
+        kill(cluster, old)?;
+        cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+        kill(cluster, chosen)?;
+        remove_snapshot(cluster, chosen)?;
+        cluster.server_at_mut(chosen)?.restart()?;
+        cluster.start_sentinels(&[away, executor])?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        ensure!(new == full, "the empty one was promoted");
+        holds(cluster, chosen, KEYS)
+    });
+}

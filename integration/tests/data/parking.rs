@@ -1,0 +1,284 @@
+//! `data-park yes`: a master that comes back with less than servers that are away may hold is read-only until they are back, or
+//! `data-grace` is over.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::data::{holds, keys, save, write};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const KEYS: i64 = 300;
+
+fn parking(grace_ms: u64) -> ClusterOptions {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![
+        format!("sentinel data-grace {GROUP} {grace_ms}"),
+        format!("sentinel data-park {GROUP} yes"),
+    ];
+    options
+}
+
+fn kill(cluster: &mut Cluster, port: u16) -> Result<()> {
+    cluster.server_at_mut(port)?.process()?.kill9()
+}
+
+/// All servers are gone; the master has an older snapshot than one of the replicas, and nobody has the last keys. Returns both.
+fn power_loss(cluster: &mut Cluster, last: i64) -> Result<(u16, u16)> {
+    cluster.wait_ready()?;
+    let old = cluster.master_port()?;
+    let replicas = cluster.ports_but(old);
+    let (best, third) = (
+        *replicas.first().context("no replica")?,
+        *replicas.get(1).context("no other replica")?,
+    );
+    write(cluster, old, "group", KEYS)?;
+    save(cluster, old)?;
+    write(cluster, old, "later", KEYS)?;
+    for port in &replicas {
+        holds(cluster, *port, 2 * KEYS)?;
+    }
+    save(cluster, best)?;
+    cluster.recorded()?;
+    wait_for(
+        "the log knows that it would come back with them",
+        PATIENCE,
+        || {
+            let lineage =
+                get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?["lineage"].clone();
+            let servers = lineage["servers"].as_array().context("no servers")?;
+            let address = format!("127.0.0.1:{best}");
+            let known = servers
+                .iter()
+                .any(|s| s["address"] == address.as_str() && s["persists"] == true);
+            ensure!(known, "{lineage}");
+            Ok(())
+        },
+    )?;
+    write(cluster, old, "last", last)?;
+    holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))?;
+    for port in [best, third, old] {
+        kill(cluster, port)?;
+    }
+    Ok((old, best))
+}
+
+/// Then the master is started.
+fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
+    let (old, best) = power_loss(cluster, 0)?;
+    let mut events = cluster.events()?;
+    cluster.server_at_mut(old)?.restart()?;
+    events.wait("+data-parked", PATIENCE, |e| e.name == "+data-parked")?;
+    wait_for("it is read-only", PATIENCE, || {
+        let refused = refuses_writes(cluster, old)?;
+        ensure!(refused, "it takes writes");
+        Ok(())
+    })?;
+    ensure!(keys(cluster, old)? == KEYS, "its data is gone");
+    Ok((old, best))
+}
+
+/// Or the replica with the later snapshot, and then the master.
+fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
+    // Its file says whom it follows, as after any failover.
+    for server in &cluster.servers {
+        ensure!(server.client()?.command(&["CONFIG", "REWRITE"])?.is_ok());
+    }
+    let (old, best) = power_loss(cluster, KEYS)?;
+    cluster.server_at_mut(best)?.restart()?;
+    wait_for("it does not look for the master", PATIENCE, || {
+        let info = cluster.server_at(best)?.info("replication")?;
+        let follows = info.get("master_port").context("it is a master")?;
+        ensure!(*follows == best.to_string(), "it follows {follows}");
+        Ok(())
+    })?;
+    cluster.server_at_mut(old)?.restart()?;
+    Ok((old, best))
+}
+
+/// Says the command with which the remedy for a parked master ends, once that has these words.
+fn do_as_why_says(cluster: &Cluster, words: &str) -> Result<()> {
+    let remedy = wait_for("why says what to do", PATIENCE, || {
+        let why = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+        let remark = &why["remarks"][0];
+        let remedy = remark["remedy"].as_str().unwrap_or_default();
+        ensure!(
+            remark["reason"] == "data-parked" && remedy.contains(words) && why["state"] != "healthy",
+            "{why}"
+        );
+        Ok(remedy.to_owned())
+    })?;
+    let (_, command) = remedy.rsplit_once(": ").context("no command")?;
+    let reply = cluster
+        .node(0)?
+        .command(&command.split(' ').collect::<Vec<_>>())?;
+    ensure!(reply.is_ok(), "{command}: {reply}");
+    Ok(())
+}
+
+fn refuses_writes(cluster: &Cluster, port: u16) -> Result<bool> {
+    let reply = cluster
+        .server_at(port)?
+        .client()?
+        .command(&["SET", "group:0", "value"])?;
+    Ok(reply.error().is_some_and(|e| e.starts_with("READONLY")))
+}
+
+#[test]
+fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
+    let name = "a_replica_that_holds_more_comes_back_and_is_not_wiped";
+    scenario(name, parking(30_000), |cluster| {
+        let (old, best) = master_is_back(cluster)?;
+        holds_for("it waits", Duration::from_secs(3), || {
+            ensure!(refuses_writes(cluster, old)?, "it takes writes");
+            Ok(())
+        })?;
+        cluster.server_at_mut(best)?.restart()?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        ensure!(new == best, "{new} was promoted");
+        ensure!(keys(cluster, best)? == 2 * KEYS, "the better copy is gone");
+        holds(cluster, old, 2 * KEYS)
+    });
+}
+
+/// All is lost, the sentinels first, which are back now. Returns the servers, the master first: each has a later snapshot than the one
+/// before it, and all that the log knows of.
+fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
+    let old = cluster.master_port()?;
+    let replicas = cluster.ports_but(old);
+    let servers = [old, replicas[0], replicas[1]];
+    write(cluster, old, "group", KEYS)?;
+    wait_for("the log knows who holds keys", PATIENCE, || {
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        let servers = master["lineage"]["servers"].as_array().context("no servers")?;
+        ensure!(
+            servers.len() == 3 && servers.iter().all(|s| s["keys"] != 0),
+            "{servers:?}"
+        );
+        Ok(())
+    })?;
+    let nodes = cluster.end_sentinels()?;
+    for (step, port) in (1..).zip(servers) {
+        holds(cluster, port, step * KEYS)?;
+        save(cluster, port)?;
+        write(cluster, old, &format!("later:{step}"), KEYS)?;
+    }
+    servers.iter().try_for_each(|port| kill(cluster, *port))?;
+    cluster.start_sentinels(&nodes)?;
+    Ok(servers)
+}
+
+fn starts_and_is_parked(cluster: &mut Cluster, port: u16) -> Result<()> {
+    cluster.server_at_mut(port)?.restart()?;
+    wait_for("it follows itself", PATIENCE, || {
+        let follows = cluster
+            .server_at(port)?
+            .info("replication")?
+            .remove("master_port");
+        ensure!(follows == Some(port.to_string()), "{port} follows {follows:?}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more() {
+    let name = "a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more";
+    scenario(name, parking(30_000), |cluster| {
+        let [old, second, best] = unseen_power_loss(cluster)?;
+        starts_and_is_parked(cluster, old)?;
+        cluster.server_at_mut(best)?.restart()?;
+        cluster.server_at_mut(second)?.restart()?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        holds(cluster, old, 3 * KEYS)
+    });
+}
+
+#[test]
+fn a_replica_stays_held_for_the_third_when_the_master_is_parked() {
+    let name = "a_replica_stays_held_for_the_third_when_the_master_is_parked";
+    scenario(name, parking(30_000), |cluster| {
+        let [old, second, best] = unseen_power_loss(cluster)?;
+        starts_and_is_parked(cluster, second)?;
+        cluster.server_at_mut(old)?.restart()?;
+        holds_for("the third is waited for", Duration::from_secs(2), || {
+            ensure!(cluster.master_port()? == old, "{second} was promoted");
+            Ok(())
+        })?;
+        cluster.server_at_mut(best)?.restart()?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        holds(cluster, old, 3 * KEYS)
+    });
+}
+
+#[test]
+fn a_replica_that_came_back_first_is_not_wiped_either() {
+    let name = "a_replica_that_came_back_first_is_not_wiped_either";
+    scenario(name, parking(10_000), |cluster| {
+        let (old, best) = replica_is_back_first(cluster)?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        ensure!(keys(cluster, best)? == 2 * KEYS, "the better copy is gone");
+        holds(cluster, old, 2 * KEYS)
+    });
+}
+
+#[test]
+fn whoever_is_waited_for_in_vain_does_not_keep_the_master_from_serving() {
+    let name = "whoever_is_waited_for_in_vain_does_not_keep_the_master_from_serving";
+    scenario(name, parking(8_000), |cluster| {
+        let (old, _) = master_is_back(cluster)?;
+        // All sentinels die meanwhile: what is in the log is not forgotten.
+        let nodes = cluster.end_sentinels()?;
+        holds_for("nobody releases it", Duration::from_secs(3), || {
+            ensure!(refuses_writes(cluster, old)?, "it takes writes");
+            Ok(())
+        })?;
+        cluster.start_sentinels(&nodes)?;
+        wait_for("it serves again", PATIENCE, || {
+            ensure!(!refuses_writes(cluster, old)?, "it is read-only");
+            Ok(())
+        })?;
+        ensure!(cluster.master_port()? == old);
+        let third = *cluster.ports_but(old).get(1).context("no third")?;
+        cluster.server_at_mut(third)?.restart()?;
+        holds(cluster, third, KEYS)
+    });
+}
+
+#[test]
+fn an_operator_lets_it_serve_and_its_name_is_not_removed_before() {
+    let name = "an_operator_lets_it_serve_and_its_name_is_not_removed_before";
+    scenario(name, parking(60_000), |cluster| {
+        let (old, _) = master_is_back(cluster)?;
+        let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
+        let error = reply.error().context("it was removed")?.to_owned();
+        ensure!(error.contains("data-park no"), "{error}");
+        do_as_why_says(cluster, "data-park no")?;
+        wait_for("it serves again", PATIENCE, || {
+            ensure!(!refuses_writes(cluster, old)?, "it is read-only");
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn beside_better_data_an_operator_is_told_to_go_on_with_that() {
+    let name = "beside_better_data_an_operator_is_told_to_go_on_with_that";
+    scenario(name, parking(600_000), |cluster| {
+        let (old, best) = replica_is_back_first(cluster)?;
+        // The log has it some milliseconds before the server: one that still takes writes is not replaced with a loss.
+        wait_for("it is seen to be parked", PATIENCE, || {
+            let master = cluster
+                .node(0)?
+                .command(&["SENTINEL", "MASTER", GROUP])?
+                .pairs()?;
+            ensure!(master["role-reported"] == "slave", "{master:?}");
+            Ok(())
+        })?;
+        do_as_why_says(cluster, "FAILOVER")?;
+        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        holds(cluster, old, 2 * KEYS)
+    });
+}

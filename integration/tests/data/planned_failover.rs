@@ -1,0 +1,271 @@
+//! `SENTINEL FAILOVER`, plain and coordinated, under a client that writes every 2 ms, with servers that cannot do all that is
+//! asked of them, and with somebody who dies in the middle: no acknowledged write is lost, and none waits for longer than 5 s.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+use integration::harness::writer::{Writer, Written};
+use integration::harness::{Cluster, ClusterOptions, runs};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+const EVERY: Duration = Duration::from_millis(2);
+/// Writes wait for at most 5 s; the rest is for the client, which looks for its master again.
+const LONGEST_GAP: Duration = Duration::from_millis(6_500);
+
+/// What happens on the way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    None,
+    /// The replica with the better priority does not take orders.
+    TargetRefuses,
+    /// It is stopped once writes are paused.
+    TargetStops,
+    /// The executor is killed once writes are paused.
+    ExecutorDies,
+}
+
+struct Case {
+    name: &'static str,
+    /// Lines for the servers' files.
+    lines: &'static str,
+    fault: Fault,
+    /// Whether the address has to change.
+    switches: bool,
+}
+
+fn cases(coordinated: bool) -> [Case; 6] {
+    let case = |name, lines, fault, switches| Case {
+        name,
+        lines,
+        fault,
+        switches,
+    };
+    [
+        case("no CONFIG", "rename-command CONFIG \"\"\n", Fault::None, true),
+        case(
+            "no CLIENT",
+            "rename-command CLIENT \"\"\n",
+            Fault::None,
+            !coordinated,
+        ),
+        case(
+            "no ROLE",
+            "user watch on >secret allchannels +@all -role\n",
+            Fault::None,
+            true,
+        ),
+        case("target refuses", "", Fault::TargetRefuses, !coordinated),
+        case("target stops", "", Fault::TargetStops, false),
+        case("executor dies", "", Fault::ExecutorDies, false),
+    ]
+}
+
+fn start(case: &Case) -> Result<Cluster> {
+    let mut cluster = Cluster::start_servers(ClusterOptions::default())?;
+    if !case.lines.is_empty() {
+        for server in &mut cluster.servers {
+            server.process()?.kill9()?;
+            let mut file = std::fs::OpenOptions::new()
+                .append(true)
+                .open(server.config_path())?;
+            file.write_all(case.lines.as_bytes())?;
+            server.restart()?;
+        }
+    }
+    for node in &mut cluster.nodes {
+        node.launch()?;
+    }
+    cluster.wait_ready()?;
+    if case.lines.starts_with("user") {
+        // Who writes may see the role of its server.
+        let words = [
+            "SENTINEL",
+            "SET",
+            GROUP,
+            "auth-user",
+            "watch",
+            "auth-pass",
+            "secret",
+        ];
+        let reply = cluster.node(0)?.command(&words)?;
+        ensure!(reply.is_ok(), "{reply}");
+        cluster.wait_ready()?;
+    }
+    Ok(cluster)
+}
+
+/// Waits until the master holds writes back, or is none any more.
+fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
+    wait_for("writes are held back", PATIENCE, || {
+        let blocked = cluster.server_at(master)?.info("clients")?;
+        let blocked = blocked
+            .get("blocked_clients")
+            .context("no blocked_clients")?
+            .clone();
+        let role = cluster.server_at(master)?.role()?;
+        ensure!(blocked != "0" || role != "master", "nobody waits");
+        Ok(())
+    })
+}
+
+fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) -> Result<()> {
+    cluster.wait_ready()?;
+    let old = cluster.master_port()?;
+    let target = *cluster.ports_but(old).first().context("no replica")?;
+    let asked = round % cluster.nodes.len();
+    let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
+    writer.wait_more(50, PATIENCE)?;
+    if case.fault != Fault::None {
+        prefer(cluster, old, target)?;
+    }
+    if case.fault == Fault::TargetRefuses {
+        refuse(cluster, target, true)?;
+    }
+    // Every second time the pause is held open: a replica that stands still never gets everything.
+    let dies = matches!(case.fault, Fault::TargetStops | Fault::ExecutorDies);
+    let stands = dies && round % 2 == 0;
+    if stands {
+        set_standing(cluster, target, true)?;
+    }
+    let mut words = vec!["SENTINEL", "FAILOVER", GROUP];
+    if coordinated {
+        words.push("COORDINATED");
+    }
+    wait_for("the failover is accepted", PATIENCE, || {
+        let reply = cluster.node(asked)?.command(&words)?;
+        ensure!(reply.is_ok(), "it was answered {reply}");
+        Ok(())
+    })?;
+    if dies {
+        wait_paused(cluster, old)?;
+    }
+    match case.fault {
+        Fault::TargetStops => cluster.server_at_mut(target)?.process()?.freeze()?,
+        Fault::ExecutorDies => cluster.node_mut(asked)?.process()?.kill9()?,
+        Fault::None | Fault::TargetRefuses => {}
+    }
+    if case.switches {
+        cluster.wait_new_master(old, PATIENCE)?;
+    }
+    let enough = writer.acknowledged() + 300;
+    wait_for("writes go on", PATIENCE, || {
+        // It may have had everything in that moment: then it is the master sooner or later, and this test holds its writes back.
+        if stands && case.fault != Fault::TargetStops && cluster.master_port()? == target {
+            set_standing(cluster, target, false)?;
+        }
+        let count = writer.acknowledged();
+        ensure!(count >= enough, "{count} of {enough}");
+        Ok(())
+    })?;
+    if case.fault == Fault::TargetStops {
+        cluster.server_at_mut(target)?.process()?.thaw()?;
+    }
+    if stands {
+        set_standing(cluster, target, false)?;
+    }
+    match case.fault {
+        Fault::ExecutorDies => cluster.node_mut(asked)?.start()?,
+        Fault::TargetRefuses => refuse(cluster, target, false)?,
+        Fault::None | Fault::TargetStops => {}
+    }
+    let written = finish(cluster, writer)?;
+    let name = format!(
+        "{}{}, round {round}",
+        case.name,
+        if coordinated { " coordinated" } else { "" }
+    );
+    judge(cluster, &name, old, &written)
+}
+
+/// Waits until all is well.
+fn finish(cluster: &mut Cluster, writer: Writer) -> Result<Written> {
+    wait_for("the plan is over", PATIENCE, || {
+        for node in &cluster.nodes {
+            let flags = node.master()?.remove("flags").context("no flags")?;
+            ensure!(flags == "master", "{flags}");
+        }
+        Ok(())
+    })?;
+    cluster.wait_ready()?;
+    writer.wait_more(100, PATIENCE)?;
+    writer.stop()
+}
+
+fn judge(cluster: &Cluster, name: &str, old: u16, written: &Written) -> Result<()> {
+    let master = cluster.master_port()?;
+    let missing = written.missing(master, None)?;
+    let gap = written.longest_gap();
+    println!(
+        "{name}: {old} -> {master}, {} writes, {} errors, longest gap {:.0} ms, {} lost",
+        written.acknowledged.len(),
+        written.errors,
+        gap.as_secs_f64() * 1000.0,
+        missing.len()
+    );
+    ensure!(
+        missing.is_empty(),
+        "{} acknowledged writes are lost",
+        missing.len()
+    );
+    ensure!(gap < LONGEST_GAP, "a write waited for {} ms", gap.as_millis());
+    Ok(())
+}
+
+/// This replica is the one to be chosen.
+fn prefer(cluster: &Cluster, master: u16, target: u16) -> Result<()> {
+    for port in cluster.ports_but(master).into_iter().chain([master]) {
+        let priority = if port == target { "10" } else { "100" };
+        let mut client = cluster.server_at(port)?.client()?;
+        let reply = client.command(&["CONFIG", "SET", "replica-priority", priority])?;
+        ensure!(reply.is_ok(), "{reply}");
+    }
+    Ok(())
+}
+
+fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
+    let mut client = cluster.server_at(replica)?.client()?;
+    let reply = match stand {
+        true => client.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?,
+        false => client.command(&["CLIENT", "UNPAUSE"])?,
+    };
+    ensure!(reply.is_ok(), "{reply}");
+    Ok(())
+}
+
+/// The user that the sentinels are may not change whom this server follows.
+fn refuse(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
+    let mut client = cluster.server_at(port)?.client()?;
+    let rule = if refuse { "-slaveof" } else { "+slaveof" };
+    let reply = client.command(&["ACL", "SETUSER", "default", rule])?;
+    ensure!(reply.is_ok(), "{reply}");
+    Ok(())
+}
+
+fn all(coordinated: bool) {
+    let only = std::env::var("SENTINEL_TEST_ONLY").ok();
+    for case in cases(coordinated) {
+        if only.as_ref().is_some_and(|only| only != case.name) {
+            continue;
+        }
+        let mut cluster = start(&case).unwrap_or_else(|why| panic!("{}: {why:#}", case.name));
+        for number in 0..runs(2, 20) {
+            if let Err(why) = round(&mut cluster, &case, coordinated, number) {
+                eprintln!("{}", cluster.tails(60));
+                panic!("{}, round {number}: {why:#}", case.name);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_plain_failover_loses_nothing_whatever_is_missing_or_dies() {
+    all(false);
+}
+
+#[test]
+fn a_coordinated_failover_loses_nothing_whatever_is_missing_or_dies() {
+    all(true);
+}

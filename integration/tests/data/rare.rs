@@ -1,0 +1,479 @@
+//! What happens once a year: an operator helps himself while the sentinels are away, a power loss follows, data is flushed or
+//! restored. What becomes of the data is what docs/DATA.md says.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const KEYS: i64 = 300;
+
+/// A group with `KEYS` keys on each server.
+fn filled(cluster: &mut Cluster, has_aof: bool) -> Result<(u16, u16, u16)> {
+    let master = cluster.master_port()?;
+    if has_aof {
+        for server in &cluster.servers {
+            for words in [
+                &["CONFIG", "SET", "appendfsync", "always"][..],
+                &["CONFIG", "SET", "appendonly", "yes"],
+                &["CONFIG", "REWRITE"],
+            ] {
+                tell(cluster, server.port(), words)?;
+            }
+        }
+    }
+    write(cluster, master, "group", KEYS)?;
+    let replicas = cluster.ports_but(master);
+    for port in &replicas {
+        holds(cluster, *port, KEYS)?;
+    }
+    cluster.recorded()?;
+    if has_aof {
+        holds_for(
+            "the sentinels see the files, too",
+            Duration::from_secs(12),
+            || Ok(()),
+        )?;
+    }
+    let [second, third] = replicas.as_slice() else {
+        anyhow::bail!("{replicas:?}")
+    };
+    Ok((master, *second, *third))
+}
+
+fn short_grace() -> ClusterOptions {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} 8000")];
+    options
+}
+
+/// When R3 comes back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stale {
+    First,
+    Second,
+    AfterTheFailover,
+}
+
+/// R1 dies while nobody looks; R2 is made a master and written to; a power loss; R2 and the stale R3 come back.
+fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
+    scenario(name, short_grace(), |cluster| {
+        let (old, made, stale) = filled(cluster, has_aof)?;
+        let nodes = cluster.end_sentinels()?;
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        tell(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
+        if is_rewritten {
+            tell(cluster, made, &["CONFIG", "REWRITE"])?;
+        }
+        write(cluster, made, "later", KEYS)?;
+        if !has_aof {
+            save(cluster, made)?;
+            save(cluster, stale)?;
+        }
+        for port in [made, stale] {
+            cluster.server_at_mut(port)?.process()?.kill9()?;
+        }
+        cluster.start_sentinels(&nodes)?;
+        let order = if comes == Stale::First {
+            [stale, made]
+        } else {
+            [made, stale]
+        };
+        for port in order {
+            if port == stale && comes == Stale::AfterTheFailover {
+                cluster.wait_new_master(old, PATIENCE)?;
+                cluster.recorded()?;
+            }
+            cluster.server_at_mut(port)?.restart()?;
+            holds_for("they look", Duration::from_secs(3), || Ok(()))?;
+        }
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        if is_rewritten && !has_aof {
+            return named(cluster, made, stale);
+        }
+        let (of_made, of_stale) = (keys(cluster, made)?, keys(cluster, stale)?);
+        ensure!(
+            new == made,
+            "{new} is the master; {made} holds {of_made} keys, {stale} {of_stale}"
+        );
+        holds(cluster, stale, 2 * KEYS)?;
+        ensure!(keys(cluster, made)? == 2 * KEYS);
+        Ok(())
+    });
+}
+
+/// A master with a snapshot of an id that nobody knows looks like anybody's: it is left alone, and an operator names it.
+fn named(cluster: &mut Cluster, made: u16, stale: u16) -> Result<()> {
+    holds_for("it keeps what it has", Duration::from_secs(5), || {
+        let role = cluster.server_at(made)?.role()?;
+        ensure!(
+            role == "master" && keys(cluster, made)? == 2 * KEYS,
+            "it is a {role}"
+        );
+        Ok(())
+    })?;
+    let words = ["SENTINEL", "ACCEPT-LOSS", GROUP, "127.0.0.1", &made.to_string()];
+    wait_for("an operator names it", PATIENCE, || {
+        let reply = cluster.node(0)?.command(&words)?;
+        ensure!(reply.is_ok(), "{reply}");
+        Ok(())
+    })?;
+    cluster.wait_new_master(stale, PATIENCE)?;
+    ensure!(keys(cluster, made)? == 2 * KEYS);
+    holds(cluster, stale, 2 * KEYS)
+}
+
+#[test]
+fn helped_himself_and_the_other_one_is_late() {
+    helped_himself(
+        "helped_himself_and_the_other_one_is_late",
+        false,
+        false,
+        Stale::AfterTheFailover,
+    );
+}
+
+#[test]
+fn helped_himself_with_snapshots() {
+    helped_himself("helped_himself_with_snapshots", false, false, Stale::First);
+}
+
+#[test]
+fn helped_himself_with_snapshots_and_the_file_rewritten() {
+    helped_himself(
+        "helped_himself_with_snapshots_and_the_file_rewritten",
+        false,
+        true,
+        Stale::First,
+    );
+}
+
+#[test]
+fn helped_himself_with_append_only_files() {
+    helped_himself("helped_himself_with_append_only_files", true, false, Stale::First);
+}
+
+#[test]
+fn helped_himself_with_append_only_files_and_the_file_rewritten() {
+    helped_himself(
+        "helped_himself_with_append_only_files_and_the_file_rewritten",
+        true,
+        true,
+        Stale::Second,
+    );
+}
+
+/// Whether any sentinel left anything alone.
+fn never_held(cluster: &Cluster) -> Result<()> {
+    for node in &cluster.nodes {
+        let lines = node.log_messages()?;
+        let held = lines.iter().find(|line| line.contains("+data-held"));
+        ensure!(held.is_none(), "sentinel {}: {held:?}", node.index());
+    }
+    Ok(())
+}
+
+#[test]
+fn an_accidental_replicaof_no_one_in_a_cache_is_put_right() {
+    scenario(
+        "an_accidental_replicaof_no_one_in_a_cache_is_put_right",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, made, _) = filled(cluster, false)?;
+            let mut client = cluster.server_at(master)?.client()?;
+            for number in 0..3_000 {
+                let (key, ttl) = (format!("session:{number}"), (number % 15_000 + 1).to_string());
+                ensure!(client.command(&["SET", &key, "x", "PX", &ttl])?.is_ok());
+            }
+            tell(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
+            wait_for("it is attached again", PATIENCE, || {
+                let role = cluster.server_at(made)?.role()?;
+                ensure!(role == "slave", "it is a {role}");
+                Ok(())
+            })?;
+            cluster.wait_ready()?;
+            never_held(cluster)
+        },
+    );
+}
+
+#[test]
+fn a_replica_that_missed_a_flush_comes_back() {
+    scenario(
+        "a_replica_that_missed_a_flush_comes_back",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, away, _) = filled(cluster, false)?;
+            save(cluster, away)?;
+            cluster.server_at_mut(away)?.process()?.kill9()?;
+            tell(cluster, master, &["FLUSHALL"])?;
+            holds_for("the sentinels see it", Duration::from_secs(3), || Ok(()))?;
+            cluster.server_at_mut(away)?.restart()?;
+            cluster.wait_ready()?;
+            holds(cluster, away, 0)?;
+            ensure!(cluster.master_port()? == master, "the master was replaced");
+            never_held(cluster)
+        },
+    );
+}
+
+/// Puts an older snapshot in the master's place. Returns the master and one of the others.
+fn restored(cluster: &mut Cluster) -> Result<(u16, u16)> {
+    let (master, other, _) = filled(cluster, false)?;
+    save(cluster, master)?;
+    let dump = cluster
+        .server_at(master)?
+        .config_path()
+        .with_file_name("dump.rdb");
+    let backup = dump.with_file_name("backup.rdb");
+    std::fs::copy(&dump, &backup)?;
+    write(cluster, master, "later", KEYS)?;
+    for port in cluster.ports_but(master) {
+        holds(cluster, port, 2 * KEYS)?;
+        tell(cluster, port, &["CONFIG", "SET", "repl-diskless-sync-delay", "5"])?;
+    }
+    tell(
+        cluster,
+        master,
+        &["CONFIG", "SET", "repl-diskless-sync-delay", "5"],
+    )?;
+    tell(cluster, master, &["CONFIG", "REWRITE"])?;
+    cluster.recorded()?;
+    cluster.server_at_mut(master)?.process()?.kill9()?;
+    std::fs::rename(&backup, &dump)?;
+    Ok((master, other))
+}
+
+#[test]
+fn a_backup_in_the_masters_place_does_not_win_over_newer_data() {
+    scenario(
+        "a_backup_in_the_masters_place_does_not_win_over_newer_data",
+        ClusterOptions::down_after(10_000),
+        |cluster| {
+            let (old, _) = restored(cluster)?;
+            cluster.server_at_mut(old)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(keys(cluster, new)? == 2 * KEYS, "the backup won");
+            cluster.wait_ready()?;
+            holds(cluster, old, 2 * KEYS)
+        },
+    );
+}
+
+/// As docs/DATA.md says it is to be done.
+#[test]
+fn a_backup_is_restored_with_data_grace_0() {
+    scenario(
+        "a_backup_is_restored_with_data_grace_0",
+        ClusterOptions::down_after(10_000),
+        |cluster| {
+            let grace = |cluster: &Cluster, ms: &str| -> Result<()> {
+                let words = ["SENTINEL", "SET", GROUP, "data-grace", ms];
+                let reply = cluster.node(0)?.command(&words)?;
+                ensure!(reply.is_ok(), "{reply}");
+                Ok(())
+            };
+            let (master, other) = restored(cluster)?;
+            grace(cluster, "0")?;
+            cluster.server_at_mut(master)?.restart()?;
+            holds(cluster, other, KEYS)?;
+            cluster.wait_ready()?;
+            ensure!(cluster.master_port()? == master, "the master was replaced");
+            grace(cluster, "30000")?;
+            cluster.recorded()?;
+            holds_for("it stays like this", Duration::from_secs(5), || {
+                ensure!(cluster.master_port()? == master && keys(cluster, other)? == KEYS);
+                Ok(())
+            })
+        },
+    );
+}
+
+/// What an outage is judged by. Nobody waits for that entry, so nothing else would show that it is missing.
+#[test]
+fn the_log_learns_how_far_the_servers_have_got() {
+    scenario(
+        "the_log_learns_how_far_the_servers_have_got",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, ..) = filled(cluster, false)?;
+            let admin = cluster.node(0)?.admin_port();
+            let is_recorded = |keys: i64| {
+                let lineage = get_json(admin, &format!("/v1/masters/{GROUP}"))?["lineage"].clone();
+                let has_them =
+                    |servers: &Vec<_>| servers.iter().all(|s: &serde_json::Value| s["keys"] == keys);
+                ensure!(lineage["servers"].as_array().is_some_and(has_them), "{lineage}");
+                Ok(())
+            };
+            // The first keys are news of another kind.
+            wait_for("the first keys are recorded", PATIENCE, || is_recorded(KEYS))?;
+            write(cluster, master, "later", KEYS)?;
+            // One refresh may come between the master's count and a replica's.
+            wait_for("the later ones are", 2 * PATIENCE, || {
+                tell(cluster, master, &["SET", "later:0", "again"])?;
+                is_recorded(keys(cluster, master)?)
+            })
+        },
+    );
+}
+
+/// One write in fourteen is as long as a whole number of the master's PINGs.
+#[test]
+fn a_last_write_as_long_as_four_pings_is_kept() {
+    scenario(
+        "a_last_write_as_long_as_four_pings_is_kept",
+        short_grace(),
+        |cluster| {
+            let (old, second, third) = filled(cluster, false)?;
+            let nodes = cluster.end_sentinels()?;
+            write(cluster, old, "later", KEYS)?;
+            for port in [second, third] {
+                holds(cluster, port, 2 * KEYS)?;
+                save(cluster, port)?;
+                cluster.server_at_mut(port)?.process()?.kill9()?;
+            }
+            tell(cluster, old, &["SET", "last", &"x".repeat(26)])?;
+            save(cluster, old)?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            cluster.start_sentinels(&nodes)?;
+            cluster.server_at_mut(second)?.restart()?;
+            cluster.wait_new_master(old, PATIENCE)?;
+            cluster.server_at_mut(old)?.restart()?;
+            holds_for("nothing is wiped", Duration::from_secs(8), || {
+                let role = cluster.server_at(old)?.role()?;
+                ensure!(role == "master", "it is a {role}");
+                Ok(())
+            })?;
+            holds(cluster, old, 2 * KEYS + 1)
+        },
+    );
+}
+
+#[test]
+fn a_master_that_was_not_waited_for_keeps_what_it_has() {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} 3000")];
+    scenario(
+        "a_master_that_was_not_waited_for_keeps_what_it_has",
+        options,
+        |cluster| {
+            let (old, second, third) = filled(cluster, true)?;
+            for port in [old, second, third] {
+                cluster.server_at_mut(port)?.process()?.kill9()?;
+            }
+            remove_snapshot(cluster, third)?;
+            cluster.server_at_mut(third)?.restart()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            ensure!(new == third, "{new}");
+            write(cluster, third, "new", KEYS)?;
+            cluster.server_at_mut(old)?.restart()?;
+            wait_for("an operator is asked", PATIENCE, || {
+                let asked =
+                    |line: &String| line.contains("+data-held slave") && line.contains(&format!(":{old} "));
+                let lines = cluster.node(0)?.log_messages()?;
+                let others = cluster.node(1)?.log_messages()?;
+                let third = cluster.node(2)?.log_messages()?;
+                ensure!(lines.iter().chain(&others).chain(&third).any(asked), "nobody is");
+                Ok(())
+            })?;
+            holds_for("nothing is wiped", Duration::from_secs(8), || {
+                let role = cluster.server_at(old)?.role()?;
+                ensure!(role == "master" && keys(cluster, old)? == KEYS, "it is a {role}");
+                Ok(())
+            })
+        },
+    );
+}
+
+/// Has the master hand over to its replica while only the executor runs. Returns the other sentinels.
+fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16) -> Result<Vec<usize>> {
+    let mut events = cluster.events()?;
+    // It falls behind, so that the master waits for it.
+    tell(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
+    tell(cluster, master, &["SET", "last", "1"])?;
+    let reply = cluster
+        .node(0)?
+        .client()?
+        .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?;
+    ensure!(reply.error().is_none(), "{reply}");
+    wait_for("the master hands over", PATIENCE, || {
+        let info = cluster.server_at(master)?.info("replication")?;
+        ensure!(info["master_failover_state"] == "waiting-for-sync", "not yet");
+        Ok(())
+    })?;
+    let others = vec![1, 2];
+    for node in &others {
+        cluster.node_mut(*node)?.process()?.kill9()?;
+    }
+    tell(cluster, replica, &["CLIENT", "UNPAUSE"])?;
+    events.wait("the executor has seen the master turn", PATIENCE, |event| {
+        event.name == "-role-change" && event.payload.starts_with("master ") && event.node == 0
+    })?;
+    ensure!(
+        cluster.server_at(replica)?.role()? == "master",
+        "it was not promoted"
+    );
+    Ok(others)
+}
+
+#[test]
+fn a_new_master_that_comes_back_with_less_before_the_switch_is_not_followed() {
+    let options = ClusterOptions {
+        replicas: 1,
+        ..ClusterOptions::down_after(5_000)
+    };
+    let name = "a_new_master_that_comes_back_with_less_before_the_switch_is_not_followed";
+    scenario(name, options, |cluster| {
+        cluster.wait_ready()?;
+        let master = cluster.master_port()?;
+        let replica = cluster.ports_but(master)[0];
+        write(cluster, master, "early", 10)?;
+        holds(cluster, replica, 10)?;
+        cluster.recorded()?;
+        save(cluster, replica)?;
+        write(cluster, master, "group", KEYS)?;
+        holds(cluster, replica, KEYS + 10)?;
+        let others = hand_over_without_a_majority(cluster, master, replica)?;
+        cluster.server_at_mut(replica)?.process()?.kill9()?;
+        cluster.server_at_mut(replica)?.restart()?;
+        wait_for("the executor has seen the restart", PATIENCE, || {
+            ensure!(cluster.node(0)?.log_count("+reboot")? > 0, "not yet");
+            Ok(())
+        })?;
+        cluster.start_sentinels(&others)?;
+        holds(cluster, replica, KEYS + 11)?;
+        holds(cluster, master, KEYS + 11)
+    });
+}
+
+/// The majority is lost between a promotion and its switch. The old master wakes, serves, and dies.
+#[test]
+fn a_promotion_that_another_replica_has_overtaken_is_not_switched_to() {
+    let name = "a_promotion_that_another_replica_has_overtaken_is_not_switched_to";
+    scenario(name, short_grace(), |cluster| {
+        let (old, promoted, other) = filled(cluster, false)?;
+        tell(cluster, promoted, &["CONFIG", "SET", "replica-priority", "1"])?;
+        let executor = cluster.raft_leader()?;
+        let away = (executor + 1) % 3;
+        cluster.node_mut(away)?.process()?.kill9()?;
+        let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"];
+        cluster.node(executor)?.command(&arm)?;
+        cluster.server_at_mut(old)?.process()?.freeze()?;
+        cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+        cluster.server_at_mut(old)?.process()?.thaw()?;
+
+        write(cluster, old, "later", KEYS)?;
+        holds(cluster, other, 2 * KEYS)?;
+        ensure!(keys(cluster, promoted)? == KEYS, "{promoted} was not promoted");
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        cluster.start_sentinels(&[away, executor])?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        ensure!(new == other, "{new} is the master, and {other} has more");
+        holds(cluster, promoted, 2 * KEYS)
+    });
+}

@@ -1,0 +1,645 @@
+//! The model Redis server of the simulator beside the real one: the same steps are taken with both, and what both show must be
+//! the same, but for the names of ids and the length of streams. Each test is a row of the facts in docs/SIMULATION.md.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::daemon::Daemon;
+use integration::harness::ports::Port;
+use integration::harness::redis::program;
+use integration::harness::resp::{Client, Value};
+use integration::harness::wait::wait_for;
+use simulator::data::{ModelServers, Persistence};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// What is waited for where keys expire.
+const EXPIRED: &str = "they expired";
+
+/// Of a PING in the replication stream; every write is longer.
+const PING_BYTES: i64 = 14;
+
+type Fields = BTreeMap<String, String>;
+
+/// What a test does with servers, real or not.
+trait Servers {
+    /// Before the first start.
+    fn set(&mut self, server: usize, setting: Setting) -> Result<()>;
+    fn start(&mut self, server: usize) -> Result<()>;
+    fn kill(&mut self, server: usize) -> Result<()>;
+    fn order(&mut self, server: usize, order: Order) -> Result<()>;
+    /// INFO; `None` = it is not served.
+    fn info(&mut self, server: usize) -> Result<Fields>;
+    /// First word of the error that a command is answered with.
+    fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String>;
+    /// Waits until INFO of a server is like that.
+    fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields>;
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Setting {
+    Persistence(Persistence),
+    Follows(usize),
+    PingEverySecond,
+    BacklogTtlOneSecond,
+    /// It empties itself before a copy comes, and loads that for seconds.
+    LoadsInPlace,
+    /// Its copies are large.
+    Large,
+    LoadsSlowly,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Order {
+    /// New keys.
+    Write(u64),
+    /// Keys that expire by themselves within a moment.
+    Expire(u64),
+    Flush,
+    Save,
+    NoOne,
+    Follow(usize),
+    /// A script that does not end.
+    Busy,
+}
+
+#[derive(Debug)]
+struct Model(ModelServers, Option<(usize, u64)>);
+
+impl Servers for Model {
+    fn set(&mut self, server: usize, setting: Setting) -> Result<()> {
+        let Self(servers, _) = self;
+        match setting {
+            Setting::Persistence(persistence) => servers.persist(server, persistence),
+            Setting::Follows(master) => servers.file_follows(server, Some(master)),
+            Setting::PingEverySecond => servers.ping_every(server, 1_000),
+            Setting::BacklogTtlOneSecond => servers.backlog_ttl(server, 1_000),
+            Setting::LoadsInPlace => servers.load_in_place(server, 10_000),
+            Setting::LoadsSlowly => servers.load_for(server, 3_000),
+            Setting::Large => {}
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, server: usize) -> Result<()> {
+        self.0.start(server);
+        Ok(())
+    }
+
+    fn kill(&mut self, server: usize) -> Result<()> {
+        self.0.kill(server);
+        Ok(())
+    }
+
+    fn order(&mut self, server: usize, order: Order) -> Result<()> {
+        let Self(servers, _) = self;
+        match order {
+            Order::Write(count) => servers.write(server, count),
+            Order::Expire(count) => {
+                servers.write(server, count);
+                servers.save(server);
+                self.1 = Some((server, count));
+            }
+            Order::Flush => servers.flush(server),
+            Order::Save => servers.save(server),
+            Order::NoOne => servers.no_one(server),
+            Order::Follow(master) => servers.follow(server, master),
+            Order::Busy => servers.busy(server, 60_000),
+        }
+        Ok(())
+    }
+
+    fn info(&mut self, server: usize) -> Result<Fields> {
+        let text = self.0.info(server).context("no process")?;
+        let text = text.map_err(anyhow::Error::msg)?;
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Ok(fields
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect())
+    }
+
+    fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String> {
+        let error = self.0.error_to(server, command.first().unwrap_or(&""));
+        Ok(error
+            .and_then(|e| e.split(' ').next())
+            .unwrap_or("none")
+            .to_owned())
+    }
+
+    fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields> {
+        if let Some((server, count)) = self.1.take_if(|_| what == EXPIRED) {
+            self.0.expire(server, count);
+        }
+        for _ in 0..12_000 {
+            self.0.pass(5);
+            let fields = self.info(server)?;
+            if is(&fields) {
+                return Ok(fields);
+            }
+        }
+        anyhow::bail!("the model never comes to: {what}; {:?}", self.info(server)?)
+    }
+}
+
+struct Real {
+    daemons: Vec<Daemon>,
+    lines: Vec<String>,
+    scripts: Vec<Client>,
+    written: u64,
+    /// Ports and folder live as long as the servers.
+    _ports: Vec<Port>,
+    _folder: tempfile::TempDir,
+}
+
+impl Real {
+    fn new(count: usize) -> Result<Self> {
+        let folder = tempfile::Builder::new().prefix("sentinel-test-").tempdir()?;
+        let ports = (0..count).map(|_| Port::reserve()).collect::<Result<Vec<_>>>()?;
+        let program: PathBuf = program()?;
+        let daemon = |(number, port): (usize, &Port)| {
+            let name = format!("r{number}");
+            Daemon::prepare(&name, folder.path(), &program, ("127.0.0.1", port.number()))
+        };
+        let daemons = ports.iter().enumerate().map(daemon).collect::<Result<Vec<_>>>()?;
+        let lines = daemons.iter().map(|daemon| {
+            format!(
+                "bind 127.0.0.1\nport {}\ndir {}\nlogfile process.log\nenable-debug-command yes\nhz 50\n\
+                 repl-diskless-sync-delay 0\nrepl-ping-replica-period 3600\nbusy-reply-threshold 50\n",
+                daemon.port(),
+                daemon.dir().display()
+            )
+        });
+        Ok(Self {
+            lines: lines.collect(),
+            daemons,
+            scripts: Vec::new(),
+            written: 0,
+            _ports: ports,
+            _folder: folder,
+        })
+    }
+
+    /// A copy for a replica may be under way.
+    fn save(&self, server: usize) -> Result<()> {
+        wait_for("it is saved", PATIENCE, || self.daemons[server].do_it(&["SAVE"]))
+    }
+
+    fn write(&mut self, server: usize, count: u64, ttl: &[&str]) -> Result<()> {
+        let large = self.lines[server].contains("# large");
+        let mut client = self.daemons[server].client()?;
+        let value = "x".repeat(if large { 20_000 } else { 3 });
+        for _ in 0..count {
+            self.written += 1;
+            let key = format!("key:{}", self.written);
+            let words = [&["SET", &key, &value], ttl].concat();
+            ensure!(client.command(&words)?.is_ok(), "a write was refused");
+        }
+        Ok(())
+    }
+}
+
+impl Servers for Real {
+    fn set(&mut self, server: usize, setting: Setting) -> Result<()> {
+        let line = match setting {
+            Setting::Persistence(Persistence::Rdb) => "save 3600 100000".to_owned(),
+            Setting::Persistence(Persistence::Aof) => {
+                // Every second, a write may wait for the sync of the one before.
+                "save \"\"\nappendonly yes\nappendfsync always".to_owned()
+            }
+            Setting::Persistence(Persistence::Nothing) => "save \"\"".to_owned(),
+            Setting::Follows(master) => format!("replicaof 127.0.0.1 {}", self.daemons[master].port()),
+            Setting::PingEverySecond => "repl-ping-replica-period 1".to_owned(),
+            Setting::BacklogTtlOneSecond => "repl-backlog-ttl 1".to_owned(),
+            Setting::LoadsInPlace => "repl-diskless-load on-empty-db\nkey-load-delay 20000\n\
+                loading-process-events-interval-bytes 1024"
+                .to_owned(),
+            Setting::LoadsSlowly => {
+                "key-load-delay 30000\nloading-process-events-interval-bytes 1024".to_owned()
+            }
+            Setting::Large => "# large\nrdbcompression no".to_owned(),
+        };
+        let lines = &mut self.lines[server];
+        lines.push_str(&line);
+        lines.push('\n');
+        self.daemons[server].write(lines)
+    }
+
+    fn start(&mut self, server: usize) -> Result<()> {
+        self.daemons[server].start()
+    }
+
+    fn kill(&mut self, server: usize) -> Result<()> {
+        self.daemons[server].kill()
+    }
+
+    fn order(&mut self, server: usize, order: Order) -> Result<()> {
+        match order {
+            Order::Write(count) => return self.write(server, count, &[]),
+            Order::Expire(count) => {
+                self.write(server, count, &["PX", "2000"])?;
+                return self.save(server);
+            }
+            Order::Busy => {
+                let mut client = self.daemons[server].client()?;
+                client.send(&["EVAL", "while true do end", "0"])?;
+                self.scripts.push(client);
+                return wait_for("it is busy", PATIENCE, || {
+                    let answer = self.daemons[server].command(&["PING"])?;
+                    ensure!(answer.error().is_some(), "{answer}");
+                    Ok(())
+                });
+            }
+            Order::Flush | Order::Save | Order::NoOne | Order::Follow(_) => {}
+        }
+        let daemon = &self.daemons[server];
+        match order {
+            Order::Flush => daemon.do_it(&["FLUSHALL"]),
+            Order::Save => self.save(server),
+            Order::Follow(master) => {
+                let port = self.daemons[master].port().to_string();
+                daemon.do_it(&["REPLICAOF", "127.0.0.1", &port])
+            }
+            _ => daemon.do_it(&["REPLICAOF", "NO", "ONE"]),
+        }
+    }
+
+    fn info(&mut self, server: usize) -> Result<Fields> {
+        self.daemons[server].info("everything")
+    }
+
+    fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String> {
+        let answer: Value = self.daemons[server].command(command)?;
+        let word = answer.error().and_then(|e| e.split(' ').next());
+        Ok(word.unwrap_or("none").to_owned())
+    }
+
+    fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields> {
+        wait_for(what, PATIENCE, || {
+            let fields = self.info(server)?;
+            ensure!(is(&fields), "{:?}", replication_of(&fields));
+            Ok(fields)
+        })
+    }
+}
+
+fn replication_of(fields: &Fields) -> Vec<(&String, &String)> {
+    let told = |key: &str| key.starts_with("master") || key.contains("repl") || key.starts_with("db");
+    fields.iter().filter(|(key, _)| told(key)).collect()
+}
+
+/// Ids as letters, offsets as they stand to marks that the script made.
+#[derive(Default)]
+struct Notes {
+    ids: Vec<String>,
+    marks: Vec<(&'static str, i64)>,
+    lines: Vec<String>,
+}
+
+fn number(fields: &Fields, key: &str) -> Option<i64> {
+    fields.get(key)?.parse().ok()
+}
+
+fn keys_of(fields: &Fields) -> i64 {
+    let keys = fields.get("db0").and_then(|line| {
+        let keys = line.split(',').find_map(|field| field.strip_prefix("keys="))?;
+        keys.parse().ok()
+    });
+    keys.unwrap_or(0)
+}
+
+impl Notes {
+    fn mark(&mut self, name: &'static str, fields: &Fields) {
+        let offset = number(fields, "master_repl_offset").unwrap_or(-1);
+        self.marks.push((name, offset));
+    }
+
+    fn id(&mut self, id: &str) -> String {
+        if !id.is_empty() && id.chars().all(|c| c == '0') {
+            return "-".to_owned();
+        }
+        let at = self.ids.iter().position(|known| known == id).unwrap_or_else(|| {
+            self.ids.push(id.to_owned());
+            self.ids.len() - 1
+        });
+        let letter = u8::try_from(at).map_or('?', |at| char::from(b'A' + at));
+        letter.to_string()
+    }
+
+    fn offset(&self, offset: Option<i64>) -> String {
+        let Some(offset) = offset else {
+            return "none".to_owned();
+        };
+        // Redis pings in the first round of its replication timer, whatever the period. After a load that took a moment that
+        // round comes up to a second after the start, when a replica may be there.
+        let offset = if offset == PING_BYTES { 0 } else { offset };
+        if (-1..=1).contains(&offset) {
+            return offset.to_string();
+        }
+        let marks = self.marks.iter().map(|(name, mark)| {
+            let sign = match offset.cmp(mark) {
+                std::cmp::Ordering::Less => '<',
+                std::cmp::Ordering::Equal => '=',
+                std::cmp::Ordering::Greater => '>',
+            };
+            format!("{sign}{name}")
+        });
+        marks.collect::<Vec<_>>().join(" ")
+    }
+
+    fn look(&mut self, what: &str, fields: &Fields) {
+        let text = |key: &str| fields.get(key).cloned().unwrap_or_default();
+        let id = self.id(&text("master_replid"));
+        let former = self.id(&text("master_replid2"));
+        let second = number(fields, "second_repl_offset").map(|o| if o > 0 { o - 1 } else { o });
+        let down = number(fields, "master_link_down_since_seconds").map(|s| s.min(0));
+        let changes = number(fields, "rdb_changes_since_last_save").unwrap_or(-1);
+        let loaded = number(fields, "rdb_last_load_keys_loaded").map(|n| n > 0);
+        self.lines.push(format!(
+            "{what}: {} link {} keys {} id {id} at [{}] former {former} to [{}] as replica [{}] down {down:?} backlog {} changes \
+             {changes} loaded {loaded:?} aof {}",
+            text("role"),
+            text("master_link_status"),
+            keys_of(fields),
+            self.offset(number(fields, "master_repl_offset")),
+            self.offset(second),
+            self.offset(number(fields, "slave_repl_offset")),
+            text("repl_backlog_active"),
+            text("aof_enabled"),
+        ));
+    }
+}
+
+/// An append-only file is begun anew after a copy; who is killed before it is there has nothing.
+fn is_up(fields: &Fields) -> bool {
+    let rewrites = fields.get("aof_rewrite_in_progress").is_some_and(|s| s == "1")
+        || fields.get("aof_rewrite_scheduled").is_some_and(|s| s == "1");
+    fields.get("master_link_status").is_some_and(|s| s == "up") && !rewrites
+}
+
+fn is_down(fields: &Fields) -> bool {
+    fields.get("master_link_status").is_some_and(|s| s == "down")
+}
+
+fn has_loaded(fields: &Fields) -> bool {
+    fields.get("loading").is_some_and(|s| s == "0")
+}
+
+fn has_keys(keys: i64) -> impl Fn(&Fields) -> bool {
+    move |fields| keys_of(fields) == keys && has_loaded(fields)
+}
+
+type Script = fn(&mut dyn Servers, &mut Notes) -> Result<()>;
+
+/// Runs a script with both, and compares.
+fn compare(count: usize, script: Script) {
+    let lines_of = |servers: &mut dyn Servers| {
+        let mut notes = Notes::default();
+        script(servers, &mut notes).unwrap();
+        notes.lines
+    };
+    let model = lines_of(&mut Model(ModelServers::new(count), None));
+    let real = lines_of(&mut Real::new(count).unwrap());
+    assert!(!real.is_empty());
+    assert_eq!(
+        model.join("\n"),
+        real.join("\n"),
+        "left: the model, right: the real server"
+    );
+}
+
+/// Server 0 with a replica 1 that is in sync.
+fn pair(servers: &mut dyn Servers, persistence: Persistence) -> Result<()> {
+    servers.set(0, Setting::Persistence(persistence))?;
+    servers.set(1, Setting::Persistence(persistence))?;
+    servers.set(1, Setting::Follows(0))?;
+    servers.start(0)?;
+    servers.start(1)?;
+    servers.wait(1, "the link is up", &is_up)?;
+    Ok(())
+}
+
+/// Waits until 1 has what 0 has; INFO of 1.
+fn caught_up(servers: &mut dyn Servers) -> Result<Fields> {
+    let of_master = servers.info(0)?;
+    let offset = of_master.get("master_repl_offset").cloned();
+    servers.wait(1, "it has everything", &|fields| {
+        is_up(fields) && fields.get("slave_repl_offset") == offset.as_ref()
+    })
+}
+
+#[test]
+fn a_master_that_restarts_from_an_older_snapshot_wipes_its_replica() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Rdb)?;
+        servers.order(0, Order::Write(10))?;
+        servers.order(0, Order::Save)?;
+        notes.mark("saved", &servers.info(0)?);
+        servers.order(0, Order::Write(5))?;
+        notes.mark("last", &caught_up(servers)?);
+        notes.look("master", &servers.info(0)?);
+        notes.look("replica", &servers.info(1)?);
+        servers.kill(0)?;
+        notes.look("without master", &servers.wait(1, "its link is down", &is_down)?);
+        servers.start(0)?;
+        notes.look("started", &servers.wait(0, "it has loaded", &has_loaded)?);
+        servers.wait(1, "it was wiped", &has_keys(10))?;
+        notes.look("wiped", &servers.wait(1, "its link is up", &is_up)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn who_restarts_with_an_append_only_file_shows_nothing_of_the_past_but_keys() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Aof)?;
+        servers.order(0, Order::Write(10))?;
+        notes.mark("last", &caught_up(servers)?);
+        servers.kill(0)?;
+        servers.wait(1, "its link is down", &is_down)?;
+        servers.kill(1)?;
+        servers.start(1)?;
+        notes.look("replica", &servers.wait(1, "it has loaded", &has_keys(10))?);
+        servers.start(0)?;
+        notes.look("master", &servers.wait(0, "it has loaded", &has_keys(10))?);
+        notes.look("attached", &servers.wait(1, "its link is up", &is_up)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_replica_that_restarts_from_a_snapshot_knows_its_position_and_not_its_age() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Rdb)?;
+        servers.order(0, Order::Write(10))?;
+        notes.mark("saved", &caught_up(servers)?);
+        servers.order(1, Order::Save)?;
+        servers.order(0, Order::Write(5))?;
+        notes.mark("last", &caught_up(servers)?);
+        servers.kill(0)?;
+        servers.wait(1, "its link is down", &is_down)?;
+        servers.kill(1)?;
+        servers.start(1)?;
+        notes.look("replica", &servers.wait(1, "it has loaded", &has_keys(10))?);
+        Ok(())
+    });
+}
+
+#[test]
+fn who_is_promoted_continues_with_a_new_id() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Nothing)?;
+        servers.order(0, Order::Write(10))?;
+        notes.mark("last", &caught_up(servers)?);
+        servers.order(1, Order::NoOne)?;
+        notes.look("promoted", &servers.info(1)?);
+        servers.order(0, Order::Follow(1))?;
+        notes.look("demoted", &servers.wait(0, "its link is up", &is_up)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_master_that_follows_itself_keeps_its_data_and_feeds_nobody_who_comes() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Rdb)?;
+        servers.order(0, Order::Write(10))?;
+        notes.mark("last", &caught_up(servers)?);
+        servers.order(1, Order::Save)?;
+        servers.kill(1)?;
+        servers.order(0, Order::Follow(0))?;
+        notes.look("parked", &servers.wait(0, "its link is down", &is_down)?);
+        servers.start(1)?;
+        servers.wait(1, "it has loaded", &has_keys(10))?;
+        notes.look("nobody to copy", &servers.wait(1, "its link is down", &is_down)?);
+        servers.order(0, Order::NoOne)?;
+        notes.look("released", &servers.info(0)?);
+        notes.look("attached", &servers.wait(1, "its link is up", &is_up)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_master_that_was_written_to_after_the_promotion_is_copied_over() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Nothing)?;
+        servers.order(0, Order::Write(10))?;
+        notes.mark("last", &caught_up(servers)?);
+        servers.order(1, Order::NoOne)?;
+        servers.order(0, Order::Write(3))?;
+        servers.order(1, Order::Write(2))?;
+        servers.order(0, Order::Follow(1))?;
+        servers.wait(0, "its link is up", &|fields| is_up(fields) && has_loaded(fields))?;
+        notes.look("demoted", &servers.wait(0, "it was wiped", &has_keys(12))?);
+        Ok(())
+    });
+}
+
+#[test]
+fn who_stood_alone_for_longer_than_the_backlog_lives_has_a_new_id_and_a_frozen_offset() {
+    compare(2, |servers, notes| {
+        servers.set(0, Setting::BacklogTtlOneSecond)?;
+        pair(servers, Persistence::Nothing)?;
+        servers.order(0, Order::Write(10))?;
+        let before = caught_up(servers)?;
+        notes.mark("last", &before);
+        notes.look("replica", &before);
+        servers.kill(1)?;
+        let active = |fields: &Fields| fields.get("repl_backlog_active").is_some_and(|s| s == "0");
+        notes.look("alone", &servers.wait(0, "the backlog is gone", &active)?);
+        servers.order(0, Order::Write(5))?;
+        notes.look("written to", &servers.info(0)?);
+        servers.start(1)?;
+        notes.look("attached", &servers.wait(1, "its link is up", &is_up)?);
+        notes.look("master", &servers.info(0)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn who_broke_off_a_load_is_hollow() {
+    compare(3, |servers, notes| {
+        servers.set(1, Setting::LoadsInPlace)?;
+        pair(servers, Persistence::Nothing)?;
+        servers.order(0, Order::Write(10))?;
+        servers.order(0, Order::Flush)?;
+        let before = caught_up(servers)?;
+        notes.mark("last", &before);
+        notes.look("replica", &before);
+        servers.set(2, Setting::Large)?;
+        servers.set(2, Setting::Persistence(Persistence::Nothing))?;
+        servers.start(2)?;
+        servers.order(2, Order::Write(1_500))?;
+        servers.order(1, Order::Follow(2))?;
+        servers.wait(1, "it loads", &|fields| !has_loaded(fields))?;
+        servers.kill(2)?;
+        notes.look("hollow", &servers.wait(1, "it gave up", &has_loaded)?);
+        servers.order(1, Order::NoOne)?;
+        notes.look("promoted", &servers.info(1)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn who_runs_a_script_answers_busy_to_everything() {
+    compare(1, |servers, notes| {
+        servers.set(0, Setting::Persistence(Persistence::Nothing))?;
+        servers.start(0)?;
+        servers.order(0, Order::Busy)?;
+        errors(servers, notes)
+    });
+}
+
+#[test]
+fn who_loads_tells_what_it_is_and_takes_no_orders() {
+    compare(1, |servers, notes| {
+        servers.set(0, Setting::Persistence(Persistence::Rdb))?;
+        servers.set(0, Setting::Large)?;
+        servers.start(0)?;
+        servers.order(0, Order::Write(100))?;
+        servers.order(0, Order::Save)?;
+        servers.kill(0)?;
+        servers.set(0, Setting::LoadsSlowly)?;
+        servers.start(0)?;
+        errors(servers, notes)
+    });
+}
+
+fn errors(servers: &mut dyn Servers, notes: &mut Notes) -> Result<()> {
+    for command in [&["PING"][..], &["INFO"], &["ROLE"], &["REPLICAOF", "NO", "ONE"]] {
+        let error = servers.error_to(0, command)?;
+        notes.lines.push(format!("{command:?}: {error}"));
+    }
+    Ok(())
+}
+
+#[test]
+fn an_idle_master_sends_pings_of_fourteen_bytes() {
+    compare(2, |servers, notes| {
+        servers.set(0, Setting::PingEverySecond)?;
+        pair(servers, Persistence::Nothing)?;
+        servers.order(0, Order::Write(1))?;
+        let offset = |fields: &Fields| number(fields, "master_repl_offset").unwrap_or(0);
+        let before = offset(&servers.info(0)?);
+        let after = servers.wait(0, "two pings", &|fields| offset(fields) - before >= 28)?;
+        let sent = offset(&after) - before;
+        notes.lines.push(format!("a multiple of 14: {}", sent % 14 == 0));
+        Ok(())
+    });
+}
+
+#[test]
+fn expiry_moves_the_offset_and_not_the_count_of_changes() {
+    compare(2, |servers, notes| {
+        pair(servers, Persistence::Rdb)?;
+        servers.order(0, Order::Write(1))?;
+        servers.order(0, Order::Expire(5))?;
+        notes.mark("written", &caught_up(servers)?);
+        servers.wait(0, EXPIRED, &has_keys(1))?;
+        let after = caught_up(servers)?;
+        notes.look("replica", &after);
+        notes.look("master", &servers.info(0)?);
+        Ok(())
+    });
+}

@@ -1,0 +1,587 @@
+//! Everything is killed, data servers and sentinels, and comes back in any order: the group has a master again, and that has
+//! the best data that came back, but for what a returning master wiped by itself or an append-only file hides.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::boot_role::launch_asking;
+use integration::harness::cases::seed;
+use integration::harness::data::{holds, save, tell, write};
+use integration::harness::fate::Fate;
+use integration::harness::http::get_json;
+use integration::harness::ports::Port;
+use integration::harness::process::Process;
+use integration::harness::redis::{self, RedisServer};
+use integration::harness::resp::{Client, Value};
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::pause_ms;
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions, runs, scenario};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{Rng, SeedableRng};
+
+/// How long the group may be without a master, beyond the last start and `data-grace`.
+const PATIENCE: Duration = Duration::from_secs(60);
+const STEP: u64 = 100;
+/// Sentinels that start are a group again, and have looked at a server, after this long.
+const SETTLING_MS: u64 = 5_000;
+const LAST: &str = "last";
+
+/// What the servers keep on disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Keeps {
+    Rdb,
+    Aof,
+    Nothing,
+    Mixed,
+}
+
+/// A round in numbers, for the note of whoever runs many.
+#[derive(Default, Debug)]
+struct Tally {
+    best: usize,
+    wiped_by_the_returning_master: usize,
+    of_these_in_sight_of_a_majority: usize,
+    hidden_by_append_only_files: usize,
+    nobody_kept_anything: usize,
+    taken_with_less: usize,
+}
+
+/// What the sentinels do about servers that are away.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Waits {
+    /// Longer than anybody is away.
+    ForAll,
+    /// The same, and a master that came back with less is read-only meanwhile.
+    Parked,
+    /// The same, and servers ask what they are to be before they start (`boot-role`).
+    BeforeStarting,
+    /// Not long enough for everybody.
+    Briefly,
+}
+
+fn rounds(name: &str, keeps: Keeps, waits: Waits) {
+    let grace_ms = match (waits, full()) {
+        (Waits::Briefly, true) => 5_000,
+        (Waits::Briefly, false) => 1_000,
+        (_, true) => 90_000,
+        (_, false) => 10_000,
+    };
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} {grace_ms}")];
+    if matches!(waits, Waits::Parked | Waits::BeforeStarting) {
+        options
+            .settings
+            .extra
+            .push(format!("sentinel data-park {GROUP} yes"));
+    }
+    scenario(name, options, |cluster| {
+        let seed = seed();
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut tally = Tally::default();
+        let kept = configure(cluster, keeps, &mut rng)?;
+        let mut written = 0;
+        for round in 0..runs(1, if waits == Waits::Briefly { 10 } else { 20 }) {
+            let sync = set_sync(cluster, &mut rng)?;
+            println!("{name}: seed {seed} round {round}, {sync}");
+            let told = format!("seed {seed}, round {round}");
+            one(cluster, &kept, (&mut written, waits), &mut rng, &mut tally).context(told)?;
+        }
+        println!("{name}: {tally:?}");
+        Ok(())
+    });
+}
+
+fn full() -> bool {
+    std::env::var_os("SENTINEL_TEST_SOAK").is_some()
+}
+
+/// Gives each server its way to keep data. Returns who has an append-only file.
+fn configure(cluster: &mut Cluster, keeps: Keeps, rng: &mut StdRng) -> Result<Vec<Keeps>> {
+    let mut kept = Vec::new();
+    // Any three of these have both kinds.
+    let mut mixed = [Keeps::Rdb, Keeps::Rdb, Keeps::Aof, Keeps::Aof];
+    mixed.shuffle(rng);
+    for (server, drawn) in cluster.servers.iter().zip(mixed) {
+        let own = match keeps {
+            Keeps::Mixed => drawn,
+            other => other,
+        };
+        if own == Keeps::Aof {
+            let mut client = server.client()?;
+            for (key, value) in [("appendfsync", "always"), ("appendonly", "yes")] {
+                ensure!(client.command(&["CONFIG", "SET", key, value])?.is_ok());
+            }
+            ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
+        }
+        kept.push(own);
+    }
+    Ok(kept)
+}
+
+/// Draws how masters feed their replicas: that is how long a sentinel has before one that came back wipes them.
+fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
+    let syncs = [
+        ("diskless at once", "yes", "0"),
+        ("diskless after 5 s", "yes", "5"),
+        ("over the disk", "no", "5"),
+    ];
+    let (name, diskless, delay_s) = *syncs.choose(rng).context("no way to synchronise")?;
+    for server in &cluster.servers {
+        for words in [
+            &["CONFIG", "SET", "repl-diskless-sync", diskless][..],
+            &["CONFIG", "SET", "repl-diskless-sync-delay", delay_s],
+            &["CONFIG", "REWRITE"],
+        ] {
+            // One that came last in the round before may still load, and orders close connections.
+            wait_for("the server is configured", PATIENCE, || {
+                let reply = server.client()?.command(words)?;
+                ensure!(reply.is_ok(), "{words:?} was answered {reply}");
+                Ok(())
+            })?;
+        }
+    }
+    Ok(name)
+}
+
+/// One outage, and what came of it.
+fn one(
+    cluster: &mut Cluster,
+    kept: &[Keeps],
+    (written, waits): (&mut u64, Waits),
+    rng: &mut StdRng,
+    tally: &mut Tally,
+) -> Result<()> {
+    whole(cluster)?;
+    let master = cluster.master_port()?;
+    fill(cluster, master, kept, written, rng)?;
+    kill_all(cluster, rng)?;
+    let disks = disks(cluster)?;
+    let starts = start_all(cluster, waits, rng)?;
+    let best = disks.iter().map(|(_, last)| *last).max().unwrap_or(0);
+    await_replacement(cluster, best);
+    let (named, last) = wait_for(
+        "there is a master that takes writes",
+        PATIENCE + grace(cluster),
+        || {
+            let named = agreed(cluster)?;
+            let mut client = cluster.server_at(named)?.client()?;
+            let last = last_of(&mut client)?;
+            let reply = client.command(&["SET", "after", "outage"])?;
+            ensure!(reply.is_ok(), "{named} answers {reply}");
+            Ok((named, last))
+        },
+    )?;
+
+    let told = format!(
+        "written {written}, on disk {disks:?}, kept {kept:?}, the master was {master}, {starts:?}: {named} is it, with {last}"
+    );
+    println!("  {told}");
+    let has_all_of_the_old = disks.iter().any(|(port, had)| *port == master && last >= *had);
+    if last >= best {
+        tally.best += 1;
+    } else if kept.iter().all(|keeps| *keeps == Keeps::Nothing) {
+        // What is on disk is what a replica received long ago.
+        tally.nobody_kept_anything += 1;
+    } else if has_all_of_the_old && keeps_of(cluster, kept, master) == Some(Keeps::Aof) {
+        // Such a master's own data is what is promised.
+        tally.hidden_by_append_only_files += 1;
+    } else {
+        let better = disks.into_iter().filter(|(_, had)| *had > last).collect();
+        judge_loss(cluster, better, (master, &starts), waits, tally).context(told)?;
+    }
+    Ok(())
+}
+
+/// Each server that came back with more than the master has still holds that, or has copied the old master without an order.
+fn judge_loss(
+    cluster: &Cluster,
+    better: Vec<(u16, u64)>,
+    (old, starts): (u16, &Starts),
+    waits: Waits,
+    tally: &mut Tally,
+) -> Result<()> {
+    ensure!(waits != Waits::BeforeStarting, "asking first did not save it");
+    let (mut is_wiped, mut was_watched) = (false, false);
+    for (port, had) in better {
+        match fate(cluster, port, had)? {
+            Fate::CopiedByOrder => anyhow::bail!("{port} lost its data by an order"),
+            Fate::Kept => ensure!(waits == Waits::Briefly, "{port} was not waited for"),
+            Fate::CopiedUnasked => {
+                is_wiped = true;
+                was_watched |= starts.were_watched([port, old]);
+            }
+        }
+    }
+    ensure!(
+        !(was_watched && waits == Waits::Parked),
+        "parking did not save it"
+    );
+    tally.taken_with_less += usize::from(!is_wiped);
+    tally.wiped_by_the_returning_master += usize::from(is_wiped);
+    tally.of_these_in_sight_of_a_majority += usize::from(was_watched);
+    Ok(())
+}
+
+/// The last write on each server's disk, by port.
+fn disks(cluster: &Cluster) -> Result<Vec<(u16, u64)>> {
+    let last = |server: &RedisServer| {
+        let dir = server.config_path().with_file_name("");
+        Ok((server.port(), on_disk(&dir, server.port())?))
+    };
+    cluster.servers.iter().map(last).collect()
+}
+
+/// A master that starts last, and with less, serves for the moment that its replacement takes: that is not the end yet.
+fn await_replacement(cluster: &Cluster, best: u64) {
+    let _ = wait_for(
+        "the best data are served",
+        Duration::from_millis(SETTLING_MS),
+        || {
+            ensure!(last_of(&mut cluster.server_at(agreed(cluster)?)?.client()?)? >= best);
+            Ok(())
+        },
+    );
+}
+
+/// Waits until the server has lost what it `had`, or it is said that it is left alone with that.
+fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
+    let server = cluster.server_at(port)?;
+    wait_for("its data is replaced, or said to be held", PATIENCE, || {
+        let fate = Fate::of(server)?;
+        if fate == Fate::Kept {
+            ensure!(is_said_to_be_held(cluster, port), "nothing is said of {port}");
+            ensure!(
+                last_of(&mut server.client()?)? >= had,
+                "{port} has less than {had}"
+            );
+        }
+        Ok(fate)
+    })
+}
+
+/// Events are those since the sentinels were started.
+fn is_said_to_be_held(cluster: &Cluster, port: u16) -> bool {
+    let whom = format!("slave 127.0.0.1:{port} ");
+    let is_it = |event: &serde_json::Value| {
+        let about = event["payload"]
+            .as_str()
+            .is_some_and(|text| text.starts_with(&whom));
+        event["name"] == "+data-held" && about
+    };
+    cluster.nodes.iter().any(|node| {
+        let events = get_json(node.admin_port(), "/v1/events?limit=1000").unwrap_or_default();
+        events.as_array().is_some_and(|events| events.iter().any(is_it))
+    })
+}
+
+fn keeps_of(cluster: &Cluster, kept: &[Keeps], port: u16) -> Option<Keeps> {
+    let index = cluster.servers.iter().position(|server| server.port() == port)?;
+    kept.get(index).copied()
+}
+
+fn grace(cluster: &Cluster) -> Duration {
+    let line = cluster.options().settings.extra.first();
+    let ms = line.and_then(|line| line.rsplit(' ').next()?.parse().ok());
+    Duration::from_millis(ms.unwrap_or(30_000))
+}
+
+/// Everything is attached; what is held for its data is given up, as an operator would.
+fn whole(cluster: &mut Cluster) -> Result<()> {
+    let _ = wait_for("all are attached without help", Duration::from_secs(15), || {
+        let info = cluster.master_server()?.info("replication")?;
+        ensure!(info.get("connected_slaves").is_some_and(|count| count == "2"));
+        Ok(())
+    })
+    .or_else(|_| {
+        let reply = cluster.node(0)?.command(&["SENTINEL", "ACCEPT-LOSS", GROUP])?;
+        println!("  ACCEPT-LOSS: {reply}");
+        Ok::<(), anyhow::Error>(())
+    });
+    // Outages that follow each other at once share one `data-grace`.
+    wait_for("the master is back for good", PATIENCE, || {
+        let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+        ensure!(master["lineage"]["held_ms"] == 0, "{}", master["lineage"]);
+        Ok(())
+    })?;
+    cluster.wait_ready()
+}
+
+/// Writes in steps; in between servers save, and some lag behind.
+fn fill(
+    cluster: &mut Cluster,
+    master: u16,
+    kept: &[Keeps],
+    written: &mut u64,
+    rng: &mut StdRng,
+) -> Result<()> {
+    let replicas = cluster.ports_but(master);
+    let mut stopped = None;
+    for step in 0..3 {
+        if step == 2 && rng.random_bool(0.5) {
+            let port = *replicas.choose(rng).context("no replica")?;
+            cluster.server_at_mut(port)?.process()?.freeze()?;
+            stopped = Some(port);
+        }
+        let mut client = cluster.server_at(master)?.client()?;
+        for _ in 0..STEP {
+            *written += 1;
+            let number = written.to_string();
+            ensure!(
+                client
+                    .command(&["SET", &format!("key:{number}"), &number])?
+                    .is_ok()
+            );
+            ensure!(client.command(&["SET", LAST, &number])?.is_ok());
+        }
+        let others = if stopped.is_some() { "1" } else { "2" };
+        client.command(&["WAIT", others, "5000"])?;
+        for (server, keeps) in cluster.servers.iter().zip(kept) {
+            let can = stopped != Some(server.port()) && *keeps == Keeps::Rdb;
+            if can && rng.random_bool(0.5) {
+                save(cluster, server.port())?;
+            }
+        }
+        // Long enough for it to be looked at, or not.
+        pause_ms(rng.random_range(0..2_000));
+    }
+    Ok(())
+}
+
+fn kill_all(cluster: &mut Cluster, rng: &mut StdRng) -> Result<()> {
+    let servers = cluster.servers.len();
+    let mut all: Vec<usize> = (0..servers + cluster.nodes.len()).collect();
+    all.shuffle(rng);
+    for index in all {
+        match index.checked_sub(servers) {
+            None => cluster
+                .servers
+                .get_mut(index)
+                .context("no server")?
+                .process()?
+                .kill9()?,
+            Some(node) => cluster.node_mut(node)?.process()?.kill9()?,
+        }
+        pause_ms(rng.random_range(0..300));
+    }
+    Ok(())
+}
+
+/// When what was started, in milliseconds.
+#[derive(Debug)]
+struct Starts {
+    /// Servers, in that order.
+    servers: Vec<(u64, u16)>,
+    /// The second of three sentinels.
+    majority: u64,
+}
+
+impl Starts {
+    /// A majority of the sentinels was there for long enough before these servers met.
+    fn were_watched(&self, pair: [u16; 2]) -> bool {
+        let of_pair = self.servers.iter().filter(|(_, port)| pair.contains(port));
+        let met = of_pair.map(|(at, _)| *at).max().unwrap_or(0);
+        met > self.majority + SETTLING_MS
+    }
+}
+
+/// Starts all in any order.
+fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<Starts> {
+    let longest: u64 = if full() { 60_000 } else { 5_000 };
+    let servers = cluster.servers.len();
+    let mut all: Vec<(u64, usize)> = (0..servers + cluster.nodes.len())
+        .map(|index| (rng.random_range(0..longest), index))
+        .collect();
+    all.sort_unstable();
+    let sentinels = all.iter().filter(|(_, index)| *index >= servers);
+    let majority = sentinels.map(|(at, _)| *at).nth(1).context("no majority")?;
+    let (mut at, mut started) = (0, Vec::new());
+    for (start, index) in all {
+        pause_ms(start.saturating_sub(at));
+        at = start;
+        match index.checked_sub(servers) {
+            None => {
+                let server = cluster.servers.get_mut(index).context("no server")?;
+                started.push((start, server.port()));
+                match waits {
+                    Waits::BeforeStarting => launch_asking(cluster, index)?,
+                    _ => server.launch_no_wait()?,
+                }
+            }
+            Some(node) => cluster.node_mut(node)?.launch()?,
+        }
+    }
+    Ok(Starts {
+        servers: started,
+        majority,
+    })
+}
+
+/// The master that all sentinels name.
+fn agreed(cluster: &Cluster) -> Result<u16> {
+    let first = cluster.node(0)?.master_port()?;
+    for node in &cluster.nodes {
+        let named = node.master_port()?;
+        ensure!(named == first, "{named} and {first} are named");
+    }
+    Ok(first)
+}
+
+fn last_of(client: &mut Client) -> Result<u64> {
+    match client.command(&["GET", LAST])? {
+        Value::Null => Ok(0),
+        other => other.text()?.parse().context("not a number"),
+    }
+}
+
+/// The last write that is on the disk of a server that does not run: read by another server from a copy.
+fn on_disk(dir: &Path, port: u16) -> Result<u64> {
+    let copy = tempfile::tempdir()?;
+    copy_files(dir, copy.path())?;
+    let own = Port::reserve()?;
+    let text = std::fs::read_to_string(copy.path().join("redis.conf"))?;
+    let lines = text.lines().filter(|line| {
+        let first = line.split(' ').next().unwrap_or_default();
+        !["port", "dir", "replicaof", "logfile", "pidfile"].contains(&first)
+    });
+    let mut config: String = lines.map(|line| format!("{line}\n")).collect();
+    config += &format!(
+        "port {}\ndir {}\nlogfile copy.log\n",
+        own.number(),
+        copy.path().display()
+    );
+    let path = copy.path().join("copy.conf");
+    std::fs::write(&path, config)?;
+    let args = [path.display().to_string()];
+    let output = copy.path().join("output.log");
+    let mut process = Process::spawn("copy", &redis::program()?, &args, copy.path(), &output)?;
+    let last = wait_for(&format!("the copy of {port} is read"), PATIENCE, || {
+        let mut client = Client::connect(own.number(), Duration::from_secs(2))?;
+        last_of(&mut client)
+    })?;
+    process.kill9()?;
+    Ok(last)
+}
+
+fn copy_files(from: &Path, to: &Path) -> Result<()> {
+    for entry in std::fs::read_dir(from)? {
+        let path = entry?.path();
+        let target = to.join(path.file_name().context("no name")?);
+        if path.is_dir() {
+            std::fs::create_dir_all(&target)?;
+            copy_files(&path, &target)?;
+        } else {
+            std::fs::copy(&path, &target)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn snapshots() {
+    rounds("snapshots", Keeps::Rdb, Waits::ForAll);
+}
+
+#[test]
+fn append_only_files() {
+    rounds("append_only_files", Keeps::Aof, Waits::ForAll);
+}
+
+#[test]
+fn nothing_on_disk() {
+    rounds("nothing_on_disk", Keeps::Nothing, Waits::ForAll);
+}
+
+#[test]
+fn some_of_each() {
+    rounds("some_of_each", Keeps::Mixed, Waits::ForAll);
+}
+
+#[test]
+fn snapshots_with_a_parked_master() {
+    rounds("snapshots_with_a_parked_master", Keeps::Rdb, Waits::Parked);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn append_only_files_with_a_parked_master() {
+    rounds(
+        "append_only_files_with_a_parked_master",
+        Keeps::Aof,
+        Waits::Parked,
+    );
+}
+
+#[test]
+#[ignore = "make soak"]
+fn nothing_on_disk_with_a_parked_master() {
+    rounds(
+        "nothing_on_disk_with_a_parked_master",
+        Keeps::Nothing,
+        Waits::Parked,
+    );
+}
+
+#[test]
+#[ignore = "make soak"]
+fn some_of_each_with_a_parked_master() {
+    rounds("some_of_each_with_a_parked_master", Keeps::Mixed, Waits::Parked);
+}
+
+#[test]
+fn snapshots_without_patience() {
+    rounds("snapshots_without_patience", Keeps::Rdb, Waits::Briefly);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn snapshots_with_boot_role() {
+    rounds("snapshots_with_boot_role", Keeps::Rdb, Waits::BeforeStarting);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn append_only_files_with_boot_role() {
+    rounds(
+        "append_only_files_with_boot_role",
+        Keeps::Aof,
+        Waits::BeforeStarting,
+    );
+}
+
+#[test]
+#[ignore = "make soak"]
+fn nothing_on_disk_with_boot_role() {
+    rounds(
+        "nothing_on_disk_with_boot_role",
+        Keeps::Nothing,
+        Waits::BeforeStarting,
+    );
+}
+
+#[test]
+fn some_of_each_with_boot_role() {
+    rounds("some_of_each_with_boot_role", Keeps::Mixed, Waits::BeforeStarting);
+}
+
+#[test]
+fn the_log_of_a_server_tells_an_order_from_a_copy_of_its_own_accord() {
+    scenario("fates", ClusterOptions::default(), |cluster| {
+        let master = cluster.master_port()?;
+        let replica = cluster.ports_but(master)[0];
+        let fate = |cluster: &Cluster, port| Fate::of(cluster.server_at(port)?);
+        cluster.end_sentinels()?;
+        ensure!(fate(cluster, master)? == Fate::Kept);
+        ensure!(fate(cluster, replica)? == Fate::CopiedUnasked);
+        write(cluster, master, "key", 1)?;
+        holds(cluster, replica, 1)?;
+        tell(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+        tell(cluster, master, &["SET", "lost", "1"])?;
+        tell(cluster, master, &["REPLICAOF", "127.0.0.1", &replica.to_string()])?;
+        holds(cluster, master, 1)?;
+        ensure!(fate(cluster, master)? == Fate::CopiedByOrder);
+        Ok(())
+    });
+}

@@ -1,0 +1,226 @@
+//! A server of others in the master's place: neither adopted nor overwritten, whatever its configuration file is called and
+//! whoever looks at it first.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::data::{Stranger, holds, keys, write};
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, ClusterOptions, ports::Port, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+const KEYS: i64 = 300;
+const FOREIGN: i64 = 350;
+
+/// The group with its data known to the log, and the snapshot of a stranger.
+fn prepare(cluster: &mut Cluster) -> Result<(u16, std::path::PathBuf)> {
+    cluster.wait_ready()?;
+    let master = cluster.master_port()?;
+    write(cluster, master, "group", KEYS)?;
+    for port in cluster.ports_but(master) {
+        holds(cluster, port, KEYS)?;
+    }
+    cluster.recorded()?;
+    let dir = Stranger::prepare(cluster, "stranger", FOREIGN)?;
+    Ok((master, dir))
+}
+
+fn replaced(cluster: &mut Cluster, old: u16, stranger: &Stranger) -> Result<()> {
+    let new = cluster.wait_new_master(old, PATIENCE)?;
+    ensure!(keys(cluster, new)? == KEYS, "the group's data is gone");
+    holds_for("the stranger is untouched", Duration::from_secs(3), || {
+        stranger.is_untouched(FOREIGN)
+    })
+}
+
+#[test]
+fn a_configuration_file_of_the_same_path_is_no_proof() {
+    scenario(
+        "a_configuration_file_of_the_same_path_is_no_proof",
+        ClusterOptions::down_after(5_000),
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            let file = cluster.server_at(old)?.config_path();
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, old, Some(&file))?;
+            replaced(cluster, old, &stranger)
+        },
+    );
+}
+
+#[test]
+fn sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place() {
+    scenario(
+        "sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            // The replicas are out of reach of what comes, as across a partition, until the sentinels look.
+            let nodes = cluster.end_sentinels()?;
+            let replicas = cluster.ports_but(old);
+            for port in &replicas {
+                cluster.server_at_mut(*port)?.process()?.freeze()?;
+            }
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let file = cluster.server_at(old)?.config_path();
+            let stranger = Stranger::start(&dir, old, Some(&file))?;
+            let mut client = stranger.client()?;
+            client.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "60"])?;
+            cluster.start_sentinels(&nodes)?;
+            for port in &replicas {
+                cluster.server_at_mut(*port)?.process()?.thaw()?;
+            }
+            replaced(cluster, old, &stranger)
+        },
+    );
+}
+
+#[test]
+fn a_failover_by_command_leaves_a_stranger_alone() {
+    scenario(
+        "a_failover_by_command_leaves_a_stranger_alone",
+        ClusterOptions::down_after(20_000),
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, old, None)?;
+            // It is replaced without being told to, too: whichever comes first.
+            let _ = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
+            replaced(cluster, old, &stranger)
+        },
+    );
+}
+
+#[test]
+fn a_stranger_is_not_asked_to_hand_over() {
+    scenario(
+        "a_stranger_is_not_asked_to_hand_over",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            // Its replicas copy it while nobody looks, so none of them is put in its place.
+            let nodes = cluster.end_sentinels()?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, old, None)?;
+            for port in cluster.ports_but(old) {
+                holds(cluster, port, FOREIGN)?;
+            }
+            cluster.start_sentinels(&nodes)?;
+            wait_for("it is seen to be somebody else's", PATIENCE, || {
+                let lines = cluster.node(0)?.log_messages()?;
+                ensure!(lines.iter().any(|line| line.contains("+foreign-instance master")));
+                Ok(())
+            })?;
+            let reply = wait_for("the sentinels have a majority", PATIENCE, || {
+                let reply = cluster
+                    .node(0)?
+                    .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?
+                    .to_string();
+                ensure!(!reply.contains("NOQUORUM"), "{reply}");
+                Ok(reply)
+            })?;
+            ensure!(reply.contains("holds data of others"), "{reply}");
+            stranger.is_untouched(FOREIGN)
+        },
+    );
+}
+
+#[test]
+fn a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow() {
+    scenario(
+        "a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow",
+        ClusterOptions::default(),
+        |cluster| {
+            let (master, dir) = prepare(cluster)?;
+            let port = cluster.ports_but(master)[0];
+            cluster.server_at_mut(port)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, port, None)?;
+            for node in &cluster.nodes {
+                wait_for("it is warned of", PATIENCE, || {
+                    ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
+                    Ok(())
+                })?;
+            }
+            let mut client = stranger.client()?;
+            client.command(&["FLUSHALL"])?;
+            // Longer than from one INFO to the next.
+            holds_for("it is left alone", Duration::from_secs(12), || {
+                stranger.is_untouched(0)
+            })?;
+            client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
+            holds(cluster, port, KEYS)
+        },
+    );
+}
+
+#[test]
+fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
+    scenario(
+        "an_edited_monitor_line_leaves_the_servers_of_before_alone",
+        ClusterOptions::default(),
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            let port = Port::reserve()?;
+            let other = Stranger::start(&dir, port.number(), None)?;
+            let nodes = cluster.end_sentinels()?;
+            for node in &nodes {
+                let line = |port: u16| format!("monitor {GROUP} 127.0.0.1 {port}");
+                cluster
+                    .node(*node)?
+                    .edit_config(&line(old), &line(port.number()))?;
+            }
+            cluster.start_sentinels(&nodes)?;
+            wait_for("the edited address is named", PATIENCE, || {
+                let named = cluster.node(0)?.master_port()?;
+                ensure!(named == port.number(), "{named}");
+                Ok(())
+            })?;
+            wait_for("the servers of before are forgotten", PATIENCE, || {
+                let known = cluster.node(0)?.master()?;
+                ensure!(known["num-slaves"] == "0", "{} replicas", known["num-slaves"]);
+                Ok(())
+            })?;
+            holds_for(
+                "the servers of before keep their data",
+                Duration::from_secs(8),
+                || {
+                    for server in &cluster.servers {
+                        let found = keys(cluster, server.port())?;
+                        ensure!(found == KEYS, "{} has {found} keys", server.port());
+                    }
+                    other.is_untouched(FOREIGN)
+                },
+            )?;
+            other.end().context("end").map(drop)
+        },
+    );
+}
+
+/// A master without any replica may have no backlog, and then its snapshots name no id. One that was promoted has one.
+#[test]
+fn a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica() {
+    let options = ClusterOptions {
+        replicas: 1,
+        ..ClusterOptions::default()
+    };
+    scenario(
+        "a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica",
+        options,
+        |cluster| {
+            let (old, dir) = prepare(cluster)?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let file = cluster.server_at(new)?.config_path();
+            cluster.server_at_mut(new)?.process()?.kill9()?;
+            let stranger = Stranger::start(&dir, new, Some(&file))?;
+            for node in &cluster.nodes {
+                wait_for("it is warned of", PATIENCE, || {
+                    ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
+                    Ok(())
+                })?;
+            }
+            stranger.is_untouched(FOREIGN)
+        },
+    );
+}

@@ -1,0 +1,72 @@
+//! `auto-failover no`: the sentinels see that a master is down, and leave it to an operator; and `forget-replicas-after`.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::harness::http::get_json;
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn set(cluster: &Cluster, option: &str, value: &str) -> Result<()> {
+    let reply = cluster
+        .node(0)?
+        .command(&["SENTINEL", "SET", GROUP, option, value])?;
+    ensure!(reply.is_ok(), "SET {option} {value}: {reply}");
+    Ok(())
+}
+
+fn knows(cluster: &Cluster, replica: u16, expected: bool) -> Result<()> {
+    wait_for(&format!("all know {replica}: {expected}"), PATIENCE, || {
+        for node in &cluster.nodes {
+            let mut known = false;
+            for replica_of_it in node.command(&["SENTINEL", "REPLICAS", GROUP])?.array()? {
+                known |= replica_of_it.pairs()?["port"] == replica.to_string();
+            }
+            ensure!(known == expected, "node {} knows it: {known}", node.index());
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn only_an_operator_replaces_a_master_and_who_is_gone_is_forgotten() {
+    let name = "only_an_operator_replaces_a_master_and_who_is_gone_is_forgotten";
+    scenario(name, ClusterOptions::default(), |cluster| {
+        cluster.require_ours();
+        let old = cluster.master_port()?;
+        set(cluster, "auto-failover", "no")?;
+        let mut events = cluster.events()?;
+        cluster.server_at_mut(old)?.process()?.kill9()?;
+        events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
+        wait_for("each sentinel says what it waits for", PATIENCE, || {
+            for node in &cluster.nodes {
+                let why = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+                ensure!(why["obstacle"]["reason"] == "auto-failover-off", "{why}");
+            }
+            Ok(())
+        })?;
+        ensure!(cluster.master_port()? == old, "it was replaced");
+        let reply = cluster.node(1)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
+        ensure!(reply.is_ok(), "FAILOVER: {reply}");
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        ensure!(new != old, "the master is still {old}");
+
+        set(cluster, "forget-replicas-after", "1500")?;
+        events.wait("+replica-forgotten", PATIENCE, |event| {
+            event.name == "+replica-forgotten" && event.payload.contains(&old.to_string())
+        })?;
+        knows(cluster, old, false)?;
+        // It does not know that there is another master, and the sentinels do not know it any more: somebody has to say so.
+        cluster.server_at_mut(old)?.restart()?;
+        let port = new.to_string();
+        let reply = cluster
+            .server_at(old)?
+            .client()?
+            .command(&["REPLICAOF", "127.0.0.1", &port])?;
+        ensure!(reply.is_ok(), "{reply}");
+        knows(cluster, old, true)
+    });
+}

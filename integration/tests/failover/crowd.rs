@@ -1,0 +1,100 @@
+//! With more than 32 masters, probes are spread over time slots. Failures must still be noticed.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::data::{holds, remove_snapshot, write};
+use integration::harness::redis::{Access, RedisServer};
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, ClusterOptions, scenario};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+/// Other masters: one server under so many names.
+const OTHERS: usize = 33;
+
+/// Runs `body` once the sentinels monitor the other masters too.
+fn in_a_crowd(name: &str, down_after_ms: u64, body: impl Fn(&mut Cluster) -> Result<()>) {
+    scenario(name, ClusterOptions::down_after(down_after_ms), |cluster| {
+        let folder = cluster.folder().context("no folder")?;
+        let other = RedisServer::start("other", folder, Access::Open, None)?;
+        for number in 0..OTHERS {
+            let (name, port) = (format!("other-{number}"), other.port().to_string());
+            let reply = cluster
+                .node(0)?
+                .command(&["SENTINEL", "MONITOR", &name, "127.0.0.1", &port, "2"])?;
+            ensure!(reply.is_ok(), "{reply}");
+        }
+        write(cluster, cluster.master_port()?, "key", 100)?;
+        cluster.recorded()?;
+        body(cluster)
+    });
+}
+
+#[test]
+fn a_master_that_hangs_is_replaced() {
+    in_a_crowd("a_master_that_hangs_is_replaced", 1_000, |cluster| {
+        let old = cluster.master_port()?;
+        cluster.server_at_mut(old)?.process()?.freeze()?;
+        let new = cluster.wait_new_master(old, PATIENCE)?;
+        cluster.server_at_mut(old)?.process()?.thaw()?;
+        holds(cluster, new, 100)?;
+        cluster.wait_attached()
+    });
+}
+
+/// Its replicas would copy it within moments, and down-after never passes.
+#[test]
+fn a_master_that_comes_back_empty_at_once_is_replaced() {
+    in_a_crowd(
+        "a_master_that_comes_back_empty_at_once_is_replaced",
+        60_000,
+        |cluster| {
+            let old = cluster.master_port()?;
+            cluster.recorded()?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            remove_snapshot(cluster, old)?;
+            cluster
+                .server_at_mut(old)?
+                .launch_as(&["--repl-diskless-sync-delay".into(), "5".into()])?;
+            let new = cluster.wait_new_master(old, PATIENCE)?;
+            holds(cluster, new, 100)
+        },
+    );
+}
+
+#[test]
+fn what_only_info_or_role_tells_is_noticed() {
+    in_a_crowd("what_only_info_or_role_tells_is_noticed", 2_000, |cluster| {
+        let replica = *cluster
+            .ports_but(cluster.master_port()?)
+            .first()
+            .context("no replica")?;
+        let mut client = cluster.server_at(replica)?.client()?;
+        ensure!(
+            client
+                .command(&["CONFIG", "SET", "replica-priority", "77"])?
+                .is_ok()
+        );
+        wait_for(
+            "the priority is known, and the INFO that tells it",
+            PATIENCE,
+            || {
+                let node = cluster.node(1)?;
+                let replicas = node.command(&["SENTINEL", "REPLICAS", GROUP])?.to_string();
+                let cache = node.command(&["SENTINEL", "INFO-CACHE", GROUP])?.to_string();
+                ensure!(
+                    cache.contains("slave_priority:77") && !cache.contains("txt:"),
+                    "{replicas}"
+                );
+                Ok(())
+            },
+        )?;
+        let mut events = cluster.events()?;
+        ensure!(client.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+        events.wait("it is turned back", PATIENCE, |event| {
+            event.name == "+convert-to-slave"
+        })?;
+        cluster.wait_attached()
+    });
+}

@@ -1,0 +1,436 @@
+//! Hellos on real servers: heard over the connection of the probe, or over one more; published over that of commands.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io::Write as _;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::redis::{Access, RedisServer};
+use integration::harness::sentinel::GROUP;
+use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Cluster, ClusterOptions, scenario};
+use sentinel_node::net::outgoing::Outgoing;
+use sentinel_node::redis::hello::{Hearing, HelloHeard, HelloNews, HelloPort, PublishResult};
+use sentinel_node::redis::link::{LinkHandle, LinkPorts, LinkSettings};
+use sentinel_node::redis::probe::ProbeRequest;
+use sentinel_proto::{HostPort, MasterName};
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const CHANNEL: &str = "__sentinel__:hello";
+
+/// What Sentinel's manual tells to give.
+const RIGHTS: &[&str] = &[
+    "+multi",
+    "+slaveof",
+    "+ping",
+    "+exec",
+    "+subscribe",
+    "+config|rewrite",
+    "+role",
+    "+publish",
+    "+info",
+    "+client|setname",
+    "+client|kill",
+    "+script|kill",
+];
+
+/// A link to a server, and what it reports.
+struct World {
+    link: LinkHandle,
+    requests: UnboundedSender<ProbeRequest>,
+    inputs: Receiver<String>,
+    news: Receiver<HelloNews>,
+    _runtime: Runtime,
+}
+
+impl World {
+    fn new(port: u16, user: Option<&str>, renamed: &[(&str, &str)]) -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()?;
+        let (input, inputs) = channel();
+        let (one, news) = channel();
+        let renamed = renamed
+            .iter()
+            .map(|(command, name)| ((*command).to_owned(), (*name).to_owned()));
+        let settings = LinkSettings {
+            address: HostPort::new("127.0.0.1", port),
+            user: user.map(str::to_owned),
+            password: user.map(|_| "pw".to_owned()),
+            renamed: renamed.collect::<BTreeMap<_, _>>(),
+            short_id: "12345678".to_owned(),
+            outgoing: Outgoing::default(),
+        };
+        let ports = LinkPorts {
+            deliver: Arc::new(|_| Box::pin(std::future::ready(()))),
+            hellos: Arc::new(HelloPort {
+                last_length: 0.into(),
+                master: MasterName::new("m")?,
+                // Each connection begins with its own address.
+                sink: Arc::new(move |news| match news {
+                    HelloNews::Local(_) => {}
+                    news => drop(one.send(news)),
+                }),
+                hearing_changed: Arc::new(|| {}),
+            }),
+        };
+        let (link, mut probe) = LinkHandle::start(settings.into(), runtime.handle(), ports);
+        let (requests, mut asked) = unbounded_channel();
+        // As its monitor does.
+        runtime.spawn(async move {
+            loop {
+                tokio::select! {
+                    news = poll_fn(|cx| probe.poll(cx)) => drop(input.send(format!("{news:?}"))),
+                    request = asked.recv() => match request {
+                        Some(request) => probe.request(request),
+                        None => return,
+                    }
+                }
+            }
+        });
+        let world = Self {
+            link,
+            requests,
+            inputs,
+            news,
+            _runtime: runtime,
+        };
+        world.connect()?;
+        world.probe()?;
+        Ok(world)
+    }
+
+    fn connect(&self) -> Result<()> {
+        self.requests.send(ProbeRequest::Connect {
+            generation: 1,
+            timeout_ms: 5_000,
+        })?;
+        self.next("LinkUp").map(drop)
+    }
+
+    fn next(&self, start: &str) -> Result<String> {
+        let input = self.inputs.recv_timeout(PATIENCE)?;
+        ensure!(input.starts_with(start), "{input} instead of {start}");
+        Ok(input)
+    }
+
+    fn probe(&self) -> Result<()> {
+        self.requests.send(ProbeRequest::Probe {
+            generation: 1,
+            with_role: true,
+        })?;
+        let probed = self.next("Probed")?;
+        ensure!(
+            probed.contains("ping: Ok(\"PONG\"), role: Role(Master"),
+            "{probed}"
+        );
+        Ok(())
+    }
+
+    fn wait_hearing(&self, hearing: Hearing) -> Result<()> {
+        wait_for("the link knows what it hears", PATIENCE, || {
+            let now = self.link.hearing();
+            ensure!(now == hearing, "{now:?} instead of {hearing:?}");
+            Ok(())
+        })
+    }
+
+    fn publish(&self, text: &str) -> Result<PublishResult> {
+        self.link.publish(Arc::from(text));
+        loop {
+            if let HelloNews::Published { result, .. } = self.news.recv_timeout(PATIENCE)? {
+                return Ok(result);
+            }
+        }
+    }
+
+    fn heard(&self) -> Result<String> {
+        match self.news.recv_timeout(PATIENCE)? {
+            HelloNews::Heard(HelloHeard { payload, .. }) => Ok(payload),
+            other => anyhow::bail!("{other:?}"),
+        }
+    }
+}
+
+fn server(base: &tempfile::TempDir) -> Result<RedisServer> {
+    RedisServer::start("redis", base.path(), Access::Open, None)
+}
+
+/// Starts it again with more lines in its file.
+fn restart_with(server: &mut RedisServer, lines: &str) -> Result<()> {
+    server.process()?.kill9()?;
+    let mut file = std::fs::OpenOptions::new()
+        .append(true)
+        .open(server.config_path())?;
+    writeln!(file, "\n{lines}")?;
+    server.restart()
+}
+
+fn set_user(server: &RedisServer, channels: &str) -> Result<()> {
+    let mut words = vec!["ACL", "SETUSER", "sentinel-user", "reset", "on", ">pw", channels];
+    words.extend(RIGHTS);
+    let reply = server.client()?.command(&words)?;
+    ensure!(reply.is_ok(), "{reply}");
+    Ok(())
+}
+
+/// What the fields of the connection with this name are in CLIENT LIST.
+fn connection(server: &RedisServer, name: &str) -> Result<Option<String>> {
+    let list = server.client()?.command(&["CLIENT", "LIST"])?.text()?;
+    let named = format!("name={name}");
+    Ok(list
+        .lines()
+        .find(|line| line.split(' ').any(|field| field == named))
+        .map(str::to_owned))
+}
+
+fn hears_and_publishes(server: &RedisServer, world: &World) -> Result<()> {
+    world.wait_hearing(Hearing::Pushed)?;
+    for round in 0..50 {
+        let text = format!("2,hello,{round}");
+        server
+            .client()?
+            .command(&["PUBLISH", CHANNEL, &"x".repeat(100_000)])?;
+        server.client()?.command(&["PUBLISH", CHANNEL, &text])?;
+        world.probe()?;
+        ensure!(world.heard()? == text);
+    }
+    ensure!(world.publish("2,mine")? == PublishResult::Published);
+    // Everybody hears himself, before or after the answer; of the text before that may still come.
+    world.link.publish(Arc::from("2,again"));
+    let (mut is_heard, mut is_published) = (false, false);
+    while !(is_heard && is_published) {
+        match world.news.recv_timeout(PATIENCE)? {
+            HelloNews::Heard(HelloHeard { payload, .. }) => is_heard |= payload == "2,again",
+            HelloNews::Published { result, .. } => is_published = result == PublishResult::Published,
+            other => anyhow::bail!("{other:?}"),
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_link_hears_and_publishes_with_the_rights_of_the_manual() -> Result<()> {
+    let base = tempfile::tempdir()?;
+    let server = server(&base)?;
+    set_user(&server, "allchannels")?;
+    for user in [None, Some("sentinel-user")] {
+        let world = World::new(server.port(), user, &[])?;
+        hears_and_publishes(&server, &world)?;
+        let line = connection(&server, "sentinel-12345678-probe")?.context("no probe")?;
+        ensure!(line.contains(" sub=1 ") && line.contains(" resp=3"), "{line}");
+    }
+    // Killed, as by a failover: made again by whoever watches, and hears again.
+    let world = World::new(server.port(), None, &[])?;
+    world.wait_hearing(Hearing::Pushed)?;
+    server.client()?.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
+    world.next("LinkFailed")?;
+    world.connect()?;
+    world.probe()?;
+    world.wait_hearing(Hearing::Pushed)
+}
+
+#[test]
+fn without_the_channel_probes_go_on_and_publishing_is_refused() -> Result<()> {
+    let base = tempfile::tempdir()?;
+    let server = server(&base)?;
+    set_user(&server, "resetchannels")?;
+    let world = World::new(server.port(), Some("sentinel-user"), &[])?;
+    world.wait_hearing(Hearing::NoSubscription)?;
+    world.probe()?;
+    let line = connection(&server, "sentinel-12345678-probe")?.context("no probe")?;
+    ensure!(line.contains(" sub=0 ") && line.contains(" resp=2"), "{line}");
+    let refused = world.publish("2,mine")?;
+    ensure!(
+        matches!(&refused, PublishResult::Refused(why) if why.starts_with("NOPERM")),
+        "{refused:?}"
+    );
+    // Rights that are taken from it while it listens end its connection, not its probes.
+    set_user(&server, "allchannels")?;
+    let world = World::new(server.port(), Some("sentinel-user"), &[])?;
+    world.wait_hearing(Hearing::Pushed)?;
+    set_user(&server, "resetchannels")?;
+    world.next("LinkFailed")?;
+    world.connect()?;
+    world.probe()?;
+    world.wait_hearing(Hearing::NoSubscription)
+}
+
+#[test]
+fn renamed_commands_are_used_by_their_names() -> Result<()> {
+    let base = tempfile::tempdir()?;
+    let mut server = server(&base)?;
+    let renamed = [
+        ("SUBSCRIBE", "hark"),
+        ("PUBLISH", "tell"),
+        ("HELLO", "hi"),
+        ("ROLE", "who"),
+    ];
+    let lines: Vec<String> = renamed
+        .iter()
+        .map(|(command, name)| format!("rename-command {command} {name}"))
+        .collect();
+    restart_with(&mut server, &lines.join("\n"))?;
+    let world = World::new(server.port(), None, &renamed)?;
+    world.wait_hearing(Hearing::Pushed)?;
+    ensure!(world.publish("2,mine")? == PublishResult::Published);
+    server.client()?.command(&["tell", CHANNEL, "2,other"])?;
+    wait_for("it is heard", PATIENCE, || {
+        let text = world.heard()?;
+        ensure!(text == "2,other", "{text}");
+        Ok(())
+    })?;
+    // Whoever does not know the names goes on with what there is.
+    let world = World::new(server.port(), None, &[("ROLE", "who")])?;
+    world.wait_hearing(Hearing::NoResp3)?;
+    let refused = world.publish("2,mine")?;
+    ensure!(
+        matches!(&refused, PublishResult::Refused(why) if why.contains("unknown command")),
+        "{refused:?}"
+    );
+    world.probe()
+}
+
+/// Under CLIENT PAUSE a PUBLISH on a master waits, and must not hold up what ends the pause.
+#[test]
+fn a_paused_master_answers_orders_though_a_hello_waits_there() -> Result<()> {
+    let base = tempfile::tempdir()?;
+    let server = server(&base)?;
+    let world = World::new(server.port(), None, &[])?;
+    world.wait_hearing(Hearing::Pushed)?;
+    server.client()?.command(&["CLIENT", "PAUSE", "60000", "WRITE"])?;
+    world.link.publish(Arc::from("2,mine"));
+    wait_for("the hello waits", PATIENCE, || {
+        let line = connection(&server, "sentinel-12345678-cmd")?.context("not there")?;
+        ensure!(line.contains("cmd=publish"), "{line}");
+        Ok(())
+    })?;
+    world.requests.send(ProbeRequest::Info { full: true })?;
+    world.next("FullInfo")?;
+    world.probe()?;
+    let news = world.news.recv_timeout(PATIENCE)?;
+    ensure!(
+        matches!(
+            &news,
+            HelloNews::Published {
+                result: PublishResult::Unreachable(_),
+                ..
+            }
+        ),
+        "{news:?}"
+    );
+    Ok(())
+}
+
+fn foreign_hello(id: &str) -> String {
+    format!("127.0.0.1,26379,{},9,{GROUP},127.0.0.1,6379,9", id.repeat(40))
+}
+
+/// The ports of the servers on which a connection of this kind is, one for each of them.
+fn connections(cluster: &Cluster, kind: &str) -> Result<Vec<u16>> {
+    let mut found = Vec::new();
+    for server in &cluster.servers {
+        let Ok(mut client) = server.client() else {
+            continue;
+        };
+        let list = client.command(&["CLIENT", "LIST"])?.text()?;
+        let ends = format!("-{kind}");
+        let is_kind = |field: &str| field.starts_with("name=sentinel-") && field.ends_with(&ends);
+        // It has its name before it listens.
+        let listens = |line: &&str| kind != "pubsub" || line.split(' ').any(|field| field == "sub=1");
+        let lines = list.lines().filter(|line| line.split(' ').any(is_kind));
+        let count = lines.filter(listens).count();
+        found.extend(std::iter::repeat_n(server.port(), count));
+    }
+    Ok(found)
+}
+
+#[test]
+fn every_node_hears_on_every_server_without_another_connection() {
+    scenario(
+        "every_node_hears_on_every_server_without_another_connection",
+        ClusterOptions::default(),
+        |cluster| {
+            let mut events = cluster.events()?;
+            let cluster = &*cluster;
+            wait_for("all probes listen", PATIENCE, || {
+                for server in &cluster.servers {
+                    let reply = server.client()?.command(&["PUBSUB", "NUMSUB", CHANNEL])?;
+                    ensure!(format!("{reply:?}").contains("Int(3)"), "{reply:?}");
+                }
+                Ok(())
+            })?;
+            ensure!(connections(cluster, "pubsub")?.is_empty());
+            for (server, id) in cluster.servers.iter().rev().zip(["a", "b", "c"]) {
+                let hello = foreign_hello(id);
+                for _ in 0..3 {
+                    server.client()?.command(&["PUBLISH", CHANNEL, &hello])?;
+                }
+                for node in 0..cluster.nodes.len() {
+                    events.wait("+foreign-sentinel", PATIENCE, |e| {
+                        e.node == node && e.name == "+foreign-sentinel" && e.payload.contains(&id.repeat(40))
+                    })?;
+                }
+            }
+            let all = events.all();
+            let warnings = all.iter().filter(|e| e.name == "+foreign-sentinel").count();
+            ensure!(
+                warnings == 3 * cluster.nodes.len(),
+                "{warnings} warnings of 3 sentinels"
+            );
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn servers_without_resp3_are_heard_over_one_more_connection_to_one_of_them() -> Result<()> {
+    let mut cluster = Cluster::start_servers(ClusterOptions::default())?;
+    for server in cluster.servers.iter_mut().rev() {
+        restart_with(server, "rename-command HELLO \"\"")?;
+    }
+    for node in &mut cluster.nodes {
+        node.launch()?;
+    }
+    cluster.wait_ready()?;
+    let master = cluster.master_port()?;
+    let mut events = cluster.events()?;
+    let listens = |cluster: &Cluster, but: u16| {
+        wait_for("each node listens once", PATIENCE, || {
+            let found = connections(cluster, "pubsub")?;
+            ensure!(
+                found.len() == cluster.nodes.len() && !found.contains(&master) && !found.contains(&but),
+                "{found:?}"
+            );
+            Ok(found)
+        })
+    };
+    let place = *listens(&cluster, 0)?.first().context("nowhere")?;
+    let warned = |cluster: &Cluster, events: &mut integration::harness::events::Events, id: &str| {
+        cluster
+            .server_at(master)?
+            .client()?
+            .command(&["PUBLISH", CHANNEL, &foreign_hello(id)])?;
+        for node in 0..cluster.nodes.len() {
+            events.wait("+foreign-sentinel", PATIENCE, |e| {
+                e.node == node && e.name == "+foreign-sentinel" && e.payload.contains(&id.repeat(40))
+            })?;
+        }
+        anyhow::Ok(())
+    };
+    warned(&cluster, &mut events, "a")?;
+    holds_for("no node has more", Duration::from_secs(1), || {
+        let found = connections(&cluster, "pubsub")?;
+        ensure!(found.len() == cluster.nodes.len(), "{found:?}");
+        Ok(())
+    })?;
+    cluster.server_at_mut(place)?.process()?.kill9()?;
+    listens(&cluster, place)?;
+    warned(&cluster, &mut events, "b")
+}

@@ -1,0 +1,27 @@
+//! Failure detection, and automatic and planned failovers.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod auto_failover;
+mod behaviour;
+mod busy_master;
+mod coordinated_failover;
+mod crowd;
+mod cut_off;
+mod cycle;
+mod failover_command;
+mod foreign_sentinel;
+mod half_open;
+mod hang;
+mod hello_messages;
+mod leader_and_master;
+mod manual_failover;
+mod minority;
+mod most_complete_replica;
+mod no_good_replica;
+mod overload;
+mod restart;
+mod short_down_after;
+mod sparse_info;
+mod stops;
+mod takeover;
+mod tutorial;

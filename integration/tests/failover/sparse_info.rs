@@ -1,0 +1,99 @@
+//! Servers that do not say everything: what is not said excludes nobody. Pika has no `slave_repl_offset`, Redis 2.6 neither that
+//! nor replication ids; KeyDB's active replicas say `role:active-replica` (see `cycle.rs` for servers of which none is a master).
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::harness::cases::side_by_side;
+use integration::harness::redis::Access;
+use integration::harness::relay::{Relay, Renames};
+use integration::harness::resp::Value;
+use integration::harness::wait::wait_for;
+use integration::harness::world::World;
+
+const NAME: &str = "mymaster";
+const PATIENCE: Duration = Duration::from_secs(40);
+const KEYS: i64 = 100;
+
+/// As Pika: positions only in the ids' numbering.
+const NO_REPLICA_OFFSET: Renames = &[("slave_repl_offset:", "slave_xxxx_offset:")];
+/// As Redis 2.6: no positions at all.
+const NO_POSITIONS: Renames = &[
+    ("slave_repl_offset:", "slave_xxxx_offset:"),
+    ("master_replid", "master_xxxxid"),
+    ("master_repl_offset:", "master_xxxx_offset:"),
+    ("second_repl_offset:", "second_xxxx_offset:"),
+];
+
+fn fails_over(world: &mut World, renames: Renames) -> Result<()> {
+    let mut relays = Vec::new();
+    for number in 0..3 {
+        let port = world.port()?;
+        let relay = Relay::start(port, renames)?;
+        let follow = relays
+            .first()
+            .map(Relay::port)
+            .map_or(String::new(), |master| format!("replicaof 127.0.0.1 {master}\n"));
+        let own = relay.port();
+        world.server_at(
+            port,
+            Access::Open,
+            &format!("replica-announce-port {own}\n{follow}"),
+        )?;
+        relays.push(relay);
+        ensure!(world.servers.len() == number + 1);
+    }
+    world.wait_attached(0, 2)?;
+    let mut client = world.servers[0].client()?;
+    for number in 0..KEYS {
+        client.command(&["SET", &format!("data:{number}"), "x"])?;
+    }
+    ensure!(matches!(client.command(&["WAIT", "2", "10000"])?, Value::Int(2)));
+    let master = relays[0].port();
+    let mut nodes = Vec::new();
+    for _ in 0..2 {
+        let own = world.port()?;
+        nodes.push(world.node(own, |dir| {
+            format!(
+                "port {own}\nbind 127.0.0.1\ndir {}\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
+                 sentinel down-after-milliseconds {NAME} 1000\nsentinel failover-timeout {NAME} 10000\n",
+                dir.display()
+            )
+        })?);
+    }
+    world.start_nodes(&nodes)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
+    wait_for("both act", PATIENCE, || world.acting(&nodes, NAME).map(drop))?;
+    world.servers[0].kill()?;
+    world.wait_new_master(&nodes, NAME, master, PATIENCE)?;
+    let new = world.nodes[nodes[0]].master_port(NAME)?;
+    let chosen = relays.iter().position(|relay| relay.port() == new);
+    ensure!(chosen.is_some(), "the master is at {new}, which is no relay");
+    let size = world.servers[chosen.unwrap_or(0)].command(&["DBSIZE"])?;
+    ensure!(matches!(size, Value::Int(KEYS)), "the new master has {size} keys");
+    // It comes back, and is a replica.
+    world.servers[0].start()?;
+    wait_for("the former master follows", PATIENCE, || {
+        let info = world.servers[0].info("replication")?;
+        let follows = info
+            .get("master_port")
+            .is_some_and(|port| *port == new.to_string());
+        ensure!(
+            follows && info.get("master_link_status").is_some_and(|s| s == "up"),
+            "{info:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn what_is_not_said_excludes_nobody() {
+    side_by_side(
+        "what_is_not_said_excludes_nobody",
+        &[
+            ("everything_is_said", &|world| fails_over(world, &[])),
+            ("no_replica_offset", &|world| fails_over(world, NO_REPLICA_OFFSET)),
+            ("no_positions", &|world| fails_over(world, NO_POSITIONS)),
+        ],
+    );
+}

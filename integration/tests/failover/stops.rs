@@ -1,0 +1,96 @@
+//! A master that is stopped for a part of down-after is left alone; one that is stopped for a fifth longer is replaced. `make soak`
+//! tries each a hundred times, also with the short times that only a quiet machine keeps. The disk has to be quiet, too: a
+//! plan that is committed after the master goes on is taken back (`-failover-abort-not-elected` among the events of a wrong round).
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::harness::time::{ms_since, now, pause, pause_ms};
+use integration::harness::{Cluster, ClusterOptions, runs, scenario};
+
+/// Returns for how many milliseconds it was stopped in each round that ended wrongly.
+fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds: u64) -> Result<Vec<f64>> {
+    let mut wrong = Vec::new();
+    let mut events = cluster.events()?;
+    for round in 0..rounds {
+        cluster.wait_ready()?;
+        events.clear();
+        // At every phase of the probes.
+        pause_ms(round * 37 % (down_after_ms / 6));
+        let master = cluster.master_port()?;
+        let process = cluster.server_at_mut(master)?.process()?;
+        let since = now();
+        process.freeze()?;
+        let length = Duration::from_millis(down_after_ms).mul_f64(percent / 100.0);
+        pause(length.saturating_sub(now().saturating_duration_since(since)));
+        process.thaw()?;
+        let stopped_ms = ms_since(since);
+        // A failover that has begun shows by then.
+        pause_ms(300);
+        cluster.wait_ready()?;
+        if (cluster.master_port()? != master) != (percent > 100.0) {
+            println!("round {round}, since the stop:\n{}", events.describe(since));
+            wrong.push(stopped_ms);
+        }
+    }
+    println!(
+        "{percent} % of {down_after_ms} ms: {} of {rounds} wrong {wrong:.0?}",
+        wrong.len()
+    );
+    Ok(wrong)
+}
+
+/// A stop that must cause a failover, in per cent of down-after. `make test` leaves room for a busy machine.
+fn beyond() -> f64 {
+    if std::env::var_os("SENTINEL_TEST_SOAK").is_some() {
+        120.0
+    } else {
+        160.0
+    }
+}
+
+fn stops(name: &str, down_after_ms: u64, percents: &[f64]) {
+    let rounds = runs(1, 100) as u64;
+    scenario(name, ClusterOptions::down_after(down_after_ms), |cluster| {
+        let mut wrong = Vec::new();
+        for percent in percents {
+            wrong.extend(wrong_rounds(cluster, down_after_ms, *percent, rounds)?);
+        }
+        ensure!(wrong.is_empty(), "stopped for {wrong:.0?} ms");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "make soak"]
+fn stops_within_200_ms_are_left_alone() {
+    stops("stops_within_200_ms_are_left_alone", 200, &[60.0, 90.0]);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn stops_beyond_200_ms_are_failed_over() {
+    stops("stops_beyond_200_ms_are_failed_over", 200, &[beyond()]);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn stops_within_1_s_are_left_alone() {
+    stops("stops_within_1_s_are_left_alone", 1_000, &[60.0, 90.0]);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn stops_beyond_1_s_are_failed_over() {
+    stops("stops_beyond_1_s_are_failed_over", 1_000, &[beyond()]);
+}
+
+#[test]
+fn stops_within_2_s_are_left_alone() {
+    stops("stops_within_2_s_are_left_alone", 2_000, &[60.0, 90.0]);
+}
+
+#[test]
+fn stops_beyond_2_s_are_failed_over() {
+    stops("stops_beyond_2_s_are_failed_over", 2_000, &[beyond()]);
+}

@@ -1,0 +1,640 @@
+//! A node that founds, enters, leaves, and makes its group anew, while its process runs.
+
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(clippy::disallowed_methods, reason = "real time is what is measured here")]
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::common::{
+    CLUSTER, Cluster, Net, Node, SECOND, first_state, found, join, master, monitor, open, refused, wait,
+};
+use raft_store::{Applied, Authority, ChangeError, ExchangeError, Held, Proposal, RaftRole, RaftSettings};
+use sentinel_core::replicated::{Change, Command, Membership, Rejection, State};
+use sentinel_proto::peer::LeftBecause;
+use sentinel_proto::types::{HostPort, NodeId};
+use tokio::sync::watch;
+
+async fn two(settings: RaftSettings) -> (Arc<Net>, tempfile::TempDir, Node, Node) {
+    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let a = open(&net, root.path().join("raft-a"), settings.clone())
+        .await
+        .unwrap();
+    let b = open(&net, root.path().join("raft-b"), settings).await.unwrap();
+    (net, root, a, b)
+}
+
+async fn one() -> (Arc<Net>, tempfile::TempDir, Node) {
+    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let node = open(&net, root.path().join("raft-a"), RaftSettings::default())
+        .await
+        .unwrap();
+    (net, root, node)
+}
+
+async fn reopen(net: &Arc<Net>, node: Node) -> Node {
+    let path = node.stop(net).await;
+    open(net, path, RaftSettings::default()).await.unwrap()
+}
+
+async fn published(node: &Node, what: &str, condition: impl Fn(&[Applied]) -> bool) -> Vec<Applied> {
+    wait(what, 5 * SECOND, || async {
+        condition(&node.applied.read().await)
+    })
+    .await;
+    node.applied.read().await.clone()
+}
+
+/// Waits until the raft_leader knows that a member has its whole log: then no snapshot is on its way any more.
+async fn has_all(leader: &Node, node: NodeId) {
+    wait("it has all", 5 * SECOND, || async {
+        let status = leader.handle.status();
+        status.matched.get(&node) == Some(&status.last_log)
+    })
+    .await;
+}
+
+fn peers() -> Vec<HostPort> {
+    vec![HostPort::new("127.0.0.1", 26_380)]
+}
+
+/// What a group that is made anew begins with.
+fn anew(gid: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static {
+    move |node, held| {
+        let mut state = first_state(node, held.state);
+        let membership = Arc::make_mut(&mut state.membership);
+        membership.predecessors.push(membership.gid);
+        membership.gid = gid;
+        Ok(state)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_node_takes_settings_and_nothing_else() {
+    let (net, _root, node) = one().await;
+    let status = node.handle.status();
+    assert_eq!((status.role, status.node), (RaftRole::Lone, node.id));
+    assert_eq!((status.gid, status.generation), (0, 1));
+    assert!(!status.has_majority && status.voters.is_empty() && status.raft_majority() == 0);
+    node.must_set("m").await;
+    assert_eq!(
+        node.handle.propose(refused(), SECOND).await,
+        Proposal::No(Rejection::NoSuchMaster)
+    );
+    let settle = Command::Settle { master: master("m") };
+    let admit_other = Command::Admit {
+        node: NodeId(7),
+        member: Box::new(first_state(NodeId(7), State::default()).members[&NodeId(7)].clone()),
+    };
+    for command in [settle, admit_other, Command::Dissolve { into: 9 }] {
+        let answer = node.handle.propose(command, SECOND).await;
+        let Proposal::NoMajority(why) = answer else {
+            panic!("{answer:?}")
+        };
+        assert_eq!(why, "this sentinel is not in a group of sentinels yet");
+    }
+    let authority = node.handle.confirm_authority(SECOND).await;
+    assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
+    assert!(!node.handle.has_fresh_lease() && !node.handle.is_initialised());
+    let change = node.handle.add_learner(NodeId(7), 0, SECOND).await;
+    assert!(matches!(change, Err(ChangeError::NotInGroup(_))), "{change:?}");
+    let left = node.handle.leave(LeftBecause::HalfMade, Vec::new()).await;
+    assert!(matches!(left, Err(ExchangeError::NotInGroup)), "{left:?}");
+    let admit = Command::Admit {
+        node: node.id,
+        member: Box::new(first_state(node.id, State::default()).members[&node.id].clone()),
+    };
+    assert!(matches!(
+        node.handle.propose(admit, SECOND).await,
+        Proposal::Yes { .. }
+    ));
+    let applied = published(&node, "both", |a| a.len() == 2).await;
+    assert!(matches!(applied[0].changes.as_slice(), [Change::Monitored(_)]));
+    assert!(applied.iter().all(|a| !a.replayed && a.state.is_lone()));
+    let node = reopen(&net, node).await;
+    assert!(node.recovered.groups.contains_key(&master("m")));
+    assert!(node.recovered.members.contains_key(&node.id));
+    node.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
+    let (net, _root, node) = one().await;
+    node.must_set("lone").await;
+    let mut statuses = node.handle.watch();
+    found(&node).await;
+    let status = node.handle.status();
+    assert_eq!(
+        (status.role, status.gid, status.rank),
+        (RaftRole::Leader, CLUSTER, CLUSTER)
+    );
+    assert_eq!(status.node, node.id, "it never had a log under this raft id");
+    assert!(status.config.committed && !status.config.is_joint() && status.applied > status.config.index);
+    assert_eq!(status.config.new, BTreeSet::from([node.id]));
+    assert!(status.has_majority && status.leader_heard_ms == Some(0));
+    let seen = tokio::time::timeout(SECOND, statuses.wait_for(|s| s.role == RaftRole::Leader));
+    assert_eq!(
+        seen.await.unwrap().unwrap().gid,
+        CLUSTER,
+        "one channel for all generations"
+    );
+    let again = node.handle.found(9, 9, first_state).await;
+    assert!(matches!(again, Err(ExchangeError::InGroup(CLUSTER))), "{again:?}");
+    node.must_set("grouped").await;
+    let applied = published(&node, "all", |a| {
+        a.last().is_some_and(|a| a.state.groups.len() == 2)
+    })
+    .await;
+    let gids: Vec<u64> = applied.iter().map(|a| a.state.membership.gid).collect();
+    assert_eq!(gids[..2], [0, CLUSTER], "{gids:?}");
+    assert!(
+        applied[1].changes.is_empty() && !applied[1].replayed,
+        "{:?}",
+        applied[1]
+    );
+    assert!(applied[1].state.groups.contains_key(&master("lone")));
+    assert_eq!(applied[1].state.membership.voters, [BTreeSet::from([node.id])]);
+    let (state, id) = (node.handle.state(), node.id);
+    let node = reopen(&net, node).await;
+    assert_eq!(node.id, id);
+    assert_eq!(node.recovered, state);
+    wait("a lease", 5 * SECOND, || async { node.handle.has_fresh_lease() }).await;
+    node.must_set("after").await;
+    node.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
+    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    a.must_set("of-the-group").await;
+    b.must_set("of-the-lone").await;
+    found(&a).await;
+    b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    b.handle.enter(CLUSTER, CLUSTER).await.expect("again");
+    let status = b.handle.status();
+    assert_eq!((status.role, status.gid), (RaftRole::Learner, CLUSTER));
+    assert!(!b.handle.is_initialised());
+    assert!(b.has("of-the-lone"), "nothing else is known");
+    // Durable before anything is answered.
+    let b = reopen(&net, b).await;
+    assert_eq!((b.handle.gid(), b.handle.status().node), (CLUSTER, b.id));
+    assert!(b.recovered.groups.contains_key(&master("of-the-lone")));
+    join(&a, &b).await;
+    wait("its log", SECOND, || async { b.has("of-the-group") }).await;
+    let applied = published(&b, "its log", |a| !a.is_empty()).await;
+    assert!(applied.iter().all(|a| a.state.membership.gid == CLUSTER));
+    assert!(!b.has("of-the-lone"));
+    let status = a.handle.status();
+    assert_eq!(status.voters, BTreeSet::from([a.id, b.id]));
+    has_all(&a, b.id).await;
+    let alone = BTreeSet::from([a.id]);
+    assert_eq!(a.handle.state().membership.voters, [alone, status.voters]);
+    assert!(b.handle.status().matched.is_empty() && b.handle.status().leader_heard_ms.is_some());
+    b.must_set("by-the-second").await;
+    assert!(a.has("by-the-second"));
+    a.stop(&net).await;
+    b.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
+    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    b.must_set("of-the-lone").await;
+    found(&a).await;
+    join(&a, &b).await;
+    a.must_set("of-the-group").await;
+    wait("applied", SECOND, || async { b.has("of-the-group") }).await;
+    let refused = b
+        .handle
+        .leave_if(LeftBecause::HalfMade, peers(), |held| {
+            assert!(held.state.groups.contains_key(&master("of-the-group")));
+            Err("not now".to_owned())
+        })
+        .await;
+    assert!(
+        matches!(&refused, Err(ExchangeError::Refused(why)) if why == "not now"),
+        "{refused:?}"
+    );
+    assert_eq!(b.handle.gid(), CLUSTER);
+    wait("it goes on", 5 * SECOND, || async {
+        b.handle.status().has_majority
+    })
+    .await;
+    let generation = b.handle.leave(LeftBecause::HalfMade, peers()).await.unwrap();
+    assert_eq!((generation.number, generation.gid), (2, 0));
+    assert_ne!(generation.raft_id, b.id);
+    let left = generation.left.last().unwrap();
+    assert_eq!((left.raft_id, left.gid), (b.id, CLUSTER));
+    assert_eq!((left.why, &left.others), (LeftBecause::HalfMade, &peers()));
+    assert!(b.has("of-the-lone") && !b.has("of-the-group"));
+    assert_eq!(b.handle.status().role, RaftRole::Lone);
+    let last = published(&b, "the lone state", |a| {
+        a.last().is_some_and(|a| a.generation == 2)
+    })
+    .await;
+    let last = last.last().unwrap();
+    assert!(last.state.is_lone() && last.changes.is_empty() && !last.replayed);
+    b.must_set("lone-again").await;
+    let b = reopen(&net, b).await;
+    assert_eq!(b.handle.identity(), generation);
+    assert!(b.recovered.groups.contains_key(&master("lone-again")));
+    // It can come back, as somebody else. The group of two has lost its majority: another one.
+    let gone = a.handle.leave(LeftBecause::HalfMade, Vec::new()).await.unwrap();
+    assert_eq!(gone.left.len(), 1);
+    found(&b).await;
+    wait("known under the new id", SECOND, || async {
+        a.handle.status().node == gone.raft_id
+    })
+    .await;
+    a.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    let index = b.handle.status().config.index;
+    b.handle
+        .add_learner(gone.raft_id, index, 5 * SECOND)
+        .await
+        .unwrap();
+    wait("its log", 5 * SECOND, || async { a.has("lone-again") }).await;
+    a.stop(&net).await;
+    b.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
+    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    found(&a).await;
+    join(&a, &b).await;
+    a.must_set("committed").await;
+    let settle = Command::Settle {
+        master: master("committed"),
+    };
+    assert!(matches!(
+        a.handle.propose(settle, SECOND).await,
+        Proposal::Yes { .. }
+    ));
+    wait("applied", SECOND, || async { b.has("committed") }).await;
+    // The other one is gone at once: the raft_leader appends as long as its lease runs.
+    wait("a lease", SECOND, || async { a.handle.has_fresh_lease() }).await;
+    net.silence(a.id, b.id).await;
+    let answer = a.handle.propose(monitor("tail"), SECOND / 2).await;
+    assert!(matches!(answer, Proposal::Unknown(_)), "{answer:?}");
+    let unapplied = a.handle.held_state().await.unwrap().unapplied;
+    assert!(
+        matches!(unapplied.as_slice(), [(_, Command::Monitor { .. })]),
+        "{unapplied:?}"
+    );
+    let held = a.handle.held_state().await.unwrap();
+    assert!(held.state.groups.contains_key(&master("tail")) && !a.has("tail"));
+    assert!(held.state.last_applied > held.applied);
+    let refused = a
+        .handle
+        .refound(2, peers(), |_, _| Err("not sure".to_owned()))
+        .await;
+    assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
+    assert_eq!((a.handle.gid(), a.handle.status().node), (CLUSTER, a.id));
+    let generation = a.handle.refound(2, peers(), anew(2)).await.unwrap();
+    assert_eq!(
+        (generation.number, generation.gid, generation.rank),
+        (2, 2, CLUSTER)
+    );
+    assert_ne!(generation.raft_id, a.id);
+    assert_eq!(generation.left.last().unwrap().why, LeftBecause::Refounded);
+    let state = a.handle.state();
+    assert!(a.has("committed") && a.has("tail"));
+    let Membership {
+        settled,
+        predecessors,
+        voters,
+        ..
+    } = &*state.membership;
+    assert!(settled.contains(&master("committed")));
+    assert_eq!(predecessors, &[CLUSTER]);
+    let expected = [
+        BTreeSet::from([a.id]),
+        BTreeSet::from([a.id, b.id]),
+        BTreeSet::from([generation.raft_id]),
+    ];
+    assert_eq!(voters, &expected, "the history stays");
+    let status = a.handle.status();
+    assert!(status.settle_in_log && !status.dissolve_in_log);
+    a.must_set("acts-alone").await;
+    let applied = published(&a, "news", |a| a.iter().any(|a| a.generation == 2)).await;
+    let first = applied.iter().find(|a| a.generation == 2).unwrap();
+    assert!(first.state.groups.contains_key(&master("tail")) && !first.replayed);
+    check_order(&applied);
+    let a = reopen(&net, a).await;
+    assert!(a.recovered.groups.contains_key(&master("acts-alone")));
+    a.stop(&net).await;
+    b.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() {
+    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    found(&a).await;
+    b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    let index = a.handle.status().config.index;
+    let config = a.handle.add_learner(b.id, index, SECOND).await.unwrap();
+    assert_eq!(config.learners, BTreeSet::from([b.id]));
+    has_all(&a, b.id).await;
+    let stale = a.handle.promote(b.id, BTreeSet::new(), index, SECOND).await;
+    assert_eq!(
+        stale,
+        Err(ChangeError::Moved {
+            expected: index,
+            found: config.index
+        })
+    );
+    net.silence(a.id, b.id).await;
+    let began = tokio::time::Instant::now();
+    let change = a
+        .handle
+        .promote(b.id, BTreeSet::new(), config.index, SECOND / 2)
+        .await;
+    assert!(matches!(change, Err(ChangeError::Unknown(_))), "{change:?}");
+    assert!(began.elapsed() < SECOND, "{:?}", began.elapsed());
+    let status = a.handle.status();
+    assert!(status.config.is_joint() && !status.config.committed, "{status:?}");
+    assert_eq!(status.unapplied_voters, [BTreeSet::from([a.id, b.id])]);
+    let index = status.config.index;
+    let other = a.handle.add_learner(NodeId(7), index, SECOND / 10).await;
+    assert!(matches!(other, Err(ChangeError::InProgress(_))), "{other:?}");
+    let finish = a.handle.finish_joint(index, SECOND / 10).await;
+    assert!(finish.is_err(), "nobody answers: {finish:?}");
+    // The wiped one of two does not end the group.
+    a.handle.refound(2, peers(), anew(2)).await.unwrap();
+    a.must_set("m").await;
+    a.stop(&net).await;
+    b.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_that_was_late_is_finished_when_the_node_is_back() {
+    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    found(&a).await;
+    b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    let index = a.handle.status().config.index;
+    let config = a.handle.add_learner(b.id, index, SECOND).await.unwrap();
+    has_all(&a, b.id).await;
+    net.silence(a.id, b.id).await;
+    let change = a
+        .handle
+        .promote(b.id, BTreeSet::new(), config.index, SECOND / 5)
+        .await;
+    assert!(matches!(change, Err(ChangeError::Unknown(_))), "{change:?}");
+    net.heal().await;
+    wait("a raft_leader", 10 * SECOND, || async {
+        [&a, &b].iter().any(|n| n.handle.has_fresh_lease())
+    })
+    .await;
+    // Whoever leads finds the change finished, or finishes it.
+    wait("no joint configuration", 10 * SECOND, || async {
+        for node in [&a, &b] {
+            let status = node.handle.status();
+            if status.role == RaftRole::Leader && status.config.is_joint() {
+                let _ = node.handle.finish_joint(status.config.index, SECOND).await;
+            }
+        }
+        [&a, &b].iter().all(|n| {
+            let config = n.handle.status().config;
+            config.committed && !config.is_joint() && config.new.len() == 2
+        })
+    })
+    .await;
+    a.stop(&net).await;
+    b.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
+    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let leader = cluster.leader().await;
+    let (out, other) = (cluster.followers(leader)[0].id, cluster.followers(leader)[1].id);
+    let handle = &cluster.get(leader).handle;
+    let new = open(
+        &cluster.net,
+        cluster.root.path().join("raft-n"),
+        RaftSettings::default(),
+    )
+    .await
+    .unwrap();
+    new.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    let unknown = handle
+        .promote(new.id, BTreeSet::new(), handle.status().config.index, SECOND)
+        .await;
+    assert!(matches!(unknown, Err(ChangeError::Impossible(_))), "{unknown:?}");
+    let config = handle
+        .add_learner(new.id, handle.status().config.index, SECOND)
+        .await
+        .unwrap();
+    let again = handle.add_learner(new.id, config.index, SECOND).await.unwrap();
+    let config = handle
+        .promote(new.id, [out].into(), again.index, 5 * SECOND)
+        .await
+        .unwrap();
+    assert_eq!(config.new, BTreeSet::from([leader, other, new.id]));
+    assert!(config.learners.is_empty() && config.committed);
+    let config = handle.demote(new.id, config.index, SECOND).await.unwrap();
+    assert_eq!(config.learners, BTreeSet::from([new.id]));
+    // Any member passes it on to the raft_leader.
+    let elsewhere = &cluster.get(other).handle;
+    let heard = elsewhere
+        .heard_by_leader([new.id, NodeId(1)].into(), SECOND)
+        .await;
+    assert_eq!(heard, Ok(BTreeSet::from([new.id])), "it runs");
+    let refused = elsewhere.remove([new.id].into(), config.index - 1, SECOND).await;
+    assert!(matches!(refused, Err(ChangeError::Refused(_))), "{refused:?}");
+    elsewhere
+        .remove([new.id].into(), config.index, SECOND)
+        .await
+        .unwrap();
+    let config = handle.status().config;
+    assert_eq!(config.voters(), BTreeSet::from([leader, other]));
+    handle.remove([other].into(), config.index, SECOND).await.unwrap();
+    let config = handle.status().config;
+    assert_eq!(config.voters(), BTreeSet::from([leader]));
+    assert!(config.learners.is_empty());
+    let nobody = handle.remove([new.id].into(), config.index, SECOND).await;
+    assert!(matches!(nobody, Err(ChangeError::Impossible(_))), "{nobody:?}");
+    let last = handle.remove([leader].into(), config.index, SECOND).await;
+    assert!(matches!(last, Err(ChangeError::Impossible(_))), "{last:?}");
+    cluster.get(leader).must_set("alone").await;
+    let history = handle.state().membership.voters.clone();
+    assert_eq!(history.first(), Some(&BTreeSet::from([cluster.nodes[0].id])));
+    assert!(
+        history.contains(&BTreeSet::from([leader, out, other, new.id])),
+        "the joint one: {history:?}"
+    );
+    new.stop(&cluster.net).await;
+    cluster.stop().await;
+}
+
+/// What was said of a name, and whether the node was lone all the while.
+type Given = (String, bool, Proposal);
+
+/// Proposes until it is told to stop; counts what is accepted.
+async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usize>) -> Vec<Given> {
+    let (mut given, mut statuses) = (Vec::new(), handle.watch());
+    for n in 0u64.. {
+        // Nobody listens any more.
+        if accepted.is_closed() {
+            break;
+        }
+        let (name, before) = (format!("p{n}"), handle.gid());
+        let asked = handle.propose(monitor(&name), 2 * SECOND);
+        let answer = tokio::time::timeout(5 * SECOND, asked).await.expect("it hangs");
+        if matches!(answer, Proposal::Yes { .. }) {
+            accepted.send_modify(|count| *count += 1);
+        } else {
+            let _ = tokio::time::timeout(SECOND / 100, statuses.changed()).await;
+        }
+        given.push((name, before == 0 && handle.gid() == 0, answer));
+    }
+    given
+}
+
+/// Waits until some more are accepted.
+async fn some_more(accepted: &mut watch::Receiver<usize>) {
+    let goal = *accepted.borrow() + 3;
+    let reached = accepted.wait_for(|count| *count >= goal);
+    let _ = tokio::time::timeout(5 * SECOND, reached).await.unwrap().unwrap();
+}
+
+/// Generations are sent one after the other, and each without a gap. An engine that goes on after a refusal sends its state
+/// once more.
+fn check_order(applied: &[Applied]) {
+    let of = |a: &Applied| (a.generation, a.state.membership.gid);
+    let mut runs: Vec<(u64, u64)> = applied.iter().map(of).collect();
+    runs.dedup();
+    let distinct: BTreeSet<_> = runs.iter().copied().collect();
+    assert_eq!(
+        runs.len(),
+        distinct.len(),
+        "generations are interleaved: {runs:?}"
+    );
+    for pair in applied.windows(2) {
+        let again = pair[1].replayed && pair[1].changes.is_empty() && pair[0].index == pair[1].index;
+        let follows = again || pair[0].index + 1 == pair[1].index;
+        assert!(of(&pair[0]) != of(&pair[1]) || follows, "{pair:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proposals_and_statuses_survive_every_exchange() {
+    let (net, _root, node) = one().await;
+    let (counter, mut accepted) = watch::channel(0);
+    let proposing = tokio::spawn(propose_all(node.handle.clone(), counter));
+    let mut statuses = node.handle.watch();
+    let mut seen_ids = BTreeSet::new();
+    for gid in 1..=6 {
+        let founded = node.handle.found(gid, gid, first_state).await.unwrap();
+        assert!(seen_ids.insert(founded.raft_id), "a raft id came back");
+        some_more(&mut accepted).await;
+        let anew_gid = gid + 100;
+        let anew = node
+            .handle
+            .refound(anew_gid, Vec::new(), anew(anew_gid))
+            .await
+            .unwrap();
+        assert!(seen_ids.insert(anew.raft_id), "a raft id came back");
+        let shown = statuses.wait_for(|s| s.gid == anew_gid && s.role == RaftRole::Leader);
+        tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
+        some_more(&mut accepted).await;
+        node.handle
+            .leave(LeftBecause::SuccessorMet, Vec::new())
+            .await
+            .unwrap();
+        let shown = statuses.wait_for(|s| s.role == RaftRole::Lone);
+        tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
+        some_more(&mut accepted).await;
+    }
+    drop(accepted);
+    let given = proposing.await.unwrap();
+    for (name, lone, answer) in &given {
+        match answer {
+            Proposal::Yes { .. } => assert!(!lone || node.has(name), "{name} was stored and is lost"),
+            Proposal::NoMajority(_) => assert!(!node.has(name), "{name} was not accepted and is there"),
+            Proposal::Unknown(_) => {}
+            Proposal::No(why) => panic!("{name}: {why}"),
+        }
+    }
+    let identity = node.handle.identity();
+    assert_eq!((identity.number, identity.left.len()), (13, 12));
+    check_order(&node.applied.read().await);
+    let dirs = std::fs::read_dir(&node.path).unwrap();
+    let dirs = dirs.filter(|e| {
+        e.as_ref()
+            .unwrap()
+            .file_name()
+            .to_string_lossy()
+            .starts_with("gen-")
+    });
+    assert_eq!(dirs.count(), 4, "the present one and three before");
+    node.stop(&net).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_exchange_ends_though_nobody_waits_for_it_and_none_follows_a_shutdown() {
+    let (net, _root, node) = one().await;
+    let handle = node.handle.clone();
+    let asked = tokio::time::timeout(
+        Duration::from_millis(1),
+        handle.found(CLUSTER, CLUSTER, first_state),
+    );
+    let _ = asked.await;
+    wait("it is founded all the same", 5 * SECOND, || async {
+        node.handle.has_fresh_lease()
+    })
+    .await;
+    node.stop(&net).await;
+    let left = handle.leave(LeftBecause::Removed, Vec::new()).await;
+    assert!(matches!(left, Err(ExchangeError::ShutDown)), "{left:?}");
+    let answer = handle.propose(monitor("m"), SECOND).await;
+    assert!(matches!(answer, Proposal::NoMajority(_)), "{answer:?}");
+}
+
+/// How long each step takes: `cargo test -p raft-store --release --test store generations -- --ignored --nocapture`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a measurement"]
+async fn times() {
+    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    for round in 1..=5u64 {
+        let mut at = tokio::time::Instant::now();
+        let mut lap = |what: &str| {
+            println!("{round} {what:<12} {:>9.2?}", at.elapsed());
+            at = tokio::time::Instant::now();
+        };
+        for n in 0..20 {
+            a.must_set(&format!("{round}-{n}")).await;
+        }
+        lap("20 settings");
+        a.handle.found(round, round, first_state).await.unwrap();
+        lap("found");
+        b.handle.enter(round, round).await.unwrap();
+        lap("enter");
+        let id = b.handle.status().node;
+        wait("known", SECOND, || async { b.handle.status().node == id }).await;
+        let index = a.handle.status().config.index;
+        let config = a.handle.add_learner(id, index, SECOND).await.unwrap();
+        lap("add_learner");
+        wait("its log", SECOND, || async { b.handle.is_initialised() }).await;
+        lap("its log");
+        a.handle
+            .promote(id, BTreeSet::new(), config.index, SECOND)
+            .await
+            .unwrap();
+        lap("promote");
+        b.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
+        lap("leave");
+        let gid = round + 100;
+        a.handle.refound(gid, Vec::new(), anew(gid)).await.unwrap();
+        lap("refound");
+        a.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
+        // The network of the tests has to learn the new raft ids.
+        wait("settled", SECOND, || async {
+            a.handle.status().role == RaftRole::Lone
+        })
+        .await;
+    }
+    a.stop(&net).await;
+    b.stop(&net).await;
+}

@@ -1,0 +1,11 @@
+//! The store with real files and several Raft nodes.
+#![allow(unreachable_pub, clippy::unwrap_used, clippy::expect_used)]
+
+mod chaos;
+mod cluster;
+mod common;
+mod crash;
+mod full;
+mod generations;
+mod identity;
+mod latency;

@@ -1,0 +1,717 @@
+//! The admin API over HTTP, and `status` against it.
+#![allow(
+    missing_docs,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    unreachable_pub,
+    dead_code
+)]
+
+mod changes;
+mod every_route;
+mod servers;
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use crate::server_support::{Server, at, healthy, members, name, start, state};
+use sentinel_core::membership::Role;
+use sentinel_core::quorum::{Explanation, Forecast, Obstacle, Stage};
+use sentinel_core::replicated::{
+    ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step,
+};
+use sentinel_core::time::WallTime;
+use sentinel_node::admin::{self, Access, Admin, Surveyor};
+use sentinel_node::file::{self, AdminConfig, AdminToken};
+use sentinel_node::net::outgoing::Outgoing;
+use sentinel_node::read::view::{GroupView, ReportedRole};
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::{Event, EvidenceClass, MasterName, NodeId, SentinelId};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+/// A master without replicas, as the actor would explain it.
+fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
+    if asked.is_some_and(|asked| *asked != name("m")) {
+        return Vec::new();
+    }
+    vec![Explanation {
+        master: name("m"),
+        address: at(6379),
+        stage: Stage::Healthy,
+        master_answers: true,
+        agreeing: 0,
+        odown_quorum: 2,
+        obstacle: Some(Obstacle::NoReplica),
+        until_ms: None,
+        forecast: Forecast::default(),
+        remarks: Vec::new(),
+    }]
+}
+
+async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
+    serve_as_if_on(server, token, "127.0.0.1").await
+}
+
+/// With the rules for that `admin-bind`, on loopback all the same.
+async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> SocketAddr {
+    let tokens = [
+        AdminToken::of("grafana", file::Role::Reader, "look"),
+        AdminToken::of("anna", file::Role::Operator, "steer"),
+    ];
+    let listener = admin::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let admin = Admin {
+        context: Arc::clone(&server.context),
+        access: Arc::new(Access::new(&AdminConfig {
+            port: None,
+            bind: bind.parse().unwrap(),
+            token: token.map(str::to_owned),
+            tokens: token.map(|_| tokens.to_vec()).unwrap_or_default(),
+        })),
+        why: Arc::new(|asked| Box::pin(async move { Some(explained(asked.as_ref())) })),
+        sight: Arc::new(|_| Box::pin(async { Default::default() })),
+        surveyor: Arc::new(Surveyor::new(Outgoing::new(None, None))),
+        recorded: None,
+    };
+    tokio::spawn(admin::serve(listener, None, admin));
+    address
+}
+
+async fn http(address: SocketAddr, request: &str, headers: &str) -> (u16, String) {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let text = format!("{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
+    stream.write_all(text.as_bytes()).await.unwrap();
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).await.unwrap();
+    let (head, body) = reply.split_once("\r\n\r\n").unwrap();
+    (head[9..12].parse().unwrap(), body.to_owned())
+}
+
+async fn json(address: SocketAddr, path: &str) -> Value {
+    let (status, body) = http(address, &format!("GET {path}"), "").await;
+    assert_eq!(status, 200, "{path}: {body}");
+    serde_json::from_str(&body).unwrap()
+}
+
+fn finished() -> ClosedPlan {
+    ClosedPlan {
+        plan: Plan {
+            failover_epoch: 1,
+            cause: PlanCause::ObjectivelyDown {
+                agreeing: 2,
+                odown_quorum: 2,
+            },
+            executor: NodeId(2),
+            executor_generation: 1,
+            previous_executor: None,
+            old_address: at(6379),
+            phase: Phase::Switched { replica: at(6380) },
+            evidence: vec![EvidenceNote {
+                observer: SentinelId::from_bytes([2; 20]),
+                class: EvidenceClass::Refused,
+                age_ms: 210,
+            }],
+            refused: vec![Refusal {
+                replica: at(6381),
+                reason: RefusalReason::RankedLower,
+            }],
+            failed: Vec::new(),
+            timeline: vec![
+                (Step::FirstDown, WallTime(1000)),
+                (Step::Switched, WallTime(1018)),
+            ],
+        },
+        outcome: PlanOutcome::Done,
+        loss_bound_bytes: Some(14),
+    }
+}
+
+fn with_history(server: &Server) {
+    let mut state = (*state(9, 6380)).clone();
+    let group = Arc::make_mut(state.groups.get_mut(&name("m")).unwrap());
+    group.options.auth_pass = Some("secret-password".to_owned());
+    group.history = VecDeque::from([finished()]);
+    server.view.state.store(Arc::new(state));
+    let opinion = Opinion {
+        master: name("m"),
+        address: at(6380),
+        config_epoch: 0,
+        down: true,
+        class: EvidenceClass::Hung,
+        class_age_ms: 5,
+        refused_count: 0,
+        silent_ms: None,
+        promotable_replicas: 2,
+        holds_candidate: false,
+    };
+    let now = server.context.clock.mono();
+    let soft = GroupView {
+        opinions: std::iter::once((NodeId(2), (opinion, now))).collect(),
+        hold: Some("its replicas still receive from it".to_owned()),
+        ..GroupView::default()
+    };
+    server.view.groups.store(Arc::new(
+        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(soft)))].into(),
+    ));
+}
+
+#[tokio::test]
+async fn one_master_is_told_in_full_without_its_password() {
+    let server = start(|_| {});
+    with_history(&server);
+    let address = serve(&server, None).await;
+    let master = json(address, "/v1/masters/m").await;
+    assert_eq!(master["address"], "127.0.0.1:6380");
+    assert_eq!(master["agreeing"], 1);
+    assert_eq!(master["hold"], "its replicas still receive from it");
+    assert_eq!(master["options"]["auth_pass_set"], true);
+    assert_eq!(master["options"]["all"]["auth-pass"], "******");
+    assert_eq!(master["options"]["all"]["data-grace"], "30000");
+    assert_eq!(master["opinions"][0]["evidence"], "hung");
+    assert_eq!(master["instances"][0]["role"], "master");
+    let last = &master["history"][0];
+    assert_eq!(last["outcome"], "done");
+    assert_eq!(last["executor"], "0202020202020202020202020202020202020202");
+    assert_eq!(last["evidence"][0]["evidence"], "refused");
+    assert_eq!(last["refused"][0]["reason"], "ranked-lower");
+    assert_eq!(last["timeline"][1]["step"], "switched");
+    assert_eq!(last["timeline"][1]["offset_ms"], 18);
+    assert!(!master.to_string().contains("secret-password"));
+    let status = json(address, "/v1/status").await;
+    assert_eq!(status["sentinels"].as_array().unwrap().len(), 3);
+    assert_eq!(status["sentinels"][0]["this"], true);
+    assert_eq!(json(address, "/v1/raft").await["term"], "7");
+    server.hub.publish(Event::tilt_entered());
+    assert_eq!(json(address, "/v1/events?limit=5").await[0]["name"], "+tilt");
+}
+
+#[tokio::test]
+async fn instances_carry_the_flags_of_sentinel_replicas() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    let now = server.context.clock.mono();
+    let mut down = healthy(ReportedRole::Replica, now);
+    down.sdown_since = Some(now);
+    server.view.instances.load()[&(name("m"), at(6380))].store(Arc::new(down));
+    let master = json(address, "/v1/masters/m").await;
+    assert_eq!(master["instances"][1]["flags"], "s_down,slave");
+    assert_eq!(master["instances"][1]["lag_bytes"], 0);
+    assert_eq!(master["replicas_attached"], 1);
+}
+
+#[tokio::test]
+async fn probes_metrics_and_errors() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    assert_eq!(json(address, "/healthz").await["status"], "ok");
+    assert_eq!(json(address, "/readyz").await["status"], "ok");
+    server.view.freshness.end();
+    let (status, body) = http(address, "GET /readyz", "").await;
+    assert!(status == 503 && body.contains("Raft majority"), "{status} {body}");
+    let (_, page) = http(address, "GET /metrics", "").await;
+    assert!(page.contains("\nsentinel_has_majority 0\n"), "{page}");
+    assert!(
+        page.contains("\nsentinel_master_replicas{master=\"m\"} 2\n"),
+        "{page}"
+    );
+    for (request, expected) in [
+        ("GET /nothing", 404),
+        ("GET /v1/masters/x", 404),
+        ("POST /v1/status", 405),
+        ("POST /v1/masters/m/failover", 403),
+    ] {
+        let (status, body) = http(address, request, "").await;
+        let problem: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!(status, expected, "{request}");
+        assert!(
+            problem["error"].is_string() && problem["remedy"].is_string(),
+            "{request}: {body}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn changes_need_the_token() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let request = "POST /v1/masters/m/failover";
+    assert_eq!(http(address, request, "").await.0, 401);
+    assert_eq!(
+        http(address, request, "Authorization: Bearer t0kem\r\n").await.0,
+        401
+    );
+    assert!(server.writes.try_recv().is_err());
+    let (status, body) = http(address, request, "Authorization: Bearer look\r\n").await;
+    assert!(
+        status == 403 && body.contains("'grafana' has the role reader"),
+        "{status} {body}"
+    );
+    assert!(server.writes.try_recv().is_err());
+    let right = "Authorization: Bearer t0ken\r\n";
+    assert_eq!(http(address, request, right).await.0, 200);
+    assert_eq!(server.writes.recv().await.unwrap(), "failover m");
+    assert_eq!(http(address, "POST /v1/masters/x/failover", right).await.0, 404);
+}
+
+#[tokio::test]
+async fn reasons_are_told_measured_and_remarked() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    let why = json(address, "/v1/masters/m/why").await;
+    assert_eq!(why["can_fail_over"], false);
+    assert_eq!(why["obstacle"]["reason"], "no-replica");
+    assert_eq!(json(address, "/v1/why").await[0], why);
+    assert_eq!(http(address, "GET /v1/masters/x/why", "").await.0, 404);
+    let (_, page) = http(address, "GET /metrics", "").await;
+    let line = "\nsentinel_master_can_failover{master=\"m\",reason=\"no-replica\"} 0\n";
+    assert!(page.contains(line), "{page}");
+    let ready = json(address, "/readyz").await;
+    assert_eq!(ready["status"], "ok", "it is no reason to keep clients away");
+    assert_eq!(ready["remarks"][0], "m cannot be failed over: it has no replica");
+    let (status, text, _) = binary(address, &["why"], None).await;
+    assert_eq!(status, Some(2));
+    assert!(
+        text.starts_with("m (127.0.0.1:6379) is healthy. If it died now, it would not be replaced"),
+        "{text}"
+    );
+    assert!(text.contains("what to do: add one"), "{text}");
+}
+
+#[tokio::test]
+async fn events_are_read_on_from_an_index() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    server.hub.publish(Event::tilt_entered());
+    server.hub.publish(Event::tilt_exited());
+    let all = json(address, "/v1/events").await;
+    let (first, second) = (
+        all[0]["index"].as_u64().unwrap(),
+        all[1]["index"].as_u64().unwrap(),
+    );
+    assert!(first > 1_700_000_000_000 && second == first + 1, "{all}");
+    let later = json(address, &format!("/v1/events?after={first}")).await;
+    assert_eq!(
+        (later.as_array().unwrap().len(), &later[0]["name"]),
+        (1, &"-tilt".into())
+    );
+    assert_eq!(
+        json(address, &format!("/v1/events?after={second}")).await,
+        Value::Array(Vec::new())
+    );
+    assert_eq!(http(address, "GET /v1/events?since=1", "").await.0, 400);
+
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request =
+        format!("GET /v1/events/stream HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: {first}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut seen = String::new();
+    let mut buffer = [0; 4096];
+    let mut published = false;
+    while !seen.contains(&format!("id: {}", second + 1)) {
+        let read = tokio::time::timeout(std::time::Duration::from_secs(10), stream.read(&mut buffer));
+        let count = read.await.expect("no event in time").unwrap();
+        assert!(count > 0, "it ended: {seen}");
+        seen.push_str(&String::from_utf8_lossy(&buffer[..count]));
+        if seen.contains(&format!("id: {second}")) && !std::mem::replace(&mut published, true) {
+            server.hub.publish(Event::tilt_entered());
+        }
+    }
+    assert!(!seen.contains(&format!("id: {first}\n")), "{seen}");
+    assert!(
+        seen.contains("event: -tilt") && seen.contains("event: +tilt"),
+        "{seen}"
+    );
+}
+
+#[tokio::test]
+async fn a_failover_is_tried_dry_and_to_a_named_replica() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let right = "Authorization: Bearer t0ken\r\n";
+    let path = "POST /v1/masters/m/failover";
+    for (query, expected, write) in [
+        ("?dry_run=true", 200, Some("would fail over m to 127.0.0.1:6380")),
+        (
+            "?dry_run=true&to=127.0.0.1:6381",
+            200,
+            Some("would fail over m to 127.0.0.1:6381"),
+        ),
+        (
+            "?dry_run=true&to=127.0.0.1:6379",
+            409,
+            Some("would fail over m to 127.0.0.1:6379"),
+        ),
+        (
+            "?to=127.0.0.1:6381",
+            200,
+            Some("failover m to 127.0.0.1:6381 false"),
+        ),
+        (
+            "?to=127.0.0.1:6381&accept_loss=true",
+            200,
+            Some("failover m to 127.0.0.1:6381 true"),
+        ),
+        ("?coordinated=true", 200, Some("failover m coordinated")),
+        ("?dryrun=true", 400, None),
+        ("?dry_run=yes", 400, None),
+        ("?accept_loss=true", 400, None),
+        ("?to=nowhere", 400, None),
+        ("?to=127.0.0.1:6381&coordinated=true", 400, None),
+    ] {
+        let (status, body) = http(address, &format!("{path}{query}"), right).await;
+        assert_eq!(status, expected, "{query}: {body}");
+        assert_eq!(server.writes.try_recv().ok().as_deref(), write, "{query}");
+    }
+    let (_, body) = http(address, &format!("{path}?dry_run=true"), right).await;
+    let answer: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(answer["to"], "127.0.0.1:6380");
+    assert_eq!(
+        server.writes.try_recv().unwrap(),
+        "would fail over m to 127.0.0.1:6380"
+    );
+    assert_eq!(http(address, &format!("{path}?dry_run=true"), "").await.0, 401);
+    assert_eq!(http(address, "POST /v1/masters/m/pause", "").await.0, 401);
+    assert_eq!(http(address, "POST /v1/masters/m/pause", right).await.0, 200);
+    let write = server.writes.try_recv().unwrap();
+    assert!(write.starts_with("Suspend { master: \"m\""), "{write}");
+    let give_up = "POST /v1/masters/m/accept-loss?server=127.0.0.1:6381";
+    assert_eq!(http(address, give_up, "").await.0, 401);
+    assert_eq!(http(address, give_up, right).await.0, 200);
+    assert_eq!(
+        server.writes.try_recv().unwrap(),
+        "failover m to 127.0.0.1:6381 true"
+    );
+
+    let dry = ["failover", "m", "--dry-run"];
+    let (status, text, _) = binary(address, &dry, Some("t0ken")).await;
+    assert_eq!(status, Some(0));
+    assert_eq!(
+        text,
+        "127.0.0.1:6380 would take the place of 127.0.0.1:6379, and nothing would be lost.\n"
+    );
+    assert!(server.writes.try_recv().unwrap().starts_with("would"));
+    assert!(server.writes.try_recv().is_err(), "nothing was done");
+}
+
+#[tokio::test]
+async fn the_group_is_shown_measured_and_judged() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    let group = json(address, "/v1/members").await;
+    assert_eq!(group["gid"], "00000000000000ff");
+    assert_eq!(group["members"][0]["role"], "voter");
+    assert_eq!(group["members"][0]["this"], true);
+    assert_eq!(group["names"][0]["settled"], true);
+
+    let mut shown = members();
+    shown.names[0].suspended_for = Some(0xaa);
+    shown.names[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
+    shown.names[0].classic = 2;
+    shown.members[2].role = Role::Expected;
+    server.view.members.store(Arc::new(shown));
+    let (status, body) = http(address, "GET /readyz", "").await;
+    assert!(
+        status == 503 && body.contains("m: another group acts on it"),
+        "{status} {body}"
+    );
+    let summary = json(address, "/v1/masters/m").await;
+    assert_eq!(summary["settled"], true);
+    assert_eq!(summary["suspended_for"], "00000000000000aa");
+    assert_eq!(
+        summary["not_acting"],
+        "another group acts on it: SENTINEL RAFT RESUME m"
+    );
+    let (_, page) = http(address, "GET /metrics", "").await;
+    for line in [
+        "sentinel_members{role=\"voter\"} 2",
+        "sentinel_members{role=\"learner\"} 0",
+        "sentinel_members{role=\"expected\"} 1",
+        "sentinel_members{role=\"lone\"} 0",
+        "sentinel_failures_tolerated 1",
+        "sentinel_settled{master=\"m\"} 1",
+        "sentinel_suspended{master=\"m\"} 1",
+        "sentinel_classic_sentinels{master=\"m\"} 2",
+    ] {
+        assert!(
+            page.contains(&format!("\n{line}\n")),
+            "'{line}' is missing in {page}"
+        );
+    }
+
+    let mut lone = members();
+    lone.gid = 0;
+    lone.members.truncate(1);
+    lone.members[0].role = Role::Lone;
+    lone.names[0].settled = false;
+    lone.reason = Some("no other sentinel was met: start the others".to_owned());
+    server.view.members.store(Arc::new(lone));
+    server.view.freshness.end();
+    let (status, body) = http(address, "GET /readyz", "").await;
+    assert_eq!(status, 503);
+    assert!(
+        body.contains("lone") && body.contains("start the others"),
+        "{body}"
+    );
+    assert!(!body.contains("majority"), "a lone node has none to miss: {body}");
+    let status = json(address, "/v1/status").await;
+    assert_eq!(
+        status["node"]["not_acting"],
+        "no other sentinel was met: start the others"
+    );
+}
+
+#[tokio::test]
+async fn changes_of_the_group_need_the_token_and_exact_words() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let right = "Authorization: Bearer t0ken\r\n";
+    let (two, own) = ("02".repeat(20), "01".repeat(20));
+    let remove = format!("POST /v1/members/{two}/remove");
+    for request in [
+        "POST /v1/members/found",
+        remove.as_str(),
+        &format!("{remove}?dry_run=true"),
+        "POST /v1/masters/m/resume",
+    ] {
+        assert_eq!(http(address, request, "").await.0, 401, "{request}");
+    }
+    for (request, expected) in [
+        ("POST /v1/masters/nosuch/resume".to_owned(), 404),
+        ("POST /v1/members/xyz/remove".to_owned(), 400),
+        (format!("{remove}?dryrun=true"), 400),
+        (format!("{remove}?dry_run=1"), 400),
+        ("GET /v1/members/found".to_owned(), 405),
+    ] {
+        let (status, body) = http(address, &request, right).await;
+        let problem: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!(status, expected, "{request}");
+        assert!(problem["remedy"].is_string(), "{request}: {body}");
+    }
+    assert!(server.writes.try_recv().is_err());
+    for (request, removed, write) in [
+        (
+            format!("{remove}?dry_run=true"),
+            Some(false),
+            format!("remove sentinel {two} dry"),
+        ),
+        (
+            format!("{remove}?dry_run=false"),
+            Some(true),
+            format!("remove sentinel {two}"),
+        ),
+        (remove.clone(), Some(true), format!("remove sentinel {two}")),
+        ("POST /v1/members/found".to_owned(), None, "found".to_owned()),
+        (
+            "POST /v1/masters/m/resume".to_owned(),
+            None,
+            "resume m".to_owned(),
+        ),
+    ] {
+        let (status, body) = http(address, &request, right).await;
+        assert_eq!(status, 200, "{request}: {body}");
+        assert_eq!(server.writes.recv().await.unwrap(), write, "{request}");
+        let answer: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!(answer["removed"].as_bool(), removed, "{request}");
+    }
+    let (status, body) = http(address, &format!("POST /v1/members/{own}/remove"), right).await;
+    let problem: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(status, 409);
+    assert_eq!(problem["error"], "a sentinel does not remove itself");
+}
+
+/// The binary, with these arguments and this token in its environment.
+async fn binary(address: SocketAddr, args: &[&str], token: Option<&str>) -> (Option<i32>, String, String) {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sentinel-node"));
+    command.args(args).args(["--admin", &address.to_string()]);
+    command.env_remove("SENTINEL_ADMIN_TOKEN");
+    if let Some(token) = token {
+        command.env("SENTINEL_ADMIN_TOKEN", token);
+    }
+    let run = move || command.output();
+    let output = tokio::task::spawn_blocking(run).await.unwrap().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+#[tokio::test]
+async fn operators_see_the_group() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    let (status, page, _) = binary(address, &["members"], None).await;
+    assert_eq!(status, Some(0), "{page}");
+    assert!(page.starts_with("group 00000000000000ff, 3 voters, 1 failure is tolerated\n"));
+    let (status, page, _) = binary(address, &["members", "--json"], None).await;
+    assert_eq!(status, Some(0));
+    assert_eq!(
+        serde_json::from_str::<Value>(&page).unwrap()["failures_tolerated"],
+        1
+    );
+
+    let mut shown = members();
+    shown.names[0].settled = false;
+    shown.names[0].reason = Some("1 voter(s): newcomers are being taken in".to_owned());
+    server.view.members.store(Arc::new(shown));
+    let (status, page, _) = binary(address, &["members"], None).await;
+    assert_eq!(status, Some(2));
+    assert!(
+        page.ends_with("\n\nm: 1 voter(s): newcomers are being taken in\n"),
+        "{page}"
+    );
+    let (_, page, _) = binary(address, &["status"], None).await;
+    for expected in [
+        "SETTLED",
+        "m       ok      NO       127.0.0.1:6379",
+        "  not acted on: 1 voter(s): newcomers are being taken in\n",
+    ] {
+        assert!(page.contains(expected), "'{expected}' is missing in\n{page}");
+    }
+}
+
+#[tokio::test]
+async fn operators_change_the_group() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let token = Some("t0ken");
+    let two = "02".repeat(20);
+    let (status, _, error) = binary(address, &["remove", &two], None).await;
+    assert!(status == Some(1) && error.contains("token is missing"), "{error}");
+    let (status, _, error) = binary(address, &["remove", &two, "--token", "a b"], token).await;
+    assert!(status == Some(1) && error.contains("blanks"), "{error}");
+    assert!(server.writes.try_recv().is_err());
+
+    let (status, page, _) = binary(address, &["remove", &two, "--dry-run"], token).await;
+    assert_eq!(status, Some(0));
+    assert_eq!(
+        page,
+        format!("Removal of {two}: after this, 1 failure is tolerated.\n")
+    );
+    assert_eq!(
+        server.writes.try_recv().unwrap(),
+        format!("remove sentinel {two} dry")
+    );
+    assert!(server.writes.try_recv().is_err());
+    let (status, page, _) = binary(address, &["remove", &two, "--token", "t0ken"], None).await;
+    assert!(status == Some(0) && page.ends_with("\nRemoved.\n"), "{page}");
+    assert_eq!(
+        server.writes.try_recv().unwrap(),
+        format!("remove sentinel {two} dry")
+    );
+    assert_eq!(
+        server.writes.try_recv().unwrap(),
+        format!("remove sentinel {two}")
+    );
+
+    let (status, _, error) = binary(address, &["remove", &"01".repeat(20)], token).await;
+    assert!(
+        status == Some(1) && error.contains("does not remove itself"),
+        "{error}"
+    );
+    assert!(server.writes.try_recv().unwrap().ends_with(" dry"));
+    assert!(
+        server.writes.try_recv().is_err(),
+        "what is refused dry is not tried"
+    );
+
+    assert_eq!(binary(address, &["found"], token).await.0, Some(0));
+    assert_eq!(server.writes.try_recv().unwrap(), "found");
+    assert_eq!(binary(address, &["resume", "m"], token).await.0, Some(0));
+    assert_eq!(server.writes.try_recv().unwrap(), "resume m");
+}
+
+#[tokio::test]
+async fn status_prints_a_page_for_people() {
+    let server = start(|_| {});
+    with_history(&server);
+    let address = serve(&server, None).await;
+    let status = move || {
+        std::process::Command::new(env!("CARGO_BIN_EXE_sentinel-node"))
+            .args(["status", "--admin", &address.to_string()])
+            .output()
+    };
+    let output = tokio::task::spawn_blocking(status).await.unwrap().unwrap();
+    let page = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success(), "{page}");
+    for expected in [
+        "raft leader, term 7",
+        "majority reached",
+        "01010101  127.0.0.1:26379  this node",
+        "127.0.0.1:6381  slave",
+        "held back: its replicas still receive from it",
+        "last failover 1 (odown): 127.0.0.1:6379 -> 127.0.0.1:6380, done, loss at most 14 B",
+        "switched +18 ms",
+    ] {
+        assert!(page.contains(expected), "'{expected}' is missing in\n{page}");
+    }
+}
+
+#[tokio::test]
+async fn options_are_changed_all_or_none() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let right = "Authorization: Bearer t0ken\r\n";
+    let options = "POST /v1/masters/m/options";
+    assert_eq!(
+        http(address, &format!("{options}?auto-failover=no"), "").await.0,
+        401
+    );
+    for bad in [
+        "",
+        "?nosuch=1",
+        "?auto-failover=maybe",
+        "?auto-failover=no&down-after-milliseconds=x",
+    ] {
+        let (status, body) = http(address, &format!("{options}{bad}"), right).await;
+        let problem: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!(status, 400, "{bad}: {body}");
+        assert!(problem["remedy"].is_string(), "{bad}: {body}");
+    }
+    let (status, _) = http(
+        address,
+        &format!("{options}?auto-failover=no&data-grace=5"),
+        right,
+    )
+    .await;
+    assert_eq!(status, 200);
+    assert_eq!(
+        server.writes.try_recv().unwrap(),
+        "set m [auto-failover no, data-grace 5]"
+    );
+}
+
+#[tokio::test]
+async fn masters_are_made_as_a_text_says() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let send = |query: &'static str, text: &'static str, token: &'static str| async move {
+        let headers = format!("{token}Content-Length: {}\r\n\r\n{text}", text.len());
+        http(address, &format!("POST /v1/apply{query}"), &headers).await
+    };
+    let right = "Authorization: Bearer t0ken\r\n";
+    let text = "sentinel monitor m 127.0.0.1 6379 3\nsentinel monitor other 10.0.0.1 6379 2\n";
+    assert_eq!(send("", text, "").await.0, 401);
+    for (query, text) in [
+        ("", ""),
+        ("", "port 1"),
+        ("", "sentinel monitor m"),
+        ("?dryrun=1", text),
+        (
+            "",
+            "sentinel monitor m 127.0.0.1 6379 2\nsentinel notification-script m /nosuch",
+        ),
+    ] {
+        let (status, body) = send(query, text, right).await;
+        assert_eq!(status, 400, "{query} {text}: {body}");
+    }
+    let (status, body) = send("?dry_run=true", text, right).await;
+    assert_eq!(status, 200, "{body}");
+    let told: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(told["masters"][0]["changes"][0], "quorum 2 -> 3", "{body}");
+    assert!(server.writes.try_recv().is_err(), "a dry run");
+    let (status, body) = send("", text, right).await;
+    assert_eq!(status, 200, "{body}");
+    assert_eq!(server.writes.try_recv().unwrap(), "set m [quorum 3]");
+    assert_eq!(server.writes.try_recv().unwrap(), "monitor other 10.0.0.1:6379 2");
+}

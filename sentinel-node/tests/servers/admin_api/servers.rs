@@ -1,0 +1,81 @@
+//! One data server starts, or is to be stopped; and what would spoil a failover.
+
+use super::*;
+use crate::server_support::Client;
+
+const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
+
+#[tokio::test]
+async fn a_server_is_told_what_it_is_to_be() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    let role = |port: u16, more: &str| format!("/v1/boot-role?server=127.0.0.1:{port}{more}");
+    let master = json(address, &role(6379, "")).await;
+    assert_eq!(
+        (&master["role"], &master["line"]),
+        (&"master".into(), &"replicaof no one".into())
+    );
+    let own = json(address, &role(6380, "&data=true&waited=5")).await;
+    assert_eq!(
+        own["line"], "replicaof 127.0.0.1 6380",
+        "nobody knows what it holds"
+    );
+    let empty = json(address, &role(6380, "&data=false")).await;
+    assert_eq!(
+        (&empty["of"], &empty["master"]),
+        (&"127.0.0.1:6379".into(), &"m".into())
+    );
+    let new = json(address, &role(7000, "&master=m")).await;
+    assert_eq!(new["of"], "127.0.0.1:6379");
+    for (query, expected) in [
+        ("?server=127.0.0.1:7000", 409),
+        ("?server=nowhere", 400),
+        ("?server=127.0.0.1:6380&data=maybe", 400),
+        ("?server=127.0.0.1:6380&empty=true", 400),
+        ("", 400),
+    ] {
+        let (status, body) = http(address, &format!("GET /v1/boot-role{query}"), "").await;
+        assert_eq!(status, expected, "{query}: {body}");
+    }
+    let mut client = Client::connect(&server).await;
+    let reply = client.ask("SENTINEL BOOT-ROLE 127.0.0.1 6380 EMPTY").await;
+    assert_eq!(format!("{reply:?}").matches("6379").count(), 1, "{reply:?}");
+    let reply = client.ask("SENTINEL BOOT-ROLE 127.0.0.1 6380 NONSENSE").await;
+    assert!(format!("{reply:?}").contains("takes DATA or EMPTY"), "{reply:?}");
+    server.view.freshness.end();
+    let (status, _) = http(address, &format!("GET {}", role(6380, "")), "").await;
+    assert_eq!(status, 503, "what was decided last is not known");
+}
+
+#[tokio::test]
+async fn a_server_may_be_stopped_once_it_is_no_master() {
+    let mut server = start(|_| {});
+    let address = serve(&server, Some("t0ken")).await;
+    let path = |port: u16| format!("POST /v1/drain?server=127.0.0.1:{port}");
+    assert_eq!(http(address, &path(6379), "").await.0, 401);
+    let reader = "Authorization: Bearer look\r\n";
+    assert_eq!(http(address, &path(6379), reader).await.0, 403);
+    for (request, expected, text) in [
+        (path(6380), 200, "\"may_stop\":true"),
+        (format!("{}&dry_run=true", path(6379)), 200, "hands-over"),
+        (format!("{}&dryrun=true", path(6379)), 400, "nothing was done"),
+        (path(7000), 409, "no master has a server at 127.0.0.1:7000"),
+    ] {
+        let (status, body) = http(address, &request, RIGHT).await;
+        assert!(
+            status == expected && body.contains(text),
+            "{request}: {status} {body}"
+        );
+        assert!(server.writes.try_recv().is_err(), "{request}");
+    }
+    assert_eq!(http(address, &path(6379), RIGHT).await.0, 200);
+    assert_eq!(server.writes.try_recv().unwrap(), "failover m");
+}
+
+#[tokio::test]
+async fn a_check_is_about_a_known_master() {
+    let server = start(|_| {});
+    let address = serve(&server, None).await;
+    assert_eq!(http(address, "GET /v1/masters/x/check", "").await.0, 404);
+    assert_eq!(http(address, "POST /v1/check", "").await.0, 405);
+}
