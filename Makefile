@@ -10,10 +10,10 @@ export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
-SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency
+SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency integration/install-servers
 
 .DEFAULT_GOAL := help
-.PHONY: help demo cluster test console-test sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help demo cluster test console-test parity sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -39,6 +39,12 @@ test: deps ## All tests, including those with real processes and real client lib
 console-test: deps ## The console in headless Chromium, with pictures of it in target/console (part of test where Chromium is there)
 	@deploy/install-deps.sh browser
 	$(CARGO) test --workspace --tests console:: -- --test-threads=1 --nocapture
+
+parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--random 100 --seed 1", or parts of scenario names)
+	@deploy/install-deps.sh sentinel
+	@integration/install-servers
+	$(BUILD) --release --bin parity
+	@$(TARGET)/release/parity $(ARGS)
 
 sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every rule put out of force once
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000

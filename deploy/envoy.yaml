@@ -13,6 +13,7 @@ static_resources:
   clusters:
     - name: primary
       connect_timeout: 1s
+      circuit_breakers: { thresholds: [{ max_connections: 10000, max_pending_requests: 10000 }] }
       lb_policy: CLUSTER_PROVIDED
       common_lb_config: { healthy_panic_threshold: { value: 0 } }
       cluster_type:
@@ -22,6 +23,7 @@ static_resources:
           clusters: [redis-1, redis-2, redis-3]
     - name: redis-1
       connect_timeout: 1s
+      circuit_breakers: { thresholds: [{ max_connections: 10000, max_pending_requests: 10000 }] }
       close_connections_on_host_health_failure: true
       common_lb_config: { healthy_panic_threshold: { value: 0 } }
       health_checks:
@@ -41,6 +43,7 @@ static_resources:
                     address: { socket_address: { address: 127.0.0.1, port_value: 27379 } }
     - name: redis-2
       connect_timeout: 1s
+      circuit_breakers: { thresholds: [{ max_connections: 10000, max_pending_requests: 10000 }] }
       close_connections_on_host_health_failure: true
       common_lb_config: { healthy_panic_threshold: { value: 0 } }
       health_checks:
@@ -60,6 +63,7 @@ static_resources:
                     address: { socket_address: { address: 127.0.0.1, port_value: 27379 } }
     - name: redis-3
       connect_timeout: 1s
+      circuit_breakers: { thresholds: [{ max_connections: 10000, max_pending_requests: 10000 }] }
       close_connections_on_host_health_failure: true
       common_lb_config: { healthy_panic_threshold: { value: 0 } }
       health_checks:

@@ -95,3 +95,11 @@ groups:
         annotations:
           summary: "The sentinel {{ $labels.instance }} cannot write its log, and no longer votes"
           description: "Free or repair the disk of its 'dir', and restart it."
+
+      - alert: SentinelsAbsent
+        expr: absent(sentinel_applied_index)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No sentinel reports metrics"
+          description: "Nothing fails over while all sentinels are down. Start them, or repair the scrape job. 'sentinel-node members' shows which run."

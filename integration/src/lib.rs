@@ -18,3 +18,4 @@
 
 pub mod bench;
 pub mod harness;
+pub mod parity;

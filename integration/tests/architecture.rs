@@ -71,6 +71,10 @@ const ROOMS: [&str; 22] = [
 /// The same inside of `file`.
 const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
+/// The same for the modules of `sentinel-core`.
+const LAYERS_OF_CORE: &str = "time few names overload acl scripts history instance replicated standstill odown watching settle stale \
+    events boot drain preflight membership monitor operation data groups quorum failover engine fixture";
+
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 
 /// From the bans of clippy.toml. Lower it when one goes.
@@ -341,6 +345,19 @@ fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
 fn rooms_import_what_is_below_them() {
     import_downward("sentinel-node/src/", "crate::", &ROOMS);
     import_downward("sentinel-node/src/file/", "crate::file::", &FLOORS_OF_FILE);
+    let layers: Vec<&str> = LAYERS_OF_CORE.split(' ').collect();
+    import_downward("sentinel-core/src/", "crate::", &layers);
+}
+
+#[test]
+fn only_the_gate_constructs_role_changes() {
+    let builds = |text: &str| text.contains("Box::new(Recheck") || text.contains("recheck: Box::default");
+    let files: Vec<String> = product()
+        .into_iter()
+        .filter(|(_, text)| builds(text))
+        .map(|(path, _)| path)
+        .collect();
+    assert_eq!(files, ["sentinel-core/src/data/gate.rs"]);
 }
 
 /// The crates of the program, without their tests.

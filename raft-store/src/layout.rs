@@ -31,6 +31,10 @@ const UNDERSTOOD: u32 = 1;
 const AUDIT: u32 = 2;
 /// [`Group::downtimes`] of all groups.
 const DOWNTIMES: u32 = 3;
+/// The protected servers of all groups.
+const PROTECTED: u32 = 4;
+
+type Protected = BTreeMap<MasterName, BTreeMap<HostPort, sentinel_core::history::Protection>>;
 
 type Downtimes = BTreeMap<MasterName, BTreeMap<HostPort, Downtime>>;
 
@@ -87,6 +91,15 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     if !resting.is_empty() {
         parts.insert(DOWNTIMES, codec::encode(&resting)?);
     }
+    let protected = groups
+        .iter()
+        .filter(|(_, group)| !group.lineage.protected.is_empty());
+    let protected: Protected = protected
+        .map(|(name, group)| (name.clone(), group.lineage.protected.clone()))
+        .collect();
+    if !protected.is_empty() {
+        parts.insert(PROTECTED, codec::encode(&protected)?);
+    }
     for (number, part) in parts {
         let too_large = |_| CodecError::TooLarge { bytes: part.len() };
         let length = u32::try_from(part.len()).map_err(too_large)?;
@@ -122,6 +135,11 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     for (name, downtimes) in take::<Downtimes>(&mut unknown, DOWNTIMES)? {
         if let Some(group) = groups.get_mut(&name) {
             Arc::make_mut(group).downtimes = downtimes;
+        }
+    }
+    for (name, protected) in take::<Protected>(&mut unknown, PROTECTED)? {
+        if let Some(group) = groups.get_mut(&name) {
+            Arc::make_mut(&mut Arc::make_mut(group).lineage).protected = protected;
         }
     }
     Ok(State {
@@ -211,6 +229,17 @@ mod tests {
         let first: First = codec::decode(&bytes).expect("nothing follows the first fields");
         assert_eq!(ByName::from_iter(first.groups), state.groups);
         assert_eq!(decode(&bytes).unwrap(), state);
+    }
+
+    #[test]
+    fn protection_is_stored() {
+        let mut state = with(&monitor());
+        let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());
+        Arc::make_mut(&mut group.lineage).protected.insert(
+            HostPort::new("10.0.0.2", 6379),
+            sentinel_core::history::Protection::NotAwaited,
+        );
+        assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use std::fmt;
 
 use sentinel_proto::types::HostPort;
 
-use crate::data::Position;
+use crate::history::Position;
 use crate::replicated::Group;
 
 /// What it is to be.
@@ -122,7 +122,11 @@ pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> Bo
     let Starting { server, has_data, .. } = starting;
     let records = &group.lineage.servers;
     let master = running.master.as_ref();
-    let keeps = |address: &HostPort| records.get(address).is_some_and(|r| r.persists && r.keys > 0);
+    let keeps = |address: &HostPort| {
+        records
+            .get(address)
+            .is_some_and(|r| r.may_have_file() && r.keys > 0)
+    };
     let has_data = has_data.unwrap_or_else(|| keeps(server));
     if *server == group.address {
         // A snapshot may be one of nothing.
@@ -145,7 +149,7 @@ pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> Bo
             .and_then(|(own, theirs)| group.lineage.line.excess(own, theirs, true));
         is_known && excess.is_some_and(|excess| excess.bytes == 0 && excess.is_exact)
     });
-    match !has_data || is_contained {
+    match !has_data || is_contained && !group.lineage.protected.contains_key(server) {
         true => BootRole::ReplicaOf(group.address.clone()),
         false => BootRole::ReplicaOf(server.clone()),
     }
@@ -156,7 +160,11 @@ fn master_role(group: &Group, waited_ms: u64, has_data: bool, running: &Running)
         return BootRole::Wait(BootWait::Replaced);
     }
     let records = &group.lineage.servers;
-    let keeps = |replica: &HostPort| records.get(replica).is_some_and(|r| r.persists && r.keys > 0);
+    let keeps = |replica: &HostPort| {
+        records
+            .get(replica)
+            .is_some_and(|r| r.may_have_file() && r.keys > 0)
+    };
     let holds = |replica: &&HostPort| running.holding.contains(*replica) || keeps(replica);
     let holders: Vec<&HostPort> = group.replicas.keys().filter(holds).collect();
     if holders.is_empty() {

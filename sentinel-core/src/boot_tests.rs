@@ -3,8 +3,8 @@ use std::sync::Arc;
 use sentinel_proto::types::WallTime;
 
 use super::*;
-use crate::data::Record;
 use crate::fixture::{at, lineage, name, options, three_nodes};
+use crate::history::Record;
 
 fn position(offset: u64) -> Option<Position> {
     Some(Position {
@@ -21,7 +21,8 @@ fn record(keys: u64, persists: bool) -> Record {
         keys,
         persists,
         has_aof: false,
-        was_master: false,
+        // A replica always has the snapshot of its last full sync.
+        was_master: !persists,
         config_file: Default::default(),
         executable: Default::default(),
         seen: WallTime(1),

@@ -7,8 +7,9 @@ use sentinel_proto::SentinelId;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use crate::data::{Branch, Shown};
-use crate::lineage::Lineage;
+use crate::history::Branch;
+use crate::history::Lineage;
+use crate::instance::Shown;
 use crate::replicated::{Command, GroupOptions, Membership, Outcome, State, apply};
 use crate::time::MonoTime;
 

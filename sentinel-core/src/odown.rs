@@ -8,7 +8,7 @@ use litemap::LiteMap;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, NodeId};
 
-use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
+use crate::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::time::MonoTime;
 
 /// Opinions are refreshed each second, or each other one where nothing is suspected, and expire after three.
@@ -72,56 +72,6 @@ pub fn crash_is_plausible(replicas: &[&InstanceFacts], reports_since: MonoTime) 
         .filter(|r| r.at >= reports_since && r.role == ReportedRole::Replica)
         .peekable();
     witnesses.peek().is_some() && witnesses.all(|r| r.link != ReplicationLink::Up)
-}
-
-/// A replica that certainly received data from the master after the master fell silent for us: the problem is ours. Either its
-/// offset went on, or it says so: Redis reports whole seconds, rounded down: "n s ago" is at least `n` and less than `n + 1`.
-///
-/// `reports_since`: the word of a replica that is not connected any more counts from then on. One connection that did not answer in
-/// time is no reason to forget it.
-#[must_use]
-pub fn witness_against<'a>(
-    replicas: &[&'a InstanceFacts],
-    master: &HostPort,
-    silent_since: MonoTime,
-    reports_since: MonoTime,
-) -> Option<&'a HostPort> {
-    let received_after = |replica: &&&InstanceFacts| {
-        let counts = |r: &&Report| replica.connected || r.at >= reports_since;
-        let Some(report) = replica.report.as_ref().filter(counts) else {
-            return false;
-        };
-        let follows = report.follows.as_ref() == Some(master) && report.link == ReplicationLink::Up;
-        let earliest = report.last_io_s.map(|s| {
-            report
-                .last_io_at
-                .0
-                .saturating_sub(s.saturating_add(1).saturating_mul(1_000))
-        });
-        let said = earliest.is_some_and(|at| at > silent_since.0);
-        let moved = report.received_after.is_some_and(|at| at > silent_since);
-        follows && (said || moved)
-    };
-    replicas.iter().find(received_after).map(|r| &r.address)
-}
-
-/// A replica that is linked to a master which a sentinel still hears (`is_heard`): whoever does not hear it is cut off.
-#[must_use]
-pub fn linked_replica<'a>(
-    replicas: &[&'a InstanceFacts],
-    master: &HostPort,
-    is_heard: bool,
-    reports_since: MonoTime,
-) -> Option<&'a HostPort> {
-    let is_linked = |replica: &&&InstanceFacts| {
-        let report = replica
-            .report
-            .as_ref()
-            .filter(|r| replica.connected && r.at >= reports_since);
-        report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Up)
-    };
-    let mut replicas = replicas.iter().filter(|_| is_heard);
-    replicas.find(is_linked).map(|r| &r.address)
 }
 
 #[cfg(test)]

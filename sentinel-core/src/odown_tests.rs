@@ -2,6 +2,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::MasterName;
 
 use super::*;
+use crate::data::witness::witness_against;
 use crate::instance::Report;
 
 const NOW: MonoTime = MonoTime(1_000_000);

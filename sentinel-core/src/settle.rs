@@ -42,12 +42,16 @@ impl Presence {
     }
 }
 
+/// Whether a failover or an operator has decided which server is the master, rather than a file.
+pub(crate) fn is_decided(group: &Group) -> bool {
+    group.plan.is_some() || !group.history.is_empty() || group.lineage.given_up.is_some()
+}
+
 /// When the group may be acted on; `None` = its address was decided here, so at once. `since`: when its present
 /// config epoch was applied on this node. `has_rival`: it is about a master that others follow.
 #[must_use]
 pub fn settled_at(group: &Group, since: MonoTime, presence: Presence, has_rival: bool) -> Option<MonoTime> {
-    let is_decided = !group.history.is_empty() || group.lineage.given_up.is_some();
-    if group.plan.is_some() || is_decided {
+    if is_decided(group) {
         return None;
     }
     let soon = since.plus(SETTLE_MS);

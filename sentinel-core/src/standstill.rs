@@ -12,11 +12,8 @@ use std::fmt;
 
 use sentinel_proto::types::MasterName;
 
+pub use crate::replicated::BY_OPERATOR;
 use crate::replicated::State;
-
-/// In the place of a gid: an operator paused the name (`SENTINEL PAUSE`), for no other group. It is recorded as a suspension, so that
-/// sentinels of earlier builds keep to it, and read and write the same log.
-pub const BY_OPERATOR: u64 = u64::MAX;
 
 /// What stands in the way of every order, repair and failover of one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -106,10 +106,10 @@ pub struct InstanceReport {
     pub rdb_last_save_time: Option<i64>,
     /// `rdb_last_load_keys_loaded`: keys of the snapshot that was last loaded. `[7.0]`
     pub rdb_last_load_keys_loaded: Option<u64>,
-    /// Keys of the snapshot that had expired, and were left out.
-    pub rdb_last_load_keys_expired: Option<u64>,
-    /// `expired_keys`: keys that this process removed because their time was over.
-    pub expired_keys: Option<u64>,
+    /// `aof_base_size`: 0 if the process found no AOF at its start.
+    pub aof_base_size: Option<u64>,
+    /// `number_of_libraries`: function libraries.
+    pub libraries: Option<u64>,
     /// `aof_enabled`.
     pub aof_enabled: Option<bool>,
     /// `rdb_last_bgsave_status:ok`.
@@ -124,6 +124,20 @@ pub struct InstanceReport {
 const MAX_REPLICAS: usize = 10_000;
 
 impl InstanceReport {
+    /// Whether the server has neither keys nor function libraries.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.keys == Some(0) && self.libraries.unwrap_or(0) == 0
+    }
+
+    /// Whether a `FAILOVER` command is in progress on the server.
+    #[must_use]
+    pub fn is_handing_over(&self) -> bool {
+        self.failover_state
+            .as_deref()
+            .is_some_and(|state| state != "no-failover")
+    }
+
     /// Reads a whole INFO text, or any part of one. Lines may end in CR LF or LF.
     #[must_use]
     pub fn parse(text: impl AsRef<[u8]>) -> Self {
@@ -142,8 +156,8 @@ impl InstanceReport {
 
     fn take_section(&mut self, section: &str) {
         // The longest one, of which one line is read.
-        if section.starts_with("# Stats\r\n") {
-            let at = memchr::memmem::find(section.as_bytes(), b"\nexpired_keys:");
+        if section.starts_with("# Memory\r\n") {
+            let at = memchr::memmem::find(section.as_bytes(), b"\nnumber_of_libraries:");
             let line = at.and_then(|at| section.get(at..)?.lines().nth(1));
             return line.into_iter().for_each(|line| self.take_line(line));
         }
@@ -151,7 +165,7 @@ impl InstanceReport {
         for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
             let line = section.get(start..end).unwrap_or_default();
             // A third of all lines, and none that is read.
-            if start == 0 && matches!(line.trim_end(), "# Clients" | "# Memory" | "# CPU") {
+            if start == 0 && matches!(line.trim_end(), "# Clients" | "# Stats" | "# CPU") {
                 return;
             }
             self.take_line(line);
@@ -223,8 +237,8 @@ impl InstanceReport {
             "rdb_changes_since_last_save" => self.rdb_changes_since_last_save = value.parse().ok(),
             "rdb_last_save_time" => self.rdb_last_save_time = value.parse().ok(),
             "rdb_last_load_keys_loaded" => self.rdb_last_load_keys_loaded = value.parse().ok(),
-            "rdb_last_load_keys_expired" => self.rdb_last_load_keys_expired = value.parse().ok(),
-            "expired_keys" => self.expired_keys = value.parse().ok(),
+            "aof_base_size" => self.aof_base_size = value.parse().ok(),
+            "number_of_libraries" => self.libraries = value.parse().ok(),
             "aof_enabled" => self.aof_enabled = flag(value),
             "rdb_last_bgsave_status" => self.last_bgsave_ok = Some(value == "ok"),
             "redis_mode" | "server_mode" => self.mode = text(value),
@@ -349,18 +363,19 @@ mod tests {
         master_link_down_since_seconds:5\nslave_priority:0\nslave_read_only:1\nreplica_announced:0\n";
 
     #[test]
-    fn of_the_statistics_the_expired_keys_are_read_and_what_follows_is_not_lost() {
+    fn of_the_memory_section_the_libraries_are_read_and_what_follows_is_not_lost() {
         for (lines, expected) in [
-            ("expired_keys:7\r\n", Some(7)),
+            ("number_of_libraries:7\r\n", Some(7)),
             (
-                "hash_expired_keys:1\r\nexpired_keys:7\r\nevicted_keys:2\r\n",
+                "hash_number_of_libraries:1\r\nnumber_of_libraries:7\r\nevicted_keys:2\r\n",
                 Some(7),
             ),
             ("evicted_keys:2\r\n", None),
         ] {
-            let report = InstanceReport::parse(format!("# Stats\r\n{lines}# Replication\r\nrole:master\r\n"));
+            let report =
+                InstanceReport::parse(format!("# Memory\r\n{lines}# Replication\r\nrole:master\r\n"));
             assert_eq!(
-                (report.expired_keys, report.role),
+                (report.libraries, report.role),
                 (expected, Some(ReportedRole::Master))
             );
         }

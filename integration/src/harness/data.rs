@@ -202,3 +202,12 @@ impl Cluster {
         Ok(())
     }
 }
+
+/// Waits until a server is protected: a read-only replica of itself.
+pub fn protected(cluster: &Cluster, port: u16) -> Result<()> {
+    wait_for("it is protected", PATIENCE, || {
+        let info = cluster.server_at(port)?.info("replication")?;
+        ensure!(info.get("master_port") == Some(&port.to_string()), "{info:?}");
+        Ok(())
+    })
+}

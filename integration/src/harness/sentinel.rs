@@ -61,7 +61,7 @@ impl Program {
         matches!(self, Self::Ours(_))
     }
 
-    fn path(&self) -> Result<PathBuf> {
+    pub(crate) fn path(&self) -> Result<PathBuf> {
         match self {
             Self::Ours(path) => Ok(path.clone()),
             Self::Stock => find_program("redis-sentinel").context("redis-sentinel is not installed"),

@@ -185,7 +185,7 @@ fn every_rule_has_data(port: u16) -> Result<()> {
 fn whatever_the_value(rule: &str) -> String {
     let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0", "> 1"];
     let (own, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
-    let own = own.replace(" < ", " <= ");
+    let own = own.replace(" < ", " <= ").replace("absent(", "(");
     conditions
         .iter()
         .fold(own, |rule, condition| rule.replace(condition, ">= 0"))

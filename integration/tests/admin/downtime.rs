@@ -24,6 +24,16 @@ fn announce(cluster: &Cluster, port: u16, time: &str) -> Result<()> {
         ensure!(answer.status == 0, "{answer:?}");
         Ok(())
     })?;
+    let refused = cli(
+        cluster,
+        0,
+        &["downtime", &server, time, "--reason", "disk\n+switch-master"],
+        "",
+    )?;
+    ensure!(
+        time == "0" || format!("{refused:?}").contains("control character"),
+        "{refused:?}"
+    );
     wait_for("all sentinels know it", PATIENCE, || {
         for node in &cluster.nodes {
             let master = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}"))?;
@@ -80,8 +90,9 @@ fn work_on_a_server_is_no_trouble_and_ends_by_itself() {
         let found = cli(cluster, 1, &["check", GROUP], "")?;
         ensure!(!found.text.contains("unreachable"), "{found:?}");
         let (_, metrics) = integration::harness::http::get(cluster.node(0)?.admin_port(), "/metrics")?;
-        let line =
-            format!("sentinel_instance_downtime{{master=\"{GROUP}\",instance=\"127.0.0.1:{other}\"}} 1");
+        let line = format!(
+            "sentinel_instance_downtime{{master=\"{GROUP}\",instance=\"127.0.0.1:{other}\",server=\"127.0.0.1:{other}\"}} 1"
+        );
         ensure!(metrics.contains(&line), "no line {line}");
         let listed = cluster.node(2)?.command(&["SENTINEL", "DOWNTIME"])?;
         let listed = listed.array()?.first().context("none")?.pairs()?;

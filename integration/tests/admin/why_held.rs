@@ -282,7 +282,25 @@ fn each_refused_replica_has_its_reason() {
         announce(cluster, replica, "0")?;
         // Else it would be told at once whom to follow.
         sentinel(cluster, &["PAUSE", GROUP])?;
-        order(cluster, replica, &["REPLICAOF", "127.0.0.1", "1"])?;
+        let port = integration::harness::ports::Port::reserve()?;
+        let (folder, number) = (tempfile::tempdir()?, port.number().to_string());
+        let args = [
+            "--port",
+            &number,
+            "--bind",
+            "127.0.0.1",
+            "--repl-diskless-sync-delay",
+            "0",
+        ]
+        .map(str::to_owned);
+        let _outsider = integration::harness::process::Process::spawn(
+            "outsider",
+            &integration::harness::redis::program()?,
+            &args,
+            folder.path(),
+            &folder.path().join("log"),
+        )?;
+        order(cluster, replica, &["REPLICAOF", "127.0.0.1", &number])?;
         expect_refused(cluster, replica, "foreign-master")?;
         sentinel(cluster, &["RESUME", GROUP])?;
         expect_refused(cluster, replica, "ranked-lower")?;

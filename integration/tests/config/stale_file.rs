@@ -52,29 +52,6 @@ fn holds_the_truth(cluster: &Cluster, port: u16) -> Result<()> {
     Ok(())
 }
 
-/// It took a write that is nowhere else: nobody else gives that up.
-fn an_operator_gives_up_what_only_the_former_master_has(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
-    wait_for(
-        "it is said that the former master is left alone",
-        PATIENCE,
-        || {
-            let held = format!("+data-held slave 127.0.0.1:{old} ");
-            let counts = cluster.nodes.iter().map(|node| node.log_count(&held));
-            ensure!(counts.sum::<Result<usize>>()? > 0, "nobody says {held}");
-            Ok(())
-        },
-    )?;
-    let kept = cluster.server_at(old)?.client()?.command(&["EXISTS", "former"])?;
-    ensure!(
-        matches!(kept, Value::Int(1)),
-        "what it had taken is gone: {kept:?}"
-    );
-    // An operator does.
-    let follow = ["REPLICAOF", "127.0.0.1", &new.to_string()];
-    ensure!(cluster.server_at(old)?.client()?.command(&follow)?.is_ok());
-    Ok(())
-}
-
 fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
     let [old, new, other] = move_on(cluster)?;
     let ports = cluster.sentinel_ports();
@@ -127,7 +104,6 @@ fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
         }
         Ok(())
     })?;
-    an_operator_gives_up_what_only_the_former_master_has(cluster, old, new)?;
     cluster.wait_ready()?;
     holds_the_truth(cluster, new)
 }

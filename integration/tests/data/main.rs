@@ -9,6 +9,7 @@ mod lineage;
 mod manual_promotion;
 mod ordinary_life;
 mod outages;
+mod parity;
 mod parking;
 mod planned_failover;
 mod quick_restart;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, keys, write};
+use integration::harness::data::{holds, keys, protected, write};
 use integration::harness::events::Events;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
@@ -70,9 +70,19 @@ fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
             events.wait("+data-held", PATIENCE, |e| {
                 e.name == "+data-held" && e.payload.contains(&format!(":{made} "))
             })?;
-            holds_for("its writes are there", Duration::from_secs(10), || {
+            protected(cluster, made)?;
+            // The protection outlasts a restart, also as a master.
+            integration::harness::data::save(cluster, made)?;
+            make_master(cluster, made)?;
+            cluster
+                .server_at(made)?
+                .client()?
+                .command(&["CONFIG", "REWRITE"])?;
+            cluster.server_at_mut(made)?.process()?.kill9()?;
+            cluster.server_at_mut(made)?.restart()?;
+            protected(cluster, made)?;
+            holds_for("its writes are there", Duration::from_secs(3), || {
                 ensure!(keys(cluster, made)? == 2 * KEYS);
-                ensure!(cluster.server_at(made)?.role()? == "master");
                 Ok(())
             })?;
             // An operator gives them up.
@@ -277,6 +287,13 @@ fn a_hello_on_a_master_by_hand_is_no_reason_to_hold_it() {
             let mut events = cluster.events()?;
             let mut client = cluster.server_at(made)?.client()?;
             client.command(&["REPLICAOF", "NO", "ONE"])?;
+            wait_for("all have read its write counter", PATIENCE, || {
+                cluster.nodes.iter().try_for_each(|node| {
+                    let cached = node.command(&["SENTINEL", "INFO-CACHE", GROUP])?.to_string();
+                    ensure!(cached.matches("role:master").count() == 2);
+                    Ok(())
+                })
+            })?;
             client.command(&["PUBLISH", "__sentinel__:hello", &"a".repeat(150)])?;
             let said = events.wait("it is judged", PATIENCE, |e| {
                 ["+data-held", "+convert-to-slave"].contains(&e.name.as_str())

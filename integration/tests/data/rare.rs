@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
+use integration::harness::data::{holds, keys, protected, remove_snapshot, save, tell, write};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
@@ -101,6 +101,16 @@ fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
             new == made,
             "{new} is the master; {made} holds {of_made} keys, {stale} {of_stale}"
         );
+        if comes == Stale::AfterTheFailover && !has_aof {
+            // Rule 4: it was not waited for, and no sentinel saw where the master forked from it.
+            protected(cluster, stale)?;
+            ensure!(
+                cluster
+                    .node(0)?
+                    .command(&["SENTINEL", "ACCEPT-LOSS", GROUP])?
+                    .is_ok()
+            );
+        }
         holds(cluster, stale, 2 * KEYS)?;
         ensure!(keys(cluster, made)? == 2 * KEYS);
         Ok(())
@@ -187,7 +197,7 @@ fn an_accidental_replicaof_no_one_in_a_cache_is_put_right() {
             let (master, made, _) = filled(cluster, false)?;
             let mut client = cluster.server_at(master)?.client()?;
             for number in 0..3_000 {
-                let (key, ttl) = (format!("session:{number}"), (number % 15_000 + 1).to_string());
+                let (key, ttl) = (format!("session:{number}"), (number + 6_000).to_string());
                 ensure!(client.command(&["SET", &key, "x", "PX", &ttl])?.is_ok());
             }
             tell(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
@@ -344,11 +354,7 @@ fn a_last_write_as_long_as_four_pings_is_kept() {
             cluster.server_at_mut(second)?.restart()?;
             cluster.wait_new_master(old, PATIENCE)?;
             cluster.server_at_mut(old)?.restart()?;
-            holds_for("nothing is wiped", Duration::from_secs(8), || {
-                let role = cluster.server_at(old)?.role()?;
-                ensure!(role == "master", "it is a {role}");
-                Ok(())
-            })?;
+            protected(cluster, old)?;
             holds(cluster, old, 2 * KEYS + 1)
         },
     );
@@ -381,9 +387,9 @@ fn a_master_that_was_not_waited_for_keeps_what_it_has() {
                 ensure!(lines.iter().chain(&others).chain(&third).any(asked), "nobody is");
                 Ok(())
             })?;
+            protected(cluster, old)?;
             holds_for("nothing is wiped", Duration::from_secs(8), || {
-                let role = cluster.server_at(old)?.role()?;
-                ensure!(role == "master" && keys(cluster, old)? == KEYS, "it is a {role}");
+                ensure!(keys(cluster, old)? == KEYS);
                 Ok(())
             })
         },

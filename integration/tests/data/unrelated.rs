@@ -100,12 +100,22 @@ fn a_stranger_is_not_asked_to_hand_over() {
         |cluster| {
             let (old, dir) = prepare(cluster)?;
             // Its replicas copy it while nobody looks, so none of them is put in its place.
+            ensure!(
+                cluster
+                    .node(0)?
+                    .command(&["SENTINEL", "SET", GROUP, "auto-failover", "no"])?
+                    .is_ok()
+            );
+            // If all replicas copied it, its history would be accepted.
+            let replicas = cluster.ports_but(old);
+            cluster
+                .server_at(replicas[0])?
+                .client()?
+                .command(&["CONFIG", "SET", "masterauth", "wrong"])?;
             let nodes = cluster.end_sentinels()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let stranger = Stranger::start(&dir, old, None)?;
-            for port in cluster.ports_but(old) {
-                holds(cluster, port, FOREIGN)?;
-            }
+            holds(cluster, replicas[1], FOREIGN)?;
             cluster.start_sentinels(&nodes)?;
             wait_for("it is seen to be somebody else's", PATIENCE, || {
                 let lines = cluster.node(0)?.log_messages()?;

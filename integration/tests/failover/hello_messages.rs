@@ -70,7 +70,6 @@ impl World {
         let ports = LinkPorts {
             deliver: Arc::new(|_| Box::pin(std::future::ready(()))),
             hellos: Arc::new(HelloPort {
-                last_length: 0.into(),
                 master: MasterName::new("m")?,
                 // Each connection begins with its own address.
                 sink: Arc::new(move |news| match news {

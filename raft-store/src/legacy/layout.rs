@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use sentinel_core::data::Branch;
-use sentinel_core::lineage::Lineage;
+use sentinel_core::history::Branch;
+use sentinel_core::history::Lineage;
 use sentinel_core::replicated::{
     ClosedPlan, Command, EvidenceNote, Group, GroupOptions, KnownReplica, Member, OptionChange, Plan,
     PlanCause, PlanOutcome, Refusal, State, Step,

@@ -1,7 +1,7 @@
 //! What the earlier build would have written: the way back of the layout, for tests.
 
 use openraft::EntryPayload;
-use sentinel_core::lineage::Lineage;
+use sentinel_core::history::Lineage;
 use sentinel_core::replicated::{Command, Group, GroupOptions, OptionChange, State};
 
 use super::layout::{

@@ -9,3 +9,4 @@ mod full;
 mod generations;
 mod identity;
 mod latency;
+mod released;

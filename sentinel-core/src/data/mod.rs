@@ -1,62 +1,30 @@
-//! What may be done to data: every order that replaces a data set, and every return of a master, is judged here by what it
-//! does to the data that the group's servers hold (docs/DATA.md says the same in an operator's words).
+//! The data safety rules: do what Redis Sentinel does, unless there is evidence that it would destroy data.
 //!
-//! ```text
-//! what servers show (INFO) + what the log remembers of them
-//!        |
-//!        v
-//! standing of each server        server.rs    sound position, kin, blank, foreign, unread
-//! relation of two of them        relation.rs  streaming, contains, ahead, diverged, kin, ...
-//!        |
-//!        v
-//! promote X                      promote.rs   }
-//! M answers as another process   returned.rs  } total tables: the first row that matches counts
-//! REPLICAOF X on Y               attach.rs    }
-//! ```
+//! A [`GroupView`] joins what the servers report with what the Raft log remembers. One comparison,
+//! [`GroupView::loss`], says what overwriting one server with another would cost. Six rules depart from Sentinel:
 //!
-//! [`Room`] puts the facts of a group together and asks the tables. All of it is pure: no clock, no IO.
+//! | Rule | Evidence | Action | File |
+//! |---|---|---|---|
+//! | 1 | The master restarted empty or older, and a candidate has more | Fail over at once | `restart.rs` |
+//! | 2 | No candidate stayed in sync, and a persistent server is unreachable | Wait up to `data-grace` | `selection.rs` |
+//! | 3 | A candidate is empty and another has data | Do not promote it | `selection.rs` |
+//! | 4 | A server has data that no failover wrote off | Protect it until `ACCEPT-LOSS` | `protection.rs` |
+//! | 5 | A server is unrelated to the group | Send it nothing | `unrelated.rs` |
+//! | 6 | The master is silent, but replicas still receive from it | Do not fail over | `witness.rs` |
 //!
-//! Invariants
-//!
-//! * What a server of the group holds is given up only where it is contained in what replaces it, where a failover counted
-//!   it as its loss, or where an operator named the server.
-//! * Positions are `master_replid` and `master_repl_offset` of one process. `slave_repl_offset` is none: after a restart it says
-//!   1, or what the process last read of another history.
-//! * An ordinary crash is never held: the tables hold only where several servers of the group are gone at once.
-//!
-//! References: replication.c `replicationCron`, `shiftReplicationId`, `masterTryPartialResynchronization`; server.c
-//! `loadDataFromDisk` (what becomes of the ids in a snapshot).
+//! `gate.rs` constructs every `REPLICAOF`. `recording.rs` says what the Raft log must remember for the rules to work.
+//! `data-grace 0` turns rules 1 to 4 off. `INFO` cannot settle every case: `docs/DATA.md` lists the limits.
 
-mod attach;
-mod awaiting;
-mod by_hand;
-mod earlier;
-mod gather;
-mod given_up;
-mod growth;
-mod idle;
-mod late;
-mod later;
-mod line;
-mod lost;
-mod promote;
-mod rank;
-mod record;
-mod relation;
-mod returned;
-mod room;
-mod serve_again;
-mod server;
+pub(crate) mod gate;
+pub(crate) mod protection;
+pub(crate) mod recording;
+pub(crate) mod restart;
+pub(crate) mod selection;
+pub(crate) mod unrelated;
+mod view;
+pub(crate) mod witness;
 
-pub use attach::{AttachCase, AttachRow, Attachment, attach};
-pub(crate) use gather::shown_line;
-pub use given_up::{GivenUp, Truth};
-pub use line::{Branch, Excess, Fork, Line, Position};
-pub use promote::{PromoteCase, PromoteRow, Promotion, promote};
-pub use record::Record;
-pub(crate) use relation::are_pings;
-pub use relation::{Relation, relation};
-pub use returned::{MasterStands, Return, ReturnCase, ReturnRow, returned};
-pub use room::Room;
-pub(crate) use server::CLOCKS_APART_MS;
-pub use server::{Blankness, ChangeMark, Memory, Server, Shown, Standing, Surroundings, standing};
+pub use view::{GroupView, Loss};
+
+#[cfg(test)]
+mod tests;

@@ -107,7 +107,7 @@ fn who_does_not_answer_is_waited_for_only_for_a_moment() {
         .step(now.plus(200), WallTime(1), GroupsInput::Timer, &mut effects);
     let answer = GroupsEffect::Answer {
         number: 1,
-        answer: Ok(crate::failover::Prospect {
+        answer: Ok(crate::operation::Prospect {
             executor: ME,
             target: Some(at(6380)),
         }),

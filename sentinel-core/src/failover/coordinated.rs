@@ -27,16 +27,16 @@
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
-use sentinel_proto::types::{HostPort, WallTime};
+use sentinel_proto::types::HostPort;
 
 use super::drive::{OFFSET_POLL_MS, close};
-use super::promoting::Promoting;
-use super::types::Operation;
-use super::well_again::stays;
-use super::work::{Scene, wake_at};
+use super::master_recovery::stays;
+use crate::data::Loss;
+use crate::data::unrelated::is_unrelated;
+use crate::groups::execution::{Claim, Handover, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::lineage::Kinship;
+use crate::operation::Operation;
 use crate::quorum::witness;
 use crate::replicated::{Plan, PlanOutcome};
 use crate::time::MonoTime;
@@ -53,44 +53,6 @@ pub(super) const MASTER_POLL_MS: u64 = 100;
 const EAGER_MS: u64 = 1_000;
 /// ... and then this often.
 const PATIENT_POLL_MS: u64 = 25;
-
-/// How far the hand-over is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Handover {
-    /// Nothing was sent in this plan.
-    Idle,
-    /// Something may have been sent: ask the master. `refused`: it answered with an error.
-    Look { refused: bool },
-    /// The master is at it since then; `offset` is where its stream ended with writes paused, `None` = not known.
-    Accepted {
-        since: MonoTime,
-        offset: Option<u64>,
-        /// The replica has that offset.
-        reached: bool,
-        /// When the master is to be asked again.
-        look_at: MonoTime,
-        /// What its place says of itself.
-        claim: Claim,
-    },
-    /// The master is a replica and hands nothing over any more: the chosen one must be a master, or become one.
-    Handed { since: MonoTime },
-    /// It did not work out: writes are to be resumed.
-    Resume,
-    /// They are: the plan is to be closed.
-    Undone,
-    /// The master is gone: the chosen replica is promoted by this node.
-    Over,
-}
-
-/// Whether who answers for the replica is a master.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Claim {
-    None,
-    /// It says so: it is asked where its data comes from.
-    Made,
-    /// From somewhere else: it is another process.
-    False,
-}
 
 /// What the decision rests on.
 #[derive(Debug, Clone, Copy)]
@@ -377,19 +339,6 @@ impl GroupsCore {
     }
 }
 
-impl Promoting {
-    pub(super) fn take_over_seen(&mut self, wall: WallTime) {
-        self.target.promoted_at = Some(wall);
-        // The master waits for equal offsets before it steps down.
-        self.loss_bound_bytes = Some(0);
-    }
-
-    /// As far as known, the master itself promoted the replica; one that this node promoted needs no release.
-    pub(super) fn was_handed_over(&self) -> bool {
-        self.is_coordinated && self.handover != Handover::Over
-    }
-}
-
 /// Unlike [`InstanceFacts::is_reachable`] also for a server that is subjectively down for what it says: a master that
 /// hands over says that it is a replica.
 fn answers(facts: &InstanceFacts, now: MonoTime) -> bool {
@@ -433,7 +382,7 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
         master_astray: followed
             .is_some_and(|other| other != replica && scene.group.replicas.contains_key(other)),
         master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),
-        master_foreign: master.is_some_and(|f| matches!(f.kinship, Kinship::Foreign(_))),
+        master_foreign: is_unrelated(&scene.view(soft), &plan.old_address),
         master_undecided: !master_reachable
             && master.is_some_and(|f| f.sdown_since.is_none() && is_judged(f)),
         is_witnessed: witness(scene.group, soft, scene.now).is_some(),
@@ -444,7 +393,8 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
         is_nobody,
         master_has_more: is_nobody
             && master_reachable
-            && scene.room(soft).is_behind(replica, &plan.old_address),
+            && !scene.view(soft).is_classic()
+            && scene.view(soft).loss(replica, &plan.old_address) != Loss::None,
         left_ms: scene.group.options.failover_timeout_ms.saturating_sub(spent),
     };
     Some((attempt.handover, sight))

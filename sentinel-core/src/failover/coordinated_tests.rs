@@ -58,7 +58,7 @@ impl Server {
         }
         let by_role = matches!(
             what,
-            Operation::ReadRole | Operation::Follow { .. } | Operation::StepUp
+            Operation::ReadRole | Operation::Follow { .. } | Operation::StepUp { .. }
         );
         OperationResult::Done {
             role: Some(operate::role(self)),

@@ -5,18 +5,18 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::chosen::{is_back_empty, is_stranger, was_never_promoted};
-use super::coordinated::Handover;
 use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
 use super::park::skip_revocation;
-use super::promoting::Promoting;
-use super::revoke::{Revoke, renewed};
-use super::types::{Operation, OperationResult, PERMITS_LAST_MS};
-use super::work::{Order, Scene, wake_at};
+use super::reselection::is_usurped;
+use super::revoke::renewed;
+use crate::data::gate::RoleChange;
+use crate::data::selection::Selection;
+use crate::data::unrelated::is_unrelated;
+use crate::groups::execution::{Handover, Order, Promoting, Revoke, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
+use crate::operation::{Operation, OperationResult, PERMITS_LAST_MS};
 use crate::replicated::{Command, Conclusion, Phase, Plan, PlanCause, PlanOutcome, RefusalReason};
-use crate::select::Selection;
 use crate::time::MonoTime;
 
 /// No eligible replica for this long ends the attempt.
@@ -76,7 +76,7 @@ impl GroupsCore {
             return;
         };
         let failures: Vec<HostPort> = plan.failed.iter().chain(failed).cloned().collect();
-        let mut selection = scene.choose(soft, &plan.old_address, &failures, started);
+        let mut selection = scene.choose(soft, &failures, started);
         note_untold(&mut selection, soft, plan, failed);
         let waited = scene.now.ms_since(started);
         let incomplete = selection
@@ -85,7 +85,7 @@ impl GroupsCore {
             .any(|r| r.reason == RefusalReason::StaleReport);
         if incomplete && waited < ANSWERS_WITHIN_MS
             || selection.chosen.is_none() && waited < NO_REPLICA_PATIENCE_MS
-            || selection.is_early(&scene.room(soft))
+            || selection.is_early(&scene.view(soft))
         {
             return wake_at(soft, scene.now.plus(LOOK_AGAIN_MS));
         }
@@ -119,9 +119,7 @@ impl GroupsCore {
         };
         skip_revocation(soft, scene, plan, replica);
         let facts = soft.instances.get(replica);
-        let is_usurped = may_choose(plan)
-            && (facts.is_some_and(was_never_promoted) && is_stranger(soft, scene, replica)
-                || is_back_empty(soft, scene, replica));
+        let is_usurped = may_choose(plan) && is_usurped(soft, scene, replica);
         let facts = facts.filter(|facts| !is_usurped && !soft.work.may_be_other(plan, facts));
         let old = soft.instances.get(&plan.old_address);
         let old_says_master = old.is_some_and(|old| old.role() == Some(ReportedRole::Master));
@@ -195,7 +193,7 @@ impl GroupsCore {
             return true;
         }
         let alternative = may_choose(plan) && has_alternative(soft, scene, plan, replica);
-        let is_foreign = is_stranger(soft, scene, replica);
+        let is_foreign = is_unrelated(&scene.view(soft), replica);
         let is_master = facts.is_some_and(|f| f.role() == Some(ReportedRole::Master));
         let Some(attempt) = soft.work.promoting_mut() else {
             return true;
@@ -244,24 +242,19 @@ impl GroupsCore {
             self.propose(scene, renewed(scene, plan), effects);
             return;
         }
-        let expected = soft.expected(plan, replica, scene.now);
+        let chosen = soft.work.chosen_shows(replica).cloned();
         let not_after = soft.work.promoting().and_then(Promoting::may_order_until);
         // A replica that stands still takes the order when it wakes: the others may hold more by then.
         let not_after = not_after.or_else(|| may_choose(plan).then(|| scene.now.plus(ORDER_STANDS_MS)));
-        let concluded = super::switch::concluded(soft, scene, replica);
         let is_rehearsed = |a: &Promoting| a.target.is_rehearsed && a.is_compared_with(replica);
         let is_rehearsed = soft.work.promoting().is_some_and(is_rehearsed);
-        let order = (
-            Operation::Promote {
-                expected,
-                is_rehearsed,
-            },
-            not_after,
-        );
-        if self.execute_until(scene, replica, order, effects) {
+        let change = RoleChange::Promote {
+            chosen: chosen.as_ref(),
+            is_rehearsed,
+        };
+        if self.change_role(scene, replica, change, not_after, effects) {
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.promotion_sent();
-                attempt.target.concluded = concluded.or(attempt.target.concluded.take());
             }
             self.announce_waiting(scene, replica, effects);
         }
@@ -364,10 +357,7 @@ fn note_untold(selection: &mut Selection, soft: &GroupSoft, plan: &Plan, failed:
 fn has_alternative(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> bool {
     let since = soft.work.tenure().map_or(scene.now, |tenure| tenure.started);
     let failed: Vec<HostPort> = plan.failed.iter().chain([replica]).cloned().collect();
-    scene
-        .choose(soft, &plan.old_address, &failed, since)
-        .chosen
-        .is_some()
+    scene.choose(soft, &failed, since).chosen.is_some()
 }
 
 /// A successor finds the replica promoted already: the probe that this node itself made since then says so.

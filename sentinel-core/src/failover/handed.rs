@@ -4,11 +4,10 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::attempt::Attempt;
-use super::coordinated::{Claim, Handover, MASTER_POLL_MS};
+use super::coordinated::MASTER_POLL_MS;
 use super::drive::offset_of;
-use super::promoting::Promoting;
-use super::types::{Operation, OperationResult};
+use crate::groups::execution::{Attempt, Claim, Handover, Promoting};
+use crate::operation::{Operation, OperationResult};
 
 use crate::groups::GroupSoft;
 use crate::time::MonoTime;
@@ -28,10 +27,7 @@ enum Stand {
 }
 
 fn stand(report: &InstanceReport) -> Option<Stand> {
-    let trying = report
-        .failover_state
-        .as_deref()
-        .is_some_and(|s| s != "no-failover");
+    let trying = report.is_handing_over();
     match report.role? {
         _ if trying => Some(Stand::Trying),
         ReportedRole::Master => Some(Stand::Master),

@@ -1,52 +1,15 @@
 //! Saying which servers are left alone for what they hold: `+data-held`, and `-data-held` when that is over.
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
-use sentinel_proto::types::{HostPort, WallTime};
+use sentinel_proto::types::HostPort;
 
-use super::reconf::{Need, needs};
-use super::work::{Scene, wake_at};
-use crate::data::AttachRow;
+use super::reconf::Need;
+use crate::groups::execution::{Held, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsEffect};
-use crate::replicated::Group;
 use crate::time::MonoTime;
 
 /// What is held for this long is said.
 const SAID_AFTER_MS: u64 = 1_000;
-
-/// A server that is left alone for what it holds.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Held {
-    row: AttachRow,
-    since: MonoTime,
-    is_said: bool,
-}
-
-/// The servers that are not made replicas because of what they hold, as this node sees them now.
-pub(crate) fn left_alone(
-    soft: &GroupSoft,
-    group: &Group,
-    now: MonoTime,
-    wall: WallTime,
-) -> impl Iterator<Item = (HostPort, AttachRow)> {
-    let scene = Scene {
-        name: &group.name,
-        group,
-        now,
-        wall,
-    };
-    needs(soft, &scene)
-        .into_iter()
-        .filter_map(|(server, need)| match need {
-            Need::Held(row) => Some((server, row)),
-            Need::Foreign => Some((server, AttachRow::Foreign)),
-            Need::Nothing
-            | Need::Patience
-            | Need::Demotion
-            | Need::Correction
-            | Need::Unknown
-            | Need::Loading => None,
-        })
-}
 
 /// Says of each server that begins or ceases to be left alone for what it holds.
 pub(super) fn announce_held(
@@ -58,9 +21,9 @@ pub(super) fn announce_held(
     for (replica, need) in needs {
         let instance = InstanceRef::replica(replica, scene.name, &scene.group.address);
         match need {
-            Need::Held(row) => {
-                if is_to_be_said(soft, replica, *row, scene.now) {
-                    let event = Event::data_held(&instance, row.text());
+            Need::Held(why) => {
+                if is_to_be_said(soft, replica, scene.now) {
+                    let event = Event::data_held(&instance, why);
                     effects.push(GroupsEffect::Event(event));
                 }
             }
@@ -77,16 +40,13 @@ pub(super) fn announce_held(
 }
 
 /// Right after a switch, or a start, the next report may say otherwise: only what lasts is said, once.
-fn is_to_be_said(soft: &mut GroupSoft, replica: &HostPort, row: AttachRow, now: MonoTime) -> bool {
+fn is_to_be_said(soft: &mut GroupSoft, replica: &HostPort, now: MonoTime) -> bool {
     let new = Held {
-        row,
         since: now,
         is_said: false,
     };
     let held = soft.work.held.entry(replica.clone()).or_insert(new);
-    if held.row != row {
-        *held = new;
-    }
+
     let at = held.since.plus(SAID_AFTER_MS);
     let is_due = !held.is_said && now >= at;
     held.is_said |= is_due;

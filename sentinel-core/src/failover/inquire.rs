@@ -6,38 +6,24 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::{HostPort, MasterName};
 
-use super::types::{NoChoice, Operation, Prospect, Wish};
-use super::work::{Scene, wake_at};
-use crate::data::{Relation, Shown};
+use crate::data::selection::{needs_consent, tolerated_link_down_ms};
+use crate::data::unrelated::is_unrelated;
 use crate::groups::choice::FRESH_REPORT_MS;
+use crate::groups::execution::{Inquiry, Question, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::lineage::Kinship;
+use crate::instance::Shown;
+use crate::operation::{NoChoice, Operation, Prospect, Wish};
 use crate::replicated::{Plan, PlanCause};
-use crate::select::tolerated_link_down_ms;
 use crate::time::MonoTime;
 
 /// Answers are waited for this long.
 pub(super) const ANSWERS_WITHIN_MS: u64 = 200;
 /// Clients that may wait for one group.
 const MAX_QUESTIONS: usize = 16;
-
-/// One round of questions.
-#[derive(Debug, Clone)]
-pub(super) struct Inquiry {
-    since: MonoTime,
-    waiting: BTreeSet<HostPort>,
-}
-
-/// A client that waits.
-#[derive(Debug, Clone)]
-pub(super) struct Question {
-    pub(super) number: u64,
-    pub(super) wish: Wish,
-}
 
 impl GroupsCore {
     /// Asks the replicas, unless that was done a moment ago. Returns whether all that can be known is known.
@@ -142,11 +128,10 @@ fn choice(soft: &GroupSoft, scene: &Scene<'_>, wish: &Wish) -> Result<HostPort, 
         return judge_named(soft, scene, named, wish.accept_loss);
     }
     let master = &scene.group.address;
-    let is_foreign = |f: &InstanceFacts| matches!(f.kinship, Kinship::Foreign(_));
-    if wish.coordinated && soft.instances.get(master).is_some_and(is_foreign) {
+    if wish.coordinated && is_unrelated(&scene.view(soft), master) {
         return Err(NoChoice::ForeignMaster(master.clone()));
     }
-    let chosen = scene.choose(soft, master, &[], scene.now).chosen;
+    let chosen = scene.choose(soft, &[], scene.now).chosen;
     chosen
         .filter(|replica| !lost_a_serving_master(soft, scene, replica))
         .ok_or(NoChoice::NoGoodReplica)
@@ -156,7 +141,8 @@ fn choice(soft: &GroupSoft, scene: &Scene<'_>, wish: &Wish) -> Result<HostPort, 
 /// `sentinelSelectReplica`). Where the master is down that is no reason of its own.
 fn lost_a_serving_master(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> bool {
     let master = soft.instances.get(&scene.group.address);
-    let serves = master.is_some_and(|m| m.is_reachable(scene.now, 1_000));
+    let serves = master
+        .is_some_and(|m| m.is_reachable(scene.now, 1_000) && !is_unrelated(&scene.view(soft), &m.address));
     let report = soft.instances.get(replica).and_then(|f| f.report.as_ref());
     let tolerated = tolerated_link_down_ms(0, scene.group.options.down_after_ms);
     serves
@@ -177,24 +163,13 @@ fn judge_named(
         return Err(NoChoice::NotAReplica(named.clone()));
     }
     let reachable = |f: &&InstanceFacts| f.is_reachable(now, 1_000) && f.report.is_some();
-    let Some(facts) = soft.instances.get(named).filter(reachable) else {
+    if soft.instances.get(named).filter(reachable).is_none() {
         return Err(NoChoice::Unreachable(named.clone()));
-    };
-    let holds = |f: &InstanceFacts| f.keys.is_some_and(|keys| keys > 0);
-    let mut others = soft.instances.values().filter(|f| f.address != *named);
-    let loses_all = facts.keys == Some(0) && others.any(|f| reachable(&f) && holds(f));
-    let is_foreign = matches!(facts.kinship, Kinship::Foreign(_));
-    if (loses_all || is_foreign || branched_off(soft, scene, facts)) && !accept_loss {
+    }
+    if needs_consent(&scene.view(soft), named) && !accept_loss {
         return Err(NoChoice::WouldLose(named.clone()));
     }
     Ok(named.clone())
-}
-
-/// Somebody made it a master by hand, and the master was written to since: no waiting brings them together.
-fn branched_off(soft: &GroupSoft, scene: &Scene<'_>, named: &InstanceFacts) -> bool {
-    let relation = scene.room(soft).relation(&named.address, &scene.group.address);
-    let has_more = matches!(relation, Relation::Ahead { .. } | Relation::Diverged { .. });
-    named.role() == Some(ReportedRole::Master) && has_more
 }
 
 /// Takes what a replica said, ahead of its monitor, which is told the same.
@@ -213,16 +188,16 @@ pub(super) fn answered(
     if report.role.is_some() {
         facts.priority = u32::try_from(report.priority()).unwrap_or(100);
     }
-    if report.keys.is_some() && report.loading != Some(true) {
-        facts.keys = report.keys;
-    }
+
     if let Some(run_id) = &report.run_id {
         facts.run_id.clone_from(run_id);
     }
     let same = |s: &Shown| report.run_id.as_ref() == Some(&s.run_id) && report.role == Some(s.role);
     if let Some(shown) = facts.shown.as_mut().filter(|shown| same(shown)) {
         let follows = shown.follows.clone();
-        Arc::make_mut(shown).update(report, follows, now);
+        if let Some(newer) = Shown::of(report, Some(shown), follows, now) {
+            *shown = Arc::new(newer);
+        }
     }
     let offset = report.slave_repl_offset.and_then(|o| u64::try_from(o).ok());
     if let (Some(known), Some(offset)) = (&mut facts.report, offset) {

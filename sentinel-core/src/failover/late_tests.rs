@@ -8,11 +8,10 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::{HostPort, NodeId, WallTime};
 
-use super::*;
 use crate::fixture::{at, name, options, three_nodes};
 use crate::groups::{GroupsCore, GroupsEffect, GroupsInput, Proposer};
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::lineage::Kinship;
+use crate::operation::*;
 use crate::replicated::{Command, PlanCause, State, apply};
 use crate::time::MonoTime;
 
@@ -337,7 +336,7 @@ impl Late {
                 }
                 server.new_stream(fresh);
             }
-            Operation::StepUp => {
+            Operation::StepUp { .. } => {
                 server.new_stream(fresh);
                 server.paused_until = 0;
             }
@@ -351,11 +350,11 @@ impl Late {
                     server.paused_until = 0;
                 }
             }
-            Operation::StepDown { itself } => {
+            Operation::StepDown { itself, .. } => {
                 report = Some(Box::new(server.info()));
                 server.follows = Some(itself.clone());
             }
-            Operation::TakeBack { master } => server.follows = Some(master.clone()),
+            Operation::TakeBack { master, .. } => server.follows = Some(master.clone()),
             _ => {}
         }
         let by_info = matches!(
@@ -440,9 +439,8 @@ impl Late {
             let now = MonoTime(self.now);
             let mut facts = InstanceFacts::new(address.clone(), now);
             facts.class_since = MonoTime::default();
-            (facts.connected, facts.kinship) = (true, Kinship::Ours);
+            (facts.connected, facts.is_shown) = (true, true);
             facts.run_id = format!("process-{}", address.port).into();
-            facts.keys = Some(1);
             facts.silent_since = stopped.then(|| MonoTime(self.now.saturating_sub(1_500)));
             facts.sdown_since = stopped.then_some(now);
             let is_master = server.follows.is_none();

@@ -6,21 +6,15 @@
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::attempt::Attempt;
-use super::types::OperationResult;
-use super::work::{Scene, Work};
-use crate::data::{ChangeMark, Position, Room};
+use crate::data::{GroupView, Loss};
 use crate::groups::GroupsEffect;
+use crate::groups::execution::{Attempt, Counted, Scene, Work};
 use crate::groups::{GroupSoft, GroupsCore};
+use crate::history::Position;
+use crate::instance::ChangeMark;
+use crate::operation::OperationResult;
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
-
-/// A count that the log does not have yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Counted {
-    failover_epoch: u64,
-    bytes: u64,
-}
 
 /// Takes the receipt of an order to follow the master.
 pub(super) fn followed(
@@ -42,11 +36,15 @@ pub(super) fn followed(
     if process != recorded {
         return took_writes(soft, group, instance, before);
     }
-    let room = Room::new(group, &soft.instances, now, wall);
-    let Some(plan) = room.last_switch().filter(|plan| plan.old_address == *instance) else {
+    let view = GroupView::new(group, &soft.instances, now, wall);
+    let Some(plan) = view
+        .switches()
+        .next()
+        .filter(|plan| plan.old_address == *instance)
+    else {
         return;
     };
-    if let Some(bytes) = beyond(&room, group, before) {
+    if let Some(bytes) = beyond(&view, group, before) {
         soft.work.counted = Some(Counted {
             failover_epoch: plan.failover_epoch,
             bytes,
@@ -91,7 +89,7 @@ pub(super) fn is_estimate_void(soft: &GroupSoft, group: &Group, old: &HostPort) 
 }
 
 /// Bytes that the old master had and the new one has not; `None` = nobody can say.
-fn beyond(room: &Room<'_>, group: &Group, before: &InstanceReport) -> Option<u64> {
+fn beyond(view: &GroupView<'_>, group: &Group, before: &InstanceReport) -> Option<u64> {
     // Without a backlog the offset stands still, whatever is written.
     if before.role != Some(ReportedRole::Master) || before.repl_backlog_active == Some(false) {
         return None;
@@ -100,11 +98,14 @@ fn beyond(room: &Room<'_>, group: &Group, before: &InstanceReport) -> Option<u64
         id: before.replid.clone()?,
         offset: u64::try_from(before.master_repl_offset?).ok()?,
     };
-    let server = room.server(&group.address);
+
     // As long as it shows the old id, it was not looked at since it was promoted.
-    let own = server.position().filter(|own| own.id != place.id)?;
-    let excess = room.line().excess(&place, own, server.owns_its_id())?;
-    excess.is_exact.then_some(excess.bytes)
+    view.shown(&group.address).filter(|shown| shown.id != place.id)?;
+    match view.lacks(&group.address, &place) {
+        Loss::None => Some(0),
+        Loss::Bytes(bytes) => Some(bytes),
+        Loss::Unknown => None,
+    }
 }
 
 impl Work {

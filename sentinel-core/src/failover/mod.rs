@@ -9,7 +9,7 @@
 //! Opened       ask all replicas afresh -> select -> propose Choose  (none: propose Close no-good-replica)
 //! Chosen       forced: pause writes, wait for equal offsets (revoke)
 //!              coordinated: the master hands over by itself      (does not work out: resume writes, propose Close)
-//!              a choice that had to wait is compared with the others again (second_look)
+//!              a choice that had to wait is compared with the others again (reselection)
 //!              promote what is still what was chosen (fitness), confirm by ROLE
 //!              forced: the old master steps down
 //!              propose Switch                                      (unreachable, unfit: Choose the next candidate)
@@ -28,43 +28,24 @@
 //! References: sentinel.c `sentinelFailoverStateMachine`, `sentinelReconfReconfNextSlave`; docs/ARCHITECTURE.md, "A failover".
 //! Deviation: stock Sentinel waits for the next INFO at each step and 8 s before demoting; here the reply counts.
 
-mod attempt;
-mod chosen;
 mod coordinated;
+mod dispatch;
 mod drive;
-mod fitness;
-mod follower;
 mod handed;
 mod held;
 mod inquire;
-mod look;
 mod loss;
+mod master_recovery;
 mod orders;
 mod park;
-mod pausing;
-mod permitted;
-mod promoting;
+mod protect;
 mod reconf;
 pub mod request;
+mod reselection;
 mod revoke;
 mod revoked;
-mod second_look;
 mod switch;
 mod take_over;
-mod types;
-mod well_again;
-mod work;
-
-pub use fitness::{Expected, Unfit};
-pub use follower::Judged;
-pub(crate) use held::left_alone;
-pub(crate) use revoke::MASTER_PATIENCE_MS;
-pub use types::{
-    Crash, Guard, NoChoice, Operation, OperationResult, PERMITS_LAST_MS, PlanMark, Prospect, REHEARSAL_MS,
-    Remembered, Wish,
-};
-pub use work::Reconf;
-pub(crate) use work::Work;
 
 #[cfg(test)]
 mod late_tests;

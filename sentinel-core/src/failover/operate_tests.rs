@@ -41,8 +41,8 @@ impl World {
     fn obey(&mut self, instance: &HostPort, what: &Operation) -> Result<String, OperationResult> {
         let server = self.servers.get_mut(instance).unwrap();
         Ok(match what {
-            Operation::Promote { expected, .. } => {
-                if let Err(unfit) = expected.judge(&server.info()) {
+            Operation::Promote { recheck, .. } => {
+                if let Err(unfit) = recheck.judge(&server.info()) {
                     let _ = writeln!(self.transcript, "  {instance} is not promoted: {}", unfit.name());
                     return Err(OperationResult::Unfit(unfit));
                 }
@@ -81,23 +81,23 @@ impl World {
             // Unlike the others it is not worth a line: it says what probes say.
             Operation::ReadAll => return Err(server.answer(what)),
             Operation::ReadReplication => "INFO".to_owned(),
-            Operation::StepDown { itself } => {
+            Operation::StepDown { itself, .. } => {
                 server.follows = Some(itself.clone());
                 "steps down".to_owned()
             }
-            Operation::StepUp => {
+            Operation::StepUp { .. } => {
                 server.follows = None;
                 "steps up".to_owned()
             }
-            Operation::Park { itself } => {
+            Operation::Park { itself, .. } | Operation::Protect { itself, .. } => {
                 server.follows = Some(itself.clone());
                 "is parked".to_owned()
             }
-            Operation::Unpark => {
+            Operation::Unpark { .. } => {
                 server.follows = None;
                 "is released".to_owned()
             }
-            Operation::TakeBack { master } => {
+            Operation::TakeBack { master, .. } => {
                 server.follows = Some(master.clone());
                 format!("SLAVEOF {} {} again", master.host, master.port)
             }

@@ -2,9 +2,10 @@
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use super::types::{Crash, Guard, Operation, OperationResult, Remembered};
-use super::work::{Order, Scene, wake_at};
+use crate::data::gate::{self, RoleChange};
+use crate::groups::execution::{Order, Scene, wake_at};
 use crate::groups::{GroupsCore, GroupsEffect};
+use crate::operation::{Crash, Guard, Operation, OperationResult, Remembered};
 use crate::time::MonoTime;
 
 /// Longer than the shell takes for any operation, with all that may wait before it.
@@ -22,8 +23,23 @@ impl GroupsCore {
         self.execute_until(scene, instance, (what, None), effects)
     }
 
-    /// The same, if it can be sent by then.
-    pub(super) fn execute_until(
+    /// Sends a role change if the gate lets it pass, and no later than `not_after`. Returns whether it was sent.
+    pub(super) fn change_role(
+        &mut self,
+        scene: &Scene<'_>,
+        server: &HostPort,
+        change: RoleChange<'_>,
+        not_after: Option<MonoTime>,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> bool {
+        let operation = self
+            .groups
+            .get(scene.name)
+            .and_then(|soft| gate::pass(&scene.view(soft), server, change));
+        operation.is_some_and(|operation| self.execute_until(scene, server, (operation, not_after), effects))
+    }
+
+    fn execute_until(
         &mut self,
         scene: &Scene<'_>,
         instance: &HostPort,
@@ -38,7 +54,7 @@ impl GroupsCore {
             return false;
         }
         self.next_operation = number.saturating_add(1);
-        let is_judged = matches!(what, Operation::Follow { .. });
+        let is_judged = matches!(what, Operation::Follow { .. } | Operation::Protect { .. });
         let guard = Guard {
             not_after,
             remembered: is_judged.then(|| Box::new(Remembered::of(scene.group, instance))),
@@ -120,7 +136,7 @@ impl GroupsCore {
                 super::reconf::followed(soft, instance, result, now);
             }
             // Whether it helped is seen by probes.
-            Operation::Park { .. } | Operation::Unpark => {}
+            Operation::Park { .. } | Operation::Unpark { .. } | Operation::Protect { .. } => {}
             Operation::Release { .. } => super::handed::released(soft, instance, result, now),
             _ => {
                 let promoted = super::drive::advance(soft, instance, order, result, now, wall);

@@ -1,16 +1,15 @@
 //! The orders that make a returned master read-only, and let it serve again (`data-park`); those that keep who is held from copying
 //! one that comes back with less; and the one to a master that says that it is a replica, where nobody is to take its place.
 
-use super::revoke::Revoke;
-use super::types::Operation;
-use super::work::{Scene, wake_at};
-use crate::data::Return;
+use crate::data::gate::RoleChange;
+use crate::data::restart::{Verdict, verdict};
+use crate::data::selection::{better_than_master, is_to_serve_again};
+use crate::data::unrelated::is_unrelated;
+use crate::groups::execution::{OldMaster, Revoke, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
-use crate::instance::{InstanceFacts, ReplicationLink};
-use crate::lineage::Kinship;
+use crate::instance::ReplicationLink;
 use crate::replicated::{Plan, PlanCause};
 use crate::time::MonoTime;
-use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
@@ -33,11 +32,11 @@ impl GroupsCore {
     }
 
     /// Gives an order, unless that server got one a moment ago. Returns when it may get the next.
-    fn now_and_then(
+    pub(super) fn now_and_then(
         &mut self,
         scene: &Scene<'_>,
         server: &HostPort,
-        order: Operation,
+        order: RoleChange<'_>,
         effects: &mut Vec<GroupsEffect>,
     ) -> Option<MonoTime> {
         let repairs = &mut self.groups.get_mut(scene.name)?.work.repairs;
@@ -47,7 +46,7 @@ impl GroupsCore {
         }
         let again = Some(scene.now.plus(AGAIN_MS));
         repair.not_before = again;
-        self.execute(scene, server, order, effects);
+        self.change_role(scene, server, order, None, effects);
         again
     }
 
@@ -57,8 +56,7 @@ impl GroupsCore {
     pub(super) fn shelter(&mut self, scene: &Scene<'_>, effects: &mut Vec<GroupsEffect>) {
         let soft = self.groups.get(scene.name);
         for replica in soft.map(|soft| exposed(soft, scene)).unwrap_or_default() {
-            let itself = replica.clone();
-            self.now_and_then(scene, &replica, Operation::Park { itself }, effects);
+            self.now_and_then(scene, &replica, RoleChange::Park, effects);
         }
     }
 }
@@ -66,13 +64,22 @@ impl GroupsCore {
 /// An operator names the server for whose sake the master is parked. That master takes no writes, and nobody streams from it: their
 /// offsets would never become equal, and the way back would let it serve.
 pub(super) fn skip_revocation(soft: &mut GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) {
+    // Nor is anything sent to an unrelated server at the master's address.
+    let is_foreign = is_unrelated(&scene.view(soft), &plan.old_address);
+    if let Some(attempt) = soft.work.promoting_mut().filter(|_| is_foreign) {
+        attempt.old = OldMaster {
+            revoke: Revoke::Blind,
+            ..OldMaster::default()
+        };
+        return;
+    }
     let is_named = plan.cause == PlanCause::Named { accept_loss: false };
     let parked = scene.group.lineage.parked.as_ref().filter(|_| is_named);
     let Some((run_id, master)) = parked.zip(soft.instances.get(&plan.old_address)) else {
         return;
     };
     let is_parked = master.run_id == *run_id && master.follows_itself();
-    let is_better = scene.room(soft).better_than_master() == Some(replica);
+    let is_better = better_than_master(&scene.view(soft)) == Some(replica);
     let Some(attempt) = soft.work.promoting_mut() else {
         return;
     };
@@ -87,18 +94,16 @@ pub(super) fn skip_revocation(soft: &mut GroupSoft, scene: &Scene<'_>, plan: &Pl
 /// Replicas that hold data, would copy the master if it came back now, and are not promoted for the sake of what may come back.
 fn exposed(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<HostPort> {
     let master = &scene.group.address;
-    let is_gone = |facts: &InstanceFacts| {
-        !facts.answers(scene.now, 1_000) || matches!(facts.kinship, Kinship::Foreign(_))
-    };
-    let is_down = soft.odown_since.is_some() && soft.instances.get(master).is_some_and(is_gone);
-    if !scene.group.options.data_park || !is_down {
+    if !scene.group.options.data_park || soft.odown_since.is_none() {
+        return Vec::new();
+    }
+    let view = scene.view(soft);
+    if view.shown(master).is_some() && !is_unrelated(&view, master) {
         return Vec::new();
     }
     let looks_for_master = |replica: &&HostPort| {
         let facts = soft.instances.get(replica);
-        let facts = facts.filter(|f| f.answers(scene.now, 1_000) && f.is_shown && f.keys > Some(0));
-        // Whose it is has to be known by then: that it follows the group's master may be the only sign.
-        let facts = facts.filter(|f| f.class == EvidenceClass::Alive && f.kinship == Kinship::Ours);
+        let facts = facts.filter(|_| view.has_data(replica));
         let report = facts.and_then(|facts| facts.report.as_ref());
         report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Down)
     };
@@ -116,7 +121,7 @@ fn exposed(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<HostPort> {
 }
 
 /// What the master is to be told.
-fn order(soft: &GroupSoft, scene: &Scene<'_>) -> Option<Operation> {
+fn order(soft: &GroupSoft, scene: &Scene<'_>) -> Option<RoleChange<'static>> {
     let address = &scene.group.address;
     let facts = soft.instances.get(address)?;
     if !facts.answers(scene.now, 1_000) || !facts.is_shown {
@@ -125,16 +130,14 @@ fn order(soft: &GroupSoft, scene: &Scene<'_>) -> Option<Operation> {
     let parked = scene.group.lineage.parked.as_ref();
     if parked.is_some_and(|run_id| *run_id == facts.run_id) {
         let serves = facts.role() == Some(ReportedRole::Master);
-        return serves.then(|| Operation::Park {
-            itself: address.clone(),
-        });
+        return serves.then_some(RoleChange::Park);
     }
     let turned = facts.report.as_ref().filter(|r| r.role == ReportedRole::Replica);
     let is_heard = |since| scene.now.ms_since(since) >= TOLD_WITHIN_MS || all_have_told(soft, scene, since);
     if let Some(turned) = turned.filter(|r| parked.is_none() && is_heard(r.role_since)) {
-        let selection = scene.choose(soft, address, &[], turned.role_since);
-        if scene.room(soft).is_to_serve_again(selection.chosen.as_ref()) {
-            return Some(Operation::StepUp);
+        let selection = scene.choose(soft, &[], turned.role_since);
+        if is_to_serve_again(&scene.view(soft), &selection) {
+            return Some(RoleChange::StepUp);
         }
     }
     // Nobody knows why it is read-only any more: an order that came late, or a restart of all sentinels.
@@ -142,9 +145,9 @@ fn order(soft: &GroupSoft, scene: &Scene<'_>) -> Option<Operation> {
     if parked.is_some() || follows != Some(address) {
         return None;
     }
-    let room = scene.room(soft);
-    let may_serve = matches!(room.returned(), None | Some((Return::Keep, _)));
-    (may_serve && room.follows_itself()).then_some(Operation::Unpark)
+    let view = scene.view(soft);
+    let may_serve = matches!(verdict(&view), None | Some(Verdict::Keep));
+    (may_serve && view.is_fenced(address)).then_some(RoleChange::Unpark)
 }
 
 /// Whoever can be asked has said since then what it is: it may have been made the master in this one's place, and while a master is

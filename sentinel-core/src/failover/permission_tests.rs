@@ -1,9 +1,9 @@
 //! Nothing is done about a name that may not be acted on, or that this node does not watch.
 
 use super::*;
-use crate::data::{Position, Record};
 use crate::fixture::{every_membership, watched_by};
 use crate::groups::proposing::Proposing;
+use crate::history::{Position, Record};
 use crate::replicated::Membership;
 
 /// A group with a plan in this phase, executed by this node; a replica that goes astray; and a dead executor.

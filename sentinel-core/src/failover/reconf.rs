@@ -6,16 +6,16 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::drive::close;
-use super::follower::judged;
 use super::held::announce_held;
 use super::loss::is_estimate_void;
-use super::permitted::{await_new_master, may_follow_at_once, permitted, traced};
-use super::types::{Operation, OperationResult};
-use super::work::{Reconf, Repair, Scene, wake_at};
-use crate::data::{AttachRow, Return};
+use crate::data::gate::RoleChange;
+use crate::data::protection::{Overwrite, is_manually_promoted, left_alone_until, overwrite};
+use crate::data::restart::{Verdict, verdict};
+use crate::groups::execution::{Reconf, Repair, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::{InstanceFacts, ReplicationLink, Report};
-use crate::lineage::Kinship;
+use crate::operation::OperationResult;
+use crate::replicated::Step;
 use crate::replicated::{Plan, PlanOutcome};
 use crate::settle::{is_followed, settled_at};
 use crate::time::MonoTime;
@@ -31,8 +31,8 @@ const REFUSED_PAUSE_MAX_MS: u64 = 60_000;
 /// A replica that follows another master is corrected after this long: it may be on its way already.
 const WRONG_MASTER_GRACE_MS: u64 = 200;
 
-/// Somebody who made a replica a master by hand gets this long to tell the others, as with Sentinel (four hello messages).
-const BY_HAND_PATIENCE_MS: u64 = 8_000;
+/// A switch is usually committed within this time. A faster restart of the new master goes unnoticed.
+const RESTART_MS: u64 = 50;
 
 /// What a replica needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,12 +52,12 @@ pub(super) enum Need {
     /// Not a server of this group: it is left alone.
     Foreign,
     /// It would lose data that the master does not have: it is left alone until an operator says what is to be.
-    Held(AttachRow),
+    Held(&'static str),
 }
 
 pub(super) fn need(soft: &GroupSoft, replica: &HostPort, master: &HostPort, now: MonoTime) -> Need {
     let facts = soft.instances.get(replica);
-    let Some(facts) = facts.filter(|f| f.is_reachable(now, 1_000)) else {
+    let Some(facts) = facts.filter(|f| f.is_reachable(now, 1_000) || f.cannot_persist()) else {
         return Need::Unknown;
     };
     let of_master = soft.instances.get(master).map(|f| &f.run_id);
@@ -68,12 +68,7 @@ pub(super) fn need(soft: &GroupSoft, replica: &HostPort, master: &HostPort, now:
     match &facts.report {
         Some(report) if report.at >= soft.config_since => match need_by_report(report, master) {
             Need::Demotion | Need::Correction if facts.class == EvidenceClass::Loading => Need::Loading,
-            Need::Demotion | Need::Correction => match facts.kinship {
-                Kinship::Ours => need_by_report(report, master),
-                // Its name may lead to another server by now, even to the master.
-                Kinship::Unknown => Need::Unknown,
-                Kinship::Foreign(_) => Need::Foreign,
-            },
+
             need => need,
         },
         _ => Need::Unknown,
@@ -98,23 +93,35 @@ pub(super) fn needs(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<(HostPort, Need)
     let replicas = scene.group.replicas.keys();
     let wanted = replicas.map(|r| (r.clone(), need(soft, r, master, scene.now)));
     // Mostly nobody needs anything.
-    let mut room = None;
+    let mut view = None;
     let permitted = wanted.map(|(replica, need)| {
-        let need = match need {
-            Need::Foreign => traced(
-                room.get_or_insert_with(|| scene.room(soft)),
-                soft,
-                &replica,
-                master,
-            ),
-            Need::Demotion | Need::Correction => {
-                permitted(room.get_or_insert_with(|| scene.room(soft)), &replica, need)
-            }
-            other => other,
+        if !matches!(need, Need::Demotion | Need::Correction | Need::Patience) {
+            return (replica, need);
+        }
+        let need = match overwrite(view.get_or_insert_with(|| scene.view(soft)), &replica) {
+            Overwrite::Wait if need != Need::Patience => Need::Unknown,
+            Overwrite::Unrelated => Need::Foreign,
+            other => other.held().map_or(need, Need::Held),
         };
         (replica, need)
     });
     permitted.collect()
+}
+
+/// Whether the old master of a planned failover is demoted without waiting for the monitors, because its clients are waiting.
+fn may_follow_at_once(soft: &GroupSoft, scene: &Scene<'_>, old: &HostPort) -> bool {
+    let view = scene.view(soft);
+    let promoted_at = scene
+        .group
+        .plan
+        .as_deref()
+        .and_then(|plan| plan.at(Step::Promoted));
+    let may_have_restarted = view.shown(&scene.group.address).is_none()
+        && promoted_at.is_some_and(|at| scene.wall.0.abs_diff(at.0) > RESTART_MS);
+    !may_have_restarted
+        && verdict(&view).is_none()
+        && view.is_recorded_process(old)
+        && !is_manually_promoted(&view, old)
 }
 
 fn announce_all(
@@ -145,8 +152,7 @@ impl GroupsCore {
         let switched_since = attempt.since;
         let loss = counted.or(attempt.loss_bound_bytes.filter(|_| !is_void));
         let handed_over = attempt.was_handed_over;
-        let mut needs = needs(soft, scene);
-        await_new_master(soft, scene, &mut needs);
+        let needs = needs(soft, scene);
         announce_all(soft, scene, &needs, patience, effects);
         let releasing = handed_over && self.release(scene, plan, effects);
         self.repoint(scene, plan, &needs, handed_over, effects);
@@ -203,19 +209,18 @@ impl GroupsCore {
                     .groups
                     .get(scene.name)
                     .is_some_and(|soft| may_follow_at_once(soft, scene, replica))
-                && self.is_same_process(scene, replica)
             {
                 Need::Demotion
             } else {
                 *need
             };
-            let room = |soft: &GroupSoft| syncing(soft, scene.now, patience) < parallel;
+            let has_room = |soft: &GroupSoft| syncing(soft, scene.now, patience) < parallel;
             // What a probe saw of it before it handed over is out of date; its release says what it is now.
             let asked = forced && handed_over && !self.is_released(scene, replica);
             let may_act = match need {
                 _ if asked => false,
                 Need::Demotion => true,
-                Need::Correction => self.groups.get(scene.name).is_some_and(|soft| room(soft)),
+                Need::Correction => self.groups.get(scene.name).is_some_and(|soft| has_room(soft)),
                 _ => false,
             };
             if may_act {
@@ -235,15 +240,9 @@ impl GroupsCore {
             .and_then(|soft| soft.instances.get(&scene.group.address));
         let is_down = master.is_some_and(|facts| facts.sdown_since.is_some());
         // Or one that came back with less than others hold: it is replaced before they copy that.
-        let returned = self.groups.get(scene.name).and_then(|g| scene.room(g).returned());
-        let is_down = is_down || matches!(returned, Some((Return::Replace, _)));
+        let returned = self.groups.get(scene.name).and_then(|g| verdict(&scene.view(g)));
+        let is_down = is_down || returned.is_some_and(Verdict::replaces);
         is_down || scene.now.ms_since(switched_since) > scene.group.options.failover_timeout_ms
-    }
-
-    /// Whether what answers is the process that was replaced, not another one in its place.
-    fn is_same_process(&self, scene: &Scene<'_>, replica: &HostPort) -> bool {
-        let soft = self.groups.get(scene.name);
-        soft.is_some_and(|soft| scene.room(soft).is_recorded_process(replica))
     }
 
     /// A reachable replica that does not follow yet keeps the plan open; an unreachable one does not.
@@ -291,12 +290,16 @@ impl GroupsCore {
         soft.work.is_amiss = needs.iter().any(|(_, need)| !matches!(need, Need::Nothing));
         announce_held(soft, scene, &needs, effects);
         for (replica, need) in needs {
+            if matches!(need, Need::Held(_)) || scene.group.lineage.protected.contains_key(&replica) {
+                self.protect(scene, &replica, effects);
+                continue;
+            }
             match need {
                 Need::Nothing => self.forget_repair(scene, &replica),
                 Need::Patience | Need::Unknown | Need::Loading | Need::Foreign | Need::Held(_) => {}
                 Need::Demotion | Need::Correction if !self.is_settled(scene, &replica, need) => {}
                 Need::Correction if !self.grace_is_over(scene, &replica) => {}
-                Need::Demotion if self.is_being_moved(scene, &replica) => {}
+                Need::Demotion | Need::Correction if self.is_being_moved(scene, &replica) => {}
                 Need::Demotion | Need::Correction => self.follow(scene, &replica, need, false, effects),
             }
         }
@@ -307,11 +310,7 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return false;
         };
-        let until = scene
-            .room(soft)
-            .master_by_hand_since(replica)
-            .map(|since| since.plus(BY_HAND_PATIENCE_MS))
-            .filter(|until| *until > scene.now);
+        let until = left_alone_until(&scene.view(soft), replica);
         if let Some(until) = until {
             wake_at(soft, until);
         }
@@ -330,10 +329,11 @@ impl GroupsCore {
             _ => Some(replica),
         };
         let has_rival = rival.is_some_and(|rival| is_followed(rival, soft.instances.values()));
-        let loses_nothing = has_rival && scene.room(soft).attach(replica).1 == AttachRow::Contained;
+        // No file knows better about a server that these sentinels have seen in sync.
+        if scene.group.lineage.servers.contains_key(replica) && !has_rival {
+            return true;
+        }
         match settled_at(scene.group, soft.config_since, presence, has_rival) {
-            // Files against files: a demotion would destroy the data of one side, and nobody has decided which.
-            Some(_) if has_rival && !loses_nothing => false,
             Some(at) if at > scene.now => {
                 wake_at(soft, at);
                 false
@@ -385,12 +385,13 @@ impl GroupsCore {
                 return wake_at(soft, not_before);
             }
         }
-        let order = Operation::Follow {
-            master: scene.group.address.clone(),
-            resume_writes,
-            judged: judged(soft, scene, replica).map(Box::new),
-        };
-        if !self.execute(scene, replica, order, effects) {
+        if !self.change_role(
+            scene,
+            replica,
+            RoleChange::Follow { resume_writes },
+            None,
+            effects,
+        ) {
             return;
         }
         let Some(soft) = self.groups.get_mut(scene.name) else {

@@ -8,8 +8,8 @@
 
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use super::types::{NoChoice, Wish};
 use crate::groups::GroupsCore;
+use crate::operation::{NoChoice, Wish};
 use crate::replicated::{Command, PlanCause, State};
 use crate::standstill::standstill;
 use crate::watching::{best_sighted, counts, watches_here};

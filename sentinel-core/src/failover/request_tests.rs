@@ -6,8 +6,8 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::{EvidenceClass, SentinelId};
 
 use super::*;
-use crate::failover::Prospect;
 use crate::groups::{GroupsEffect, GroupsInput};
+use crate::operation::Prospect;
 use crate::replicated::{GroupOptions, Member, Membership, Outcome, apply};
 use crate::time::MonoTime;
 

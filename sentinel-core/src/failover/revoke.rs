@@ -24,16 +24,15 @@
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
-use smol_str::SmolStr;
 
 use super::drive::{OFFSET_POLL_MS, close};
-use super::pausing::{Pausing, Unknown, pausing};
-use super::promoting::Promoting;
-use super::types::Operation;
-use super::work::{Scene, wake_at};
-use crate::data::Attachment;
+use crate::data::gate::RoleChange;
+use crate::data::protection::{Overwrite, overwrite};
+use crate::groups::execution::{Pause, Pausing, Promoting, Revoke, Scene, Unknown, pausing, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
+use crate::operation::MASTER_PATIENCE_MS;
+use crate::operation::Operation;
 use crate::replicated::{Command, Plan, PlanCause, PlanOutcome};
 use crate::time::MonoTime;
 
@@ -48,43 +47,10 @@ const TRUSTED: (u64, u64) = (2, 5);
 const MAX_PAUSES: u32 = 2;
 /// ... and one more to compare a promotion that was found late.
 const MAX_PAUSES_PROMOTED: u32 = 3;
-/// A master without an answer for this long is not reachable.
-pub(crate) const MASTER_PATIENCE_MS: u64 = 1_000;
 /// What a promoted replica holds is looked for this long before it is left as it is.
 const LOOK_PATIENCE_MS: u64 = 3_000;
 /// A replica whose promotion is unresolved is asked this often.
 pub(super) const ASK_AGAIN_MS: u64 = 100;
-
-/// How far the revocation is.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) enum Revoke {
-    /// Writes are not held back.
-    #[default]
-    Idle,
-    /// The server has no such command, or denies it to us.
-    NoPause,
-    /// It does not say where its stream ends, or is parked: nothing can be compared.
-    Blind,
-    /// They are, or the master is a replica already.
-    Paused(Pause),
-}
-
-/// Writes are held back.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Pause {
-    /// When it was asked for: the server began later.
-    pub(super) sent: MonoTime,
-    /// When that was answered: the server had begun by then.
-    pub(super) answered: MonoTime,
-    /// For how long.
-    pub(super) ms: u64,
-    /// Where the master's stream ends.
-    pub(super) offset: u64,
-    /// Id of that stream; `None` = not said.
-    pub(super) replid: Option<SmolStr>,
-    /// The replica that was seen to have all of it.
-    pub(super) equal: Option<HostPort>,
-}
 
 impl Pause {
     fn until(&self, (part, of): (u64, u64)) -> MonoTime {
@@ -191,9 +157,7 @@ impl GroupsCore {
     fn step_down(&mut self, scene: &Scene<'_>, plan: &Plan, effects: &mut Vec<GroupsEffect>) -> bool {
         if !self.cut_former_executor(scene, plan, &plan.old_address, effects) {
             let not_after = self.promoting(scene.name).and_then(Promoting::may_order_until);
-            let itself = plan.old_address.clone();
-            let order = (Operation::StepDown { itself }, not_after);
-            let sent = self.execute_until(scene, &plan.old_address, order, effects);
+            let sent = self.change_role(scene, &plan.old_address, RoleChange::StepDown, not_after, effects);
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.old.may_have_stepped |= sent;
             }
@@ -321,7 +285,7 @@ impl GroupsCore {
             return;
         }
         if (attempt.old.stepped_down || attempt.old.may_have_stepped) && answering {
-            self.execute(scene, &plan.old_address, Operation::StepUp, effects);
+            self.change_role(scene, &plan.old_address, RoleChange::StepUp, None, effects);
             return;
         }
         if attempt.old.paused_until.is_some_and(|until| until > scene.now) && reachable {
@@ -345,7 +309,7 @@ impl GroupsCore {
             return;
         };
         if attempt.target.promoted_at.is_some() && !attempt.target.is_left {
-            self.take_back(scene, plan, replica, effects);
+            self.take_back(scene, replica, effects);
         } else if attempt.target.is_unresolved && !attempt.target.is_left {
             self.execute(scene, replica, Operation::ReadRole, effects);
         } else {
@@ -357,27 +321,20 @@ impl GroupsCore {
 
     /// Makes a promoted replica a replica again, unless it holds writes that the master does not have: somebody made it a
     /// master by hand, or clients found it. It is left as it is then, as between plans.
-    fn take_back(
-        &mut self,
-        scene: &Scene<'_>,
-        plan: &Plan,
-        replica: &HostPort,
-        effects: &mut Vec<GroupsEffect>,
-    ) {
+    fn take_back(&mut self, scene: &Scene<'_>, replica: &HostPort, effects: &mut Vec<GroupsEffect>) {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let attachment = scene.room(soft).attach(replica).0;
+        let attachment = overwrite(&scene.view(soft), replica);
         let Some(attempt) = soft.work.promoting_mut() else {
             return;
         };
         let since = *attempt.target.taking_back_since.get_or_insert(scene.now);
         match attachment {
-            Attachment::Do | Attachment::DoWithLoss => {
-                let master = plan.old_address.clone();
-                self.execute(scene, replica, Operation::TakeBack { master }, effects);
+            Overwrite::Allowed => {
+                self.change_role(scene, replica, RoleChange::TakeBack, None, effects);
             }
-            Attachment::Wait if scene.now.ms_since(since) < LOOK_PATIENCE_MS => {
+            Overwrite::Wait if scene.now.ms_since(since) < LOOK_PATIENCE_MS => {
                 self.execute(scene, replica, Operation::ReadAll, effects);
             }
             _ => {

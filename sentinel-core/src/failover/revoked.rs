@@ -5,10 +5,8 @@ use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::drive::offset_of;
-use super::pausing::Unknown;
-use super::promoting::Promoting;
-use super::revoke::{Pause, Revoke};
-use super::types::{Operation, OperationResult};
+use crate::groups::execution::{Pause, Promoting, Revoke, Unknown};
+use crate::operation::{Operation, OperationResult};
 use crate::replicated::PlanOutcome;
 use crate::time::MonoTime;
 
@@ -41,7 +39,12 @@ pub(super) fn advance(
             attempt.old.may_have_stepped = false;
             attempt.way_back = Some(PlanOutcome::RevokeTimeout);
         }
-        (Operation::StepUp, OperationResult::Done { role, .. }) => {
+        // The master has restarted, which ended the pause and voids the comparison.
+        (Operation::StepDown { .. }, OperationResult::Unfit(_)) => {
+            attempt.old.may_have_stepped = false;
+            attempt.forget_pause();
+        }
+        (Operation::StepUp { .. }, OperationResult::Done { role, .. }) => {
             if matches!(role, Some(RoleReport::Master { .. })) {
                 (attempt.old.stepped_down, attempt.old.may_have_stepped) = (false, false);
                 attempt.old.revoke = Revoke::Idle;

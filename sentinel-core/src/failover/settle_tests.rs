@@ -63,7 +63,8 @@ fn a_master_that_others_follow_is_left_alone_while_only_files_say_that_it_is_non
     world.run(3 * SETTLE_MS);
     world.input(GroupsInput::Peers(BTreeSet::from([OTHER, NodeId(3)])));
     world.run(ABSENT_MS + 2 * SETTLE_MS);
-    assert_eq!(world.lines(), Vec::<&str>::new());
+    let events: Vec<_> = world.lines().iter().map(|line| line.split(' ').next()).collect();
+    assert_eq!(events, [Some("+data-held"); 2]);
     assert!(!world.transcript.contains("SLAVEOF"), "{}", world.transcript);
 
     // A master that nobody follows is a stray: the first seconds are enough.

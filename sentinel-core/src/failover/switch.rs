@@ -1,14 +1,13 @@
 //! The promotion is confirmed: the group's address moves.
 
-use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::drive::conclude;
-use super::work::Scene;
-use crate::data::{Branch, Record, Shown, shown_line};
+use crate::data::recording::{adopt, record};
+use crate::groups::execution::Scene;
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
-use crate::quorum::has_stranger;
+use crate::instance::Shown;
 use crate::replicated::{Conclusion, Plan, Step};
 
 impl GroupsCore {
@@ -23,7 +22,7 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
         };
-        let estimate = || scene.room(soft).loss_bound(&plan.old_address, replica);
+        let estimate = || scene.view(soft).estimate_loss(&plan.old_address, replica);
         let loss = (!plan.cause.revokes()).then(estimate).flatten();
         let process = soft
             .instances
@@ -55,29 +54,7 @@ impl GroupsCore {
     }
 }
 
-/// How the id of a replica's snapshot belongs to the line, where it was chosen on that conclusion. Once it is a master nobody can draw it
-/// again, and the group would seem to have begun anew. Not where it may have copied a stranger.
-pub(super) fn concluded(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> Option<Branch> {
-    let recorded = scene.group.lineage.servers.get(replica)?.keys;
-    let own = soft.instances.get(replica)?.shown.as_ref();
-    // With fewer it may have copied a master that began anew: who has the data of before is to keep it.
-    let id = &own.filter(|own| own.keys >= Some(recorded))?.id;
-    let is_gone = soft.instances.get(&scene.group.address)?.class == EvidenceClass::Refused;
-    let shown = shown_line(scene.group, &soft.instances);
-    if shown.knows(id) || !is_gone || has_stranger(scene.group, soft, scene.now, scene.wall) {
-        return None;
-    }
-    scene
-        .room(soft)
-        .line()
-        .beyond(&shown)
-        .into_iter()
-        .find(|branch| branch.id == *id)
-}
-
-/// The switch, with what is known of the process that was promoted, and of the ids that any server of the group showed: the old
-/// master may have been back for a moment, and given its replicas one that nobody else can explain. An id that goes back to
-/// nothing known is not entered: it may be one that a stranger has, too, whom the promoted server had copied.
+/// The switch, with the promoted process and its replication history.
 fn switch_to(
     soft: &GroupSoft,
     scene: &Scene<'_>,
@@ -93,16 +70,11 @@ fn switch_to(
     let may_be =
         || facts.is_some_and(|f| f.is_shown) && shown.is_some_and(|s| ran_at_the_choice(s, scene, replica));
     let same = |run_id: &str| soft.work.is_chosen(replica, run_id).unwrap_or_else(may_be);
-    let Some(shown) = shown.filter(|shown| !shown.run_id.is_empty() && same(&shown.run_id)) else {
-        return match as_promoted(soft, scene, replica) {
-            Some((branch, process)) => Conclusion::SwitchTo {
-                address,
-                steps,
-                branches: vec![branch],
-                process: Box::new(process),
-            },
-            None => Conclusion::Switch { address, steps },
-        };
+    let shown = shown
+        .map(AsRef::as_ref)
+        .filter(|shown| !shown.run_id.is_empty() && same(&shown.run_id));
+    let Some(shown) = shown.or(soft.work.chosen_shows(replica)) else {
+        return Conclusion::Switch { address, steps };
     };
     // Since its promotion it has an id of its own, which its monitor may not have heard of yet.
     let news = soft
@@ -113,21 +85,12 @@ fn switch_to(
     if let Some(news) = news.filter(|_| shown.role != ReportedRole::Master) {
         shown.update(news, None, scene.now);
     }
-    let mut line = shown_line(scene.group, &soft.instances).into_owned();
-    if let Some(branch) = soft.work.promoting().and_then(|a| a.target.concluded.clone()) {
-        line.enter(branch);
-    }
-    if let Some(branch) = shown.branch(&line) {
-        line.enter(branch);
-    }
-    for mark in scene.room(soft).marks_by_hand(replica) {
-        line.enter(mark);
-    }
+    let view = scene.view(soft);
     Conclusion::SwitchTo {
         address,
         steps,
-        branches: line.beyond(&scene.group.lineage.line),
-        process: Box::new(shown.record(&line, true, scene.wall)),
+        branches: adopt(&view, replica, &shown),
+        process: Box::new(record(&view, &shown, true)),
     }
 }
 
@@ -141,26 +104,5 @@ fn ran_at_the_choice(shown: &Shown, scene: &Scene<'_>, replica: &HostPort) -> bo
         .as_deref()
         .map_or(0, |plan| plan.age_ms(scene.wall) / 1_000);
     let is_older = shown.uptime_s.is_none_or(|uptime_s| uptime_s >= age_s);
-    is_recorded || shown.followed().is_some() || shown.former.is_some() && is_older
-}
-
-/// What a process that is gone had when it was promoted, by its answer to that. Without it nobody could tell that the old master holds
-/// what its successor has lost, and it would be made a replica of whatever came back.
-fn as_promoted(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort) -> Option<(Branch, Record)> {
-    let lineage = &scene.group.lineage;
-    let answer = soft.work.promoting()?.target.promoted_shows.as_ref()?;
-    let (branch, position) = Branch::of_promoted(answer, &lineage.line)?;
-    // The log has no record yet of a replica that has just come.
-    let as_chosen = soft
-        .work
-        .chosen_shows(replica)
-        .map(|shown| shown.record(&lineage.line, true, scene.wall));
-    let record = Record {
-        in_sync: true,
-        was_master: true,
-        run_id: soft.work.chosen_run(replica)?.clone(),
-        position: Some(position),
-        ..as_chosen.or_else(|| lineage.servers.get(replica).cloned())?
-    };
-    Some((branch, record))
+    is_recorded || shown.memory.followed.is_some() || shown.former.is_some() && is_older
 }

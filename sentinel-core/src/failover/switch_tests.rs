@@ -1,8 +1,8 @@
 //! A choice that had to wait, and what the log learns with the switch.
 
 use super::*;
-use crate::data::Position;
 use crate::fixture::{lineage, shown};
+use crate::history::Position;
 
 /// The log knows the id `aa`.
 fn with_line() -> World {
@@ -125,25 +125,6 @@ fn keys_of_a_server_that_may_not_be_promoted_keep_nobody_from_it() {
     world.open(ME, false, Some(at(6381)));
     assert!(
         world.transcript.contains("switch to 127.0.0.1:6381"),
-        "{}",
-        world.transcript
-    );
-}
-
-#[test]
-fn a_stranger_in_the_place_of_the_chosen_replica_is_not_promoted() {
-    let mut world = World::new();
-    world.servers.get_mut(&at(6379)).unwrap().up = false;
-    world.servers.get_mut(&at(6381)).unwrap().kinship = Kinship::Foreign(Sign::OtherHistory);
-    world.probe();
-    world.open(ME, false, Some(at(6381)));
-    assert!(
-        !world.transcript.contains("6381 SLAVEOF NO ONE"),
-        "{}",
-        world.transcript
-    );
-    assert!(
-        world.transcript.contains("switch to 127.0.0.1:6380"),
         "{}",
         world.transcript
     );

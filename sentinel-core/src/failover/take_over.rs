@@ -1,6 +1,6 @@
 //! Replacing an executor that is gone, does not watch the name any more, or makes no progress.
 
-use super::work::{Scene, wake_at};
+use crate::groups::execution::{Scene, wake_at};
 use crate::groups::{GroupsCore, GroupsEffect};
 use crate::replicated::{Command, Phase, Plan, PlanCause};
 use crate::watching::successor;

@@ -13,11 +13,10 @@ use operate::is_promotion;
 #[path = "coordinated_tests.rs"]
 mod coordinated;
 
-use super::*;
 use crate::fixture::{at, name, options, three_nodes};
 use crate::groups::{Executing, GroupSoft, GroupsCore, GroupsEffect, GroupsInput, Proposer};
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::lineage::{Kinship, Sign};
+use crate::operation::*;
 use crate::replicated::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
 use crate::time::MonoTime;
 
@@ -35,7 +34,7 @@ struct Server {
     offset: i64,
     paused: bool,
     refuses: Option<&'static str>,
-    kinship: Kinship,
+    is_shown: bool,
     /// `FAILOVER TO` is waiting for this replica.
     handing_to: Option<HostPort>,
     /// Does what `FAILOVER TO` asks at once; else it waits.
@@ -61,7 +60,7 @@ struct World {
     commits: bool,
     crashed: Option<Crash>,
     /// Reconf flags shown now.
-    flags: BTreeMap<HostPort, super::Reconf>,
+    flags: BTreeMap<HostPort, crate::groups::Reconf>,
     /// What clients were told.
     answers: BTreeMap<u64, Result<HostPort, NoChoice>>,
     /// Told to the core one after the other: what an effect leads to comes after the other effects of its step.
@@ -83,7 +82,7 @@ impl World {
             offset: 100,
             paused: false,
             refuses: None,
-            kinship: Kinship::Ours,
+            is_shown: true,
             handing_to: None,
             hands_over: true,
             is_mute: false,
@@ -245,9 +244,16 @@ impl World {
                 facts.class = sentinel_proto::EvidenceClass::Alive;
                 facts.class_since = MonoTime::default();
             }
-            facts.kinship = server.kinship;
+            facts.is_shown = server.is_shown;
             facts.run_id = server.run_id.as_str().into();
-            (facts.keys, facts.priority) = (Some(server.keys), server.priority);
+            facts.priority = server.priority;
+            facts.shown = crate::instance::Shown::of(&server.info(), None, server.follows.clone(), self.now)
+                .map(|shown| {
+                    Arc::new(crate::instance::Shown {
+                        id: "".into(),
+                        ..shown
+                    })
+                });
             facts.sdown_since = (!server.up).then_some(self.now);
             facts.report = Some(Report {
                 role: if server.follows.is_none() {
@@ -418,7 +424,7 @@ fn a_forced_failover_pauses_waits_for_equal_offsets_and_demotes_at_once() {
             assert_eq!(world.servers[instance].offset, 500, "nothing may be lost");
         }
         // Somebody else may be at the address of the promoted one by now.
-        if let Operation::StepDown { itself } = what {
+        if let Operation::StepDown { itself, .. } = what {
             assert_eq!(itself, instance, "it would copy whoever is there");
         }
     });
@@ -696,32 +702,14 @@ fn nothing_is_done_in_tilt() {
     );
 }
 
-/// I6: a foreign server at a known address is neither demoted nor promoted, and holds nothing up.
-#[test]
-fn a_foreign_server_is_left_alone() {
-    for follows in [None, Some(at(6380))] {
-        let mut world = World::new();
-        let server = world.servers.get_mut(&at(6381)).unwrap();
-        (server.follows, server.kinship) = (follows, Kinship::Foreign(Sign::OtherHistory));
-        world.run(3_000);
-        assert_eq!(world.lines(), Vec::<&str>::new());
-        world.servers.get_mut(&at(6379)).unwrap().up = false;
-        world.open(ME, false, None);
-        world.run(3_000);
-        assert!(world.group().plan.is_none(), "{}", world.transcript);
-        assert_eq!(world.group().address, at(6380));
-        assert!(!world.transcript.contains("6381 SLAVEOF"), "{}", world.transcript);
-    }
-}
-
 #[test]
 fn a_server_that_nobody_has_looked_at_waits() {
     let mut world = World::new();
     let server = world.servers.get_mut(&at(6381)).unwrap();
-    (server.follows, server.kinship) = (None, Kinship::Unknown);
+    (server.follows, server.is_shown) = (None, false);
     world.run(1_000);
     assert_eq!(world.lines(), Vec::<&str>::new());
-    world.servers.get_mut(&at(6381)).unwrap().kinship = Kinship::Ours;
+    world.servers.get_mut(&at(6381)).unwrap().is_shown = true;
     world.run(100);
     assert!(world.transcript.contains("6381 SLAVEOF"), "{}", world.transcript);
 }
@@ -735,20 +723,16 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
     world.open(ME, false, Some(at(6380)));
     world.run(500);
     assert_eq!(world.group().address, at(6380));
-    let alias = |run_id: &str, kinship| {
+    let alias = |run_id: &str, is_shown| {
         let mut facts = InstanceFacts::new(at(6379), MonoTime::default());
-        (facts.connected, facts.kinship, facts.run_id) = (true, kinship, run_id.into());
+        (facts.connected, facts.is_shown, facts.run_id) = (true, is_shown, run_id.into());
         facts
     };
     let mut soft = GroupSoft::default();
-    let mut master = alias("b", Kinship::Ours);
+    let mut master = alias("b", true);
     master.address = at(6380);
     soft.instances.insert(master.into());
-    for (facts, expected) in [
-        (alias("b", Kinship::Ours), "Nothing"),
-        (alias("a", Kinship::Unknown), "Unknown"),
-        (alias("a", Kinship::Ours), "Demotion"),
-    ] {
+    for (facts, expected) in [(alias("b", true), "Nothing"), (alias("a", true), "Demotion")] {
         let facts = InstanceFacts {
             report: Some(Report {
                 role: ReportedRole::Master,
@@ -773,7 +757,7 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
 
 #[path = "choice_tests.rs"]
 mod choice;
+#[path = "master_recovery_tests.rs"]
+mod master_recovery;
 #[path = "permission_tests.rs"]
 mod permission;
-#[path = "well_again_tests.rs"]
-mod well_again;

@@ -15,7 +15,6 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{MasterName, NodeId};
 
 use super::types::{GroupSoft, GroupsEffect};
-use crate::lineage::Kinship;
 use crate::monitor::Attention;
 use crate::replicated::{Group, Phase};
 use crate::time::MonoTime;
@@ -52,7 +51,7 @@ pub(crate) struct Attended {
     waiting: BTreeMap<MasterName, Rank>,
     queue: BTreeSet<(Rank, MasterName)>,
     /// See [`super::away`].
-    pub(super) many_are_away: bool,
+    pub(crate) many_are_away: bool,
 }
 
 impl Attended {
@@ -148,8 +147,11 @@ pub(crate) fn attend(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let own = soft.instances.get(&group.address);
+    let record = group.lineage.servers.get(&group.address);
+    let is_other = own
+        .zip(record)
+        .is_some_and(|(f, record)| !f.run_id.is_empty() && f.run_id != record.run_id);
     let is_replaced = own.is_some_and(|f| {
-        let is_other = f.emptied_since.is_some() || matches!(f.kinship, Kinship::Foreign(_));
         // Somebody may have given its place to a replica, which says so when it is asked.
         is_other || f.role() == Some(ReportedRole::Replica)
     });
@@ -167,7 +169,7 @@ pub(crate) fn attend(
         None => leads && soft.is_suspect() && (soft.reached_since.is_some() || soft.odown_since.is_some()),
     };
     // What its monitor told last of a new master may be that it is a replica.
-    let is_new = is_switched(group) && own.is_some_and(|f| f.emptied_since.is_none());
+    let is_new = is_switched(group) && !is_other;
     let claim = match (is_replaced && !is_new, is_to_act) {
         (true, _) => Claim::Replaced,
         (false, true) => Claim::Failover,

@@ -104,7 +104,17 @@ fn one_that_is_held_lets_the_others_pass_and_comes_again() {
 fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
     let mut attended = full_of_suspicions();
     let state = three_nodes(options());
-    let group = state.groups.values().next().unwrap();
+    let mut group = Group::clone(state.groups.values().next().unwrap());
+    let (nobody, shown) = (
+        crate::instance::Instances::default(),
+        crate::fixture::shown("run_id:first\nrole:master", None),
+    );
+    let view = crate::data::GroupView::new(&group, &nobody, START, sentinel_proto::WallTime(1));
+    let record = crate::data::recording::record(&view, &shown, true);
+    std::sync::Arc::make_mut(&mut group.lineage)
+        .servers
+        .insert(group.address.clone(), record);
+    let group = &group;
     let mut tells = |change: fn(&mut InstanceFacts)| {
         let mut facts = InstanceFacts::new(group.address.clone(), START);
         change(&mut facts);
@@ -124,5 +134,5 @@ fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
         (effects.len(), soft.is_put_off)
     };
     assert_eq!(tells(|facts| facts.silent_since = Some(START)), (0, true));
-    assert_eq!(tells(|facts| facts.emptied_since = Some(START)), (1, false));
+    assert_eq!(tells(|facts| facts.run_id = "restarted".into()), (1, false));
 }

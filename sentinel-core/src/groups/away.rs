@@ -13,24 +13,24 @@ const MANY: usize = 32;
 
 /// Who goes is counted at once, who comes back with the next count of all.
 #[derive(Debug, Default)]
-pub(super) struct Away {
+pub(crate) struct Away {
     servers: usize,
     are_many: bool,
 }
 
 impl Away {
-    pub(super) fn are_many(&self) -> bool {
+    pub(crate) fn are_many(&self) -> bool {
         self.are_many
     }
 
-    pub(super) fn note(&mut self, before: Option<&InstanceFacts>, now: &InstanceFacts) {
+    pub(crate) fn note(&mut self, before: Option<&InstanceFacts>, now: &InstanceFacts) {
         if is_away(now) && !before.is_some_and(is_away) {
             self.servers = self.servers.saturating_add(1);
             self.are_many |= self.servers > MANY;
         }
     }
 
-    pub(super) fn count(&mut self, groups: &BTreeMap<MasterName, Box<GroupSoft>>) {
+    pub(crate) fn count(&mut self, groups: &BTreeMap<MasterName, Box<GroupSoft>>) {
         if self.servers > 0 {
             let all = groups.values().flat_map(|soft| soft.instances.values());
             self.servers = all.filter(|facts| is_away(facts)).count();

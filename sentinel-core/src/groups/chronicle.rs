@@ -3,13 +3,14 @@
 
 use sentinel_proto::types::WallTime;
 
-use crate::data::are_pings;
 use crate::instance::InstanceFacts;
 use crate::replicated::{Group, Phase, Plan};
 use crate::time::MonoTime;
 
 /// A write that comes later than this after a switch says that nobody wanted to write, not that nobody could.
 const FIRST_WRITE_WITHIN_S: u64 = 60;
+/// An idle master sends this much to its replicas every 10 seconds.
+const PING_BYTES: u64 = 14;
 
 /// What this node saw of one failover, by its own clock; `None` = not seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,7 +45,7 @@ impl Chronicle {
     }
 
     /// Takes in what the log says now; `master`: the facts of the committed one.
-    pub(super) fn follow(
+    pub(crate) fn follow(
         &mut self,
         group: &Group,
         master: Option<&InstanceFacts>,
@@ -84,21 +85,23 @@ impl Chronicle {
     }
 
     /// Whether the facts of the new master are of interest.
-    pub(super) fn awaits_write(&self, now: MonoTime) -> bool {
+    pub(crate) fn awaits_write(&self, now: MonoTime) -> bool {
         let last = self.0.last().filter(|seen| seen.first_write.is_none());
         last.and_then(|seen| seen.switched)
             .is_some_and(|at| now.ms_since(at) / 1_000 < FIRST_WRITE_WITHIN_S)
     }
 
     /// Takes them in: its stream has more than PINGs beyond the place where it was promoted.
-    pub(super) fn look_for_write(&mut self, master: &InstanceFacts, wall: WallTime) {
+    pub(crate) fn look_for_write(&mut self, master: &InstanceFacts, wall: WallTime) {
         // What it showed as a replica has the fork of an earlier failover.
         let promoted = master.shown.as_ref().filter(|shown| shown.follows.is_none());
         let fork = promoted.and_then(|shown| shown.former.as_ref());
         let beyond = fork
             .zip(master.report.as_ref())
             .map(|(fork, report)| report.offset.saturating_sub(fork.offset));
-        let is_written = beyond.is_some_and(|bytes| !are_pings(bytes, FIRST_WRITE_WITHIN_S));
+        let is_written = beyond.is_some_and(|bytes| {
+            bytes % PING_BYTES != 0 || bytes > PING_BYTES * (FIRST_WRITE_WITHIN_S / 10 + 1)
+        });
         if let Some(seen) = self.0.last_mut().filter(|_| is_written) {
             seen.first_write = Some(wall);
         }

@@ -19,7 +19,7 @@ impl Gathered {
         }
     }
 
-    pub(super) fn send(&mut self, effects: &mut Vec<GroupsEffect>) {
+    pub(crate) fn send(&mut self, effects: &mut Vec<GroupsEffect>) {
         if !self.0.is_empty() {
             let groups = std::mem::take(&mut self.0);
             effects.push(GroupsEffect::Note(Command::RecordPositions { groups }));

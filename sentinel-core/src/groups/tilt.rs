@@ -37,22 +37,22 @@ pub(crate) struct Tilt {
 }
 
 impl Tilt {
-    pub(super) fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.until.is_some()
     }
 
-    pub(super) fn until(&self) -> Option<MonoTime> {
+    pub(crate) fn until(&self) -> Option<MonoTime> {
         self.until
     }
 
-    pub(super) fn expect(&mut self, wake: MonoTime) {
+    pub(crate) fn expect(&mut self, wake: MonoTime) {
         self.expected_wake = Some(wake);
     }
 }
 
 impl GroupsCore {
     /// Returns whether TILT began or ended just now.
-    pub(super) fn watch_tilt(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
+    pub(crate) fn watch_tilt(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
         let TiltTimes {
             trigger_ms,
             period_ms,

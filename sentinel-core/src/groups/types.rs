@@ -12,11 +12,13 @@ use super::attention::Turn;
 use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
-use crate::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Reconf, Wish, Work};
+use crate::groups::Reconf;
+use crate::groups::execution::Work;
+use crate::groups::{HeldClock, Hold};
 use crate::instance::{InstanceFacts, Instances, Progress};
 use crate::monitor::{Attention, Listing};
 use crate::odown::Opinions;
-use crate::quorum::{HeldClock, Hold};
+use crate::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
 use crate::replicated::{Command, State};
 use crate::time::MonoTime;
 
@@ -194,8 +196,8 @@ pub struct GroupSoft {
     pub(crate) foreign: BTreeSet<SentinelId>,
     /// Since when the lineage in the log is behind.
     pub(crate) lineage_since: Option<MonoTime>,
-    /// Since when the master serves, and some sentinels want it replaced, but not enough of them.
-    pub(crate) split_since: Option<MonoTime>,
+    /// Unrelated servers, and when to publish `+foreign-instance` for each; `None` once that is done.
+    pub(crate) unrelated: BTreeMap<HostPort, Option<MonoTime>>,
     /// For how long a candidate has been held, as far as that is not in the log.
     pub(crate) held: HeldClock,
     /// Since when a master that others follow has served without these, which the log has in its in-sync set.
@@ -212,5 +214,10 @@ impl GroupSoft {
     #[must_use]
     pub fn executing(&self) -> Option<Executing> {
         self.work.shown
+    }
+
+    /// Something is suspected, or a plan is open.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.attention > Attention::Calm
     }
 }

@@ -9,7 +9,7 @@ use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 use super::core::{MembershipCore, Peer};
 use super::types::{Effect, Input, Met, RaftFacts, Topic};
 use super::{HEARD_MS, PATIENCE_MS};
-use crate::lineage::Lineage;
+use crate::history::Lineage;
 use crate::replicated::{Group, State};
 use crate::time::MonoTime;
 

@@ -7,7 +7,6 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
-use smol_str::SmolStr;
 
 use super::judge::judge;
 use super::links;
@@ -19,9 +18,6 @@ use super::unanswered::Unanswered;
 use crate::instance::InstanceFacts;
 use crate::names::Names;
 use crate::time::MonoTime;
-
-/// After this long the replicas have copied the emptiness: there is nothing left to save.
-const EMPTIED_MS: u64 = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Link {
@@ -73,12 +69,6 @@ pub struct MonitorCore {
     pub(super) last_sign: MonoTime,
     pub(super) info_at: Option<MonoTime>,
     pub(super) announced: bool,
-    /// `run_id` of the last process that was seen in its place in the group.
-    pub(super) member_run: Option<SmolStr>,
-    /// Since when the process is judged foreign.
-    pub(super) foreign_since: Option<MonoTime>,
-    /// `run_id` of the last foreign process that was warned of.
-    pub(super) warned_run: Option<SmolStr>,
     /// All of INFO is wanted once: the link is new, and who answers may be another process than before, or something is
     /// wrong with the master, and what this server holds decides what is done.
     pub(super) wants_all: bool,
@@ -125,9 +115,6 @@ impl MonitorCore {
             last_sign: now,
             info_at: None,
             announced: true,
-            member_run: None,
-            foreign_since: None,
-            warned_run: None,
             wants_all: true,
             expected_wake: None,
             last_step: now,
@@ -142,7 +129,6 @@ impl MonitorCore {
         let (evidence, progress) = (self.facts.evidence(), self.facts.progress());
         self.forgive_stall(now, timer);
         self.take(input, before.is_some(), now, effects);
-        self.review_kinship(before.is_some(), now, effects);
         // What else is known does not make an answer late: that is for the timer, which looks for answers first.
         let may_judge = timer || !self.is_answer_overdue(now);
         if may_judge {
@@ -199,7 +185,6 @@ impl MonitorCore {
             MonitorInput::Info(report) if self.is_of_another_process(&report) => self.ask_who_it_is(now),
             MonitorInput::Info(mut report) => {
                 self.share_texts(&mut report);
-                self.note_origin(&report, false);
                 self.informed(&report, now, effects);
                 self.note_shown(&report, false, now);
             }
@@ -208,11 +193,10 @@ impl MonitorCore {
                 self.info_at = Some(now);
                 self.wants_all = false;
                 self.announced = report.replica_announced.unwrap_or(true);
-                self.note_origin(&report, true);
                 self.informed(&report, now, effects);
                 self.note_shown(&report, true, now);
             }
-            MonitorInput::HelloHeard(length) => self.note_hello(length),
+            MonitorInput::Moved => self.forget_server(now),
             MonitorInput::RoleSeen(role) => self.role_seen(role, now, effects),
             MonitorInput::ScriptKill { sent } => self.script_kill(sent, now),
             MonitorInput::Names(names) => self.take_names(names, effects),
@@ -258,18 +242,11 @@ impl MonitorCore {
                 judgement.down.map(|_| now).or(judgement.next)
             }
         };
-        [
-            link,
-            info,
-            suspicion,
-            verdict,
-            self.kill_script_at(),
-            self.warning_at(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
-        .map(|t| t.max(now))
+        [link, info, suspicion, verdict, self.kill_script_at()]
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|t| t.max(now))
     }
 
     /// What [`Self::poll_timeout`] said at the end of the last step.
@@ -294,7 +271,6 @@ impl MonitorCore {
         }
         let pace = |of: &Conditions| (of.periods, of.is_sparing, of.many_are_away);
         let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
-        self.doubt_adopted(&assignment);
         self.assignment = assignment;
         if is_retimed {
             self.schedule.next_info = self.schedule.next_info.min(self.retimed_info(now));
@@ -306,7 +282,6 @@ impl MonitorCore {
             self.facts.silent_since = None;
             self.facts.class_since = now;
             self.facts.refused_count = 0;
-            self.facts.emptied_since = None;
             self.facts.rebooting_since = None;
             self.facts.script_kill_sent = false;
             self.pending_since = self.pending_since.map(|_| now);
@@ -342,8 +317,6 @@ impl MonitorCore {
         self.observe(class, now);
         let acceptable = matches!(class, EvidenceClass::Alive | EvidenceClass::Loading);
         self.unanswered.answered(acceptable);
-        let emptied = self.facts.emptied_since;
-        self.facts.emptied_since = emptied.filter(|since| now.ms_since(*since) < EMPTIED_MS);
         match class {
             EvidenceClass::Alive | EvidenceClass::Loading => {
                 self.facts.last_ok = now;
@@ -416,7 +389,7 @@ impl MonitorCore {
             });
         }
         if self.schedule.next_info <= now {
-            let stranger = self.facts.origin.is_none();
+            let stranger = !self.facts.is_identified();
             // Whether somebody writes to a replica that became a master decides what may be done about it.
             let is_turned = self.assignment.role == ReportedRole::Replica
                 && self.facts.role() == Some(ReportedRole::Master);

@@ -79,7 +79,20 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
         let is_replica =
             |r: &&Report| r.role == ReportedRole::Replica && r.follows.as_ref() != Some(&facts.address);
         if let Some(report) = facts.report.as_ref().filter(is_replica) {
-            wrong_role = Some((report.role_since.plus(assignment.down_after_ms), Cause::WrongRole));
+            // Sentinel's two INFO periods leave time to import data from an outside server.
+            let is_inside = report
+                .follows
+                .as_ref()
+                .is_some_and(|master| assignment.group.contains(master));
+            let import_ms = if is_inside {
+                0
+            } else {
+                assignment.conditions.periods.info_ms.saturating_mul(2)
+            };
+            wrong_role = Some((
+                report.role_since.plus(assignment.down_after_ms).plus(import_ms),
+                Cause::WrongRole,
+            ));
         }
     }
     let deadlines = [silence, crash, reboot, wrong_role].into_iter().flatten();

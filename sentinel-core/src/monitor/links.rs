@@ -33,7 +33,7 @@ impl MonitorCore {
         self.said_failing = false;
         self.in_flight = None;
         self.role_refused = false;
-        self.forget_origin();
+        self.forget_process();
         self.wants_all = true;
         self.schedule = Schedule {
             next_probe: now,

@@ -4,7 +4,7 @@ use sentinel_proto::info::ReportedRole;
 
 use super::core::MonitorCore;
 use super::types::{Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
-use crate::data::Shown;
+use crate::instance::Shown;
 use crate::instance::{ReplicationLink, Report};
 use crate::time::MonoTime;
 
@@ -260,7 +260,7 @@ impl MonitorCore {
             SUSPECT_PROBE_PERIOD_MS
         } else if link_down
             || self.role_refused
-            || self.facts.origin.is_none()
+            || !self.facts.is_identified()
             || self.is_new_master()
             || self.is_about_to_change_its_id()
         {

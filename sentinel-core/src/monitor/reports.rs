@@ -9,7 +9,6 @@ use sentinel_proto::types::HostPort;
 use super::core::MonitorCore;
 use super::types::{MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
 use crate::instance::{ReplicationLink, Report};
-use crate::lineage::Kinship;
 use crate::time::MonoTime;
 
 impl MonitorCore {
@@ -51,7 +50,7 @@ impl MonitorCore {
             ReportedRole::Master => self.listed.is_some() || self.listed_raw.is_empty(),
             ReportedRole::Replica => last.link == ReplicationLink::Up,
         };
-        let is_in_place = self.facts.kinship == Kinship::Ours && last.role == self.assignment.role;
+        let is_in_place = self.facts.is_identified() && last.role == self.assignment.role;
         (is_at_rest && is_in_place && !self.reports_a_host).then_some(last)
     }
 
@@ -113,7 +112,6 @@ impl MonitorCore {
         now: MonoTime,
         effects: &mut Vec<MonitorEffect>,
     ) {
-        self.notice_emptiness(info, now);
         if let Some(run_id) = info.run_id.as_ref().filter(|id| **id != self.facts.run_id) {
             if !self.facts.run_id.is_empty() {
                 effects.push(MonitorEffect::Event(Event::about(
@@ -140,22 +138,6 @@ impl MonitorCore {
         self.list(info.replicas.clone(), effects);
     }
 
-    /// A master that restarted empty must not stay master while a replica has data, which would copy the emptiness
-    /// (5 s later with Redis's defaults). FLUSHALL is no restart, and a server that is still loading is not judged.
-    fn notice_emptiness(&mut self, info: &InstanceReport, now: MonoTime) {
-        let Some(keys) = info.keys.filter(|_| info.loading != Some(true)) else {
-            return;
-        };
-        let restarted =
-            !self.facts.run_id.is_empty() && info.run_id.as_ref().is_some_and(|id| *id != self.facts.run_id);
-        let is_master =
-            self.assignment.role == ReportedRole::Master && info.role == Some(ReportedRole::Master);
-        if is_master && restarted && keys == 0 {
-            self.facts.emptied_since = Some(now);
-        }
-        self.facts.keys = Some(keys);
-    }
-
     fn informed_replica(&mut self, info: &InstanceReport, now: MonoTime) {
         let link = match (info.master_sync_in_progress, info.master_link_up) {
             (Some(true), _) => ReplicationLink::Syncing,
@@ -173,9 +155,6 @@ impl MonitorCore {
             .slave_priority
             .and_then(|p| u32::try_from(p).ok())
             .unwrap_or(100);
-        // -1: the link was never up since the process started (`repl_down_since` in Redis).
-        let never_synced = info.master_link_up != Some(true) && info.master_link_down_since_s == Some(-1);
-        self.facts.is_blank = never_synced && self.facts.keys == Some(0);
         if let Some(report) = &mut self.facts.report {
             let seconds = |s: Option<i64>| s.and_then(|s| u64::try_from(s).ok());
             report.link_down_ms = match report.link {
@@ -199,7 +178,6 @@ impl MonitorCore {
         let asked = self.next_report();
         let follows = self.followed(follows);
         let offset = u64::try_from(offset).ok();
-        self.facts.is_blank &= link != ReplicationLink::Up;
         let before = self.facts.report.as_ref();
         let same = before.filter(|r| r.role == role);
         if same.is_none_or(|r| r.follows != follows) {
@@ -217,8 +195,8 @@ impl MonitorCore {
         let up = |r: &&Report| {
             r.link != ReplicationLink::Up && link == ReplicationLink::Up && r.follows == follows
         };
-        if same.filter(up).is_some() && self.assignment.conditions.many_are_away {
-            // It was not watched meanwhile.
+        if same.is_some_and(|r| (r.link == ReplicationLink::Up) != (link == ReplicationLink::Up)) {
+            // Only INFO tells the ID that it has now, and its offset while the link is down.
             self.schedule.next_info = now;
         }
         let received_after = moved

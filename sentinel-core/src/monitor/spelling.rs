@@ -108,10 +108,11 @@ impl MonitorCore {
         let mut kept = vec![own];
         let mut aliases = Vec::new();
         for address in known {
-            if kept
-                .iter()
-                .any(|other| self.names.same(other, address) == Some(true))
-            {
+            // Two names share an IP for a moment when containers swap addresses. Only a run ID shows them to be one server.
+            let is_same = |other: &&HostPort| {
+                other.ip().or(address.ip()).is_some() && self.names.same(other, address) == Some(true)
+            };
+            if kept.iter().any(is_same) {
                 aliases.push(address.clone());
             } else {
                 kept.push(address);

@@ -501,30 +501,6 @@ fn a_master_that_says_it_is_a_replica_is_down_after_down_after() {
     assert_eq!(names, ["-role-change", "+sdown"]);
 }
 
-#[test]
-fn a_replica_that_never_was_in_sync_is_blank_until_it_has_data_or_a_link() {
-    use sentinel_proto::info::InstanceReport;
-    let mut replica = assignment(1_000);
-    replica.role = ReportedRole::Replica;
-    let mut world = World::new(replica);
-    let info = |since: &str, up: &str, keys: &str| {
-        let text = format!(
-            "role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:6379\r\nmaster_link_status:{up}\r\n{since}# Keyspace\r\n{keys}"
-        );
-        MonitorInput::Info(Box::new(InstanceReport::parse(text)))
-    };
-    let never = "master_link_down_since_seconds:-1\r\n";
-    for (input, blank) in [
-        (info(never, "down", ""), true),
-        (info(never, "down", "db0:keys=3,expires=0,avg_ttl=0\r\n"), false),
-        (info("", "up", ""), false),
-        (info("master_link_down_since_seconds:2\r\n", "down", ""), false),
-    ] {
-        world.give(input);
-        assert_eq!(world.core.facts().is_blank, blank);
-    }
-}
-
 /// ROLE says -1 for a replica whose link is down: taken for 0, it would make the most complete replica look empty.
 #[test]
 fn the_offset_of_a_replica_whose_link_is_down_is_what_info_says() {
@@ -577,33 +553,6 @@ fn an_offset_that_is_not_said_makes_no_report_stale() {
     }
 }
 
-#[test]
-fn a_master_that_restarts_without_its_data_is_noticed_but_not_one_that_was_flushed_or_loads() {
-    use sentinel_proto::info::InstanceReport;
-    let info = |run_id: &str, loading: u8, keys: &str| {
-        let text = format!("run_id:{run_id}\nrole:master\nloading:{loading}\n# Keyspace\n{keys}");
-        MonitorInput::Info(Box::new(InstanceReport::parse(text)))
-    };
-    let full = "db0:keys=7,expires=0,avg_ttl=0\n";
-    for (second, emptied) in [
-        (info("b", 0, ""), true),
-        (info("a", 0, ""), false),
-        (info("b", 1, ""), false),
-        (info("b", 0, full), false),
-    ] {
-        let mut world = World::new(assignment(1_000));
-        world.give(info("a", 0, full));
-        world.give(second);
-        assert_eq!(world.core.facts().emptied_since.is_some(), emptied);
-        world.run(11_000);
-        assert_eq!(
-            world.core.facts().emptied_since,
-            None,
-            "after a while there is nothing left to save"
-        );
-    }
-}
-
 /// As after SIGSTOP of this process right after a link was lost: nobody was there to see it come back.
 #[test]
 fn a_stall_while_connecting_is_not_silence_either() {
@@ -620,8 +569,6 @@ fn a_stall_while_connecting_is_not_silence_either() {
     assert_eq!(world.events, vec![]);
 }
 
-#[path = "kinship_tests.rs"]
-mod kinship;
 #[path = "lag_tests.rs"]
 mod lag;
 #[path = "link_tests.rs"]

@@ -10,7 +10,7 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, MasterName};
 
 use super::periods::Conditions;
-use crate::lineage::Lineage;
+use crate::history::Lineage;
 use crate::names::Names;
 use crate::time::MonoTime;
 
@@ -179,8 +179,8 @@ pub enum MonitorInput {
     Info(Box<InstanceReport>),
     /// INFO with all sections arrived.
     FullInfo(Box<InstanceReport>),
-    /// The last hello that was heard in its group had so many bytes. Needed only before the INFO of a replica that has become a master.
-    HelloHeard(u16),
+    /// The host name no longer resolves to the IP of the probe link, so its replies were those of another server.
+    Moved,
     /// What host names resolve to changed.
     Names(Arc<Names>),
     /// ROLE arrived with an operation.

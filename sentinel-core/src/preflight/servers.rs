@@ -36,7 +36,7 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         }
         Access::Open => {}
     }
-    let checks: [Check; 9] = [
+    let checks: [Check; 10] = [
         is_not_looked_at,
         forgets_its_role,
         comes_back_empty,
@@ -44,6 +44,7 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         cannot_follow,
         stops_writes,
         takes_writes,
+        times_out_when_idle,
         has_another_clock,
         has_less_memory,
     ];
@@ -179,6 +180,24 @@ fn takes_writes(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding>
             "as a replica it takes writes",
             "what clients write there is in no other server, and gone with the next copy",
             "CONFIG SET replica-read-only yes",
+        )
+    })
+}
+
+fn times_out_when_idle(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
+    let seconds = |server: &Surveyed, option: &str| server.config.get(option)?.parse::<u64>().ok();
+    let timeout = seconds(server, "repl-timeout")?;
+    let period = all
+        .iter()
+        .filter_map(|other| seconds(other, "repl-ping-replica-period"))
+        .max()?;
+    (timeout <= period).then(|| {
+        Finding::new(
+            "repl-timeout",
+            &server.address,
+            format!("its repl-timeout of {timeout} s does not exceed repl-ping-replica-period, {period} s"),
+            "its replication link drops whenever the master is idle",
+            format!("CONFIG SET repl-timeout {}", period.saturating_mul(3)),
         )
     })
 }

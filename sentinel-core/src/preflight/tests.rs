@@ -17,6 +17,7 @@ fn good(port: u16) -> Surveyed {
         ("replica-read-only", "yes"),
         ("replica-priority", "100"),
         ("maxmemory", "0"),
+        ("repl-ping-replica-period", "10"),
     ];
     Surveyed {
         config: config
@@ -73,7 +74,7 @@ type Fault = (fn(&mut World), &'static str);
 
 #[test]
 fn each_fault_is_found_and_nothing_else() {
-    let faults: [Fault; 19] = [
+    let faults: [Fault; 20] = [
         (
             |w| w.servers[1].access = Access::Denied("WRONGPASS".to_owned()),
             "credentials",
@@ -102,6 +103,7 @@ fn each_fault_is_found_and_nothing_else() {
         ),
         (|w| w.set(1, "min-replicas-to-write", "2"), "min-replicas"),
         (|w| w.set(1, "replica-read-only", "no"), "writable-replica"),
+        (|w| w.set(1, "repl-timeout", "5"), "repl-timeout"),
         (|w| w.servers[1].clock_off_ms = -60_000, "clock"),
         (|w| w.set(1, "maxmemory", "1000"), "less-memory"),
         (

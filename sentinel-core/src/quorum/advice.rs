@@ -2,8 +2,8 @@
 
 use sentinel_proto::types::{HostPort, MasterName};
 
-use super::Hold;
 use super::why::{Explanation, Obstacle, Stage};
+use crate::groups::Hold;
 use crate::replicated::RefusalReason;
 use crate::standstill::Standstill;
 
@@ -225,7 +225,7 @@ impl Explanation {
 pub fn loss_text(bytes: Option<u64>) -> String {
     match bytes {
         Some(0) => "and nothing would be lost".to_owned(),
-        Some(bytes) => format!("and at most {bytes} bytes of writes would be lost"),
+        Some(bytes) => format!("and an estimated {bytes} bytes of writes would be lost"),
         None => "and nobody can say how much would be lost".to_owned(),
     }
 }

@@ -90,7 +90,10 @@ fn gone<'a>(group: &'a Group, soft: &GroupSoft, now: MonoTime) -> Vec<&'a HostPo
 /// Replicas that are down, and when each is to be forgotten.
 fn away<'a>(group: &'a Group, soft: &GroupSoft) -> impl Iterator<Item = (&'a HostPort, MonoTime)> {
     let after_ms = group.options.forget_replicas_after_ms;
-    let replicas = group.replicas.keys().filter(move |_| after_ms > 0);
+    let replicas = group
+        .replicas
+        .keys()
+        .filter(move |replica| after_ms > 0 && !group.lineage.protected.contains_key(*replica));
     replicas.filter_map(move |replica| {
         let since = soft.instances.get(replica)?.sdown_since?;
         Some((replica, since.plus(after_ms)))

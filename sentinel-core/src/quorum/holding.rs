@@ -4,8 +4,9 @@
 
 use sentinel_proto::types::MasterName;
 
-use super::Hold;
 use crate::groups::GroupsCore;
+use crate::groups::HeldClock;
+use crate::groups::Hold;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
@@ -14,36 +15,6 @@ use crate::time::MonoTime;
 const STEP_MS: u64 = 1_000;
 /// A master that has served for this long is back.
 const BACK_MS: u64 = 10_000;
-
-/// What the log does not know yet.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct HeldClock {
-    /// Since when somebody is held.
-    since: Option<MonoTime>,
-    /// Milliseconds before that.
-    rest_ms: u64,
-    /// Since when the master has been there.
-    back_since: Option<MonoTime>,
-}
-
-impl HeldClock {
-    /// Milliseconds that are not in the log.
-    fn tick(&mut self, is_held: bool, now: MonoTime) -> u64 {
-        let running = self.since.map_or(0, |since| now.ms_since(since));
-        if !is_held {
-            self.rest_ms = self.rest_ms.saturating_add(running);
-            self.since = None;
-            return self.rest_ms;
-        }
-        self.since.get_or_insert(now);
-        self.rest_ms.saturating_add(running)
-    }
-
-    fn recorded(&mut self, now: MonoTime) {
-        self.rest_ms = 0;
-        self.since = self.since.map(|_| now);
-    }
-}
 
 /// The raft_leader has in the log what it counted.
 pub(super) fn record(

@@ -1,7 +1,7 @@
 //! For how long a candidate is held, over changes of the raft_leader and interruptions.
 
 use super::*;
-use crate::data::Record;
+use crate::history::Record;
 
 /// The master and one replica that held as much are away; the other replica came back with an older copy.
 fn stale_one_is_back() -> World {
@@ -9,7 +9,7 @@ fn stale_one_is_back() -> World {
     let record = |was_master: bool, offset: u64| Record {
         in_sync: true,
         run_id: format!("old {offset}").into(),
-        position: Some(crate::data::Position {
+        position: Some(crate::history::Position {
             id: "aaaa".into(),
             offset,
         }),
@@ -25,7 +25,7 @@ fn stale_one_is_back() -> World {
     let command = Command::RecordLineage {
         master: name(),
         address: at(6379),
-        branches: vec![crate::data::Branch {
+        branches: vec![crate::history::Branch {
             id: "aaaa".into(),
             fork: None,
         }],
@@ -53,10 +53,9 @@ impl World {
             let mut seen = crate::fixture::shown(text, Some(at(6379)));
             (seen.at, seen.all_at) = (now, now);
             facts.run_id = "new".into();
-            facts.kinship = Kinship::Ours;
-            facts.keys = seen.keys;
             facts.shown = Some(Arc::new(seen));
             facts.is_shown = true;
+            facts.report.as_mut().unwrap().link_down_ms = None;
         });
     }
 

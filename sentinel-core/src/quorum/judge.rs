@@ -5,12 +5,12 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
 use super::opinion::{differs, own_opinion, show};
-use super::{Hold, holding, lineage, open, parking};
+use super::{holding, lineage, open, parking};
+use crate::groups::Hold;
 use crate::groups::attention::attend;
 use crate::groups::choice::FRESH_REPORT_MS;
 use crate::groups::proposing::Proposing;
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
-use crate::monitor::Attention;
 use crate::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
@@ -90,6 +90,7 @@ impl GroupsCore {
         }
         judge(group, soft, watches.then_some(me), now, wall, effects);
         attend(group, soft, &mut self.attended, (me, leads), now, effects);
+        super::unrelated::warn(group, soft, (now, wall), effects);
         self.discover(name, group, now, wall, effects);
         lineage::record(self, name, group, (now, wall), effects);
         open::consider(self, name, group, now, wall, effects);
@@ -117,11 +118,6 @@ impl GroupSoft {
     ) {
         self.proposing = Proposing::sent(now);
         effects.push(GroupsEffect::Propose(name.clone(), Proposer::Judge, command));
-    }
-
-    /// Something is suspected, or a plan is open.
-    pub(crate) fn is_suspect(&self) -> bool {
-        self.attention > Attention::Calm
     }
 
     /// It is suspect, and looked at with all that is said of it, also what is no news.

@@ -1,11 +1,10 @@
 //! What is recorded of a group's line and in-sync set, and another process in the master's place.
 
 use super::*;
-use crate::data::{Branch, Fork, Position, Record};
 use crate::fixture::shown;
-use crate::lineage::Sign;
-use crate::replicated::{ClosedPlan, EvidenceNote, Outcome, Phase, Plan, PlanCause, Step};
-use sentinel_proto::types::{HostPort, SentinelId};
+use crate::history::{Branch, Fork, Position, Record};
+use crate::replicated::Outcome;
+use sentinel_proto::types::HostPort;
 
 /// A process as `run`, which shows this.
 fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&mut InstanceFacts) {
@@ -19,8 +18,6 @@ fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&m
         let mut seen = shown(&text, follows.map(at));
         (seen.at, seen.all_at) = (facts.last_ok, facts.last_ok);
         facts.run_id = run.into();
-        facts.kinship = Kinship::Ours;
-        facts.keys = seen.keys;
         facts.shown = Some(Arc::new(seen));
         facts.is_shown = true;
         if let Some(report) = &mut facts.report {
@@ -185,61 +182,17 @@ fn an_id_of_the_masters_without_a_known_past_is_recorded_at_once() {
     let (branches, _) = recorded(&mut world).unwrap();
     assert_eq!(
         branches,
-        [branch("bbbb", None), branch("cccc", Some(("bbbb", 90)))]
+        [
+            Branch::assumed(
+                "bbbb",
+                Some(&Position {
+                    id: "aaaa".into(),
+                    offset: 100
+                })
+            ),
+            branch("cccc", Some(("bbbb", 90)))
+        ]
     );
-}
-
-/// A failover in which the old master counted as another one than it was.
-fn replaced_for_strangeness(old: u16, opened_at: WallTime) -> ClosedPlan {
-    let note = EvidenceNote {
-        observer: SentinelId::from_bytes([1; 20]),
-        class: EvidenceClass::Foreign,
-        age_ms: 0,
-    };
-    ClosedPlan {
-        plan: Plan {
-            failover_epoch: 1,
-            cause: PlanCause::Forced,
-            executor: NodeId(1),
-            executor_generation: 1,
-            previous_executor: None,
-            old_address: at(old),
-            phase: Phase::Switched { replica: at(6379) },
-            evidence: vec![note],
-            refused: vec![],
-            failed: vec![],
-            timeline: vec![(Step::Opened, opened_at)],
-        },
-        outcome: PlanOutcome::Done,
-        loss_bound_bytes: None,
-    }
-}
-
-/// A master that came back with less than its replicas have, and one of somebody else's, are replaced on the same evidence. While
-/// nobody can say which it was, the id that it gave to its replicas is not entered; once it is seen to be ours, it is.
-#[test]
-fn the_past_of_a_promoted_server_is_recorded_once_the_old_master_is_seen_to_be_ours() {
-    // Redis says whole seconds: who started 0.3 s before the failover was opened says 5 when that is 5.6 s ago.
-    for (uptime_s, is_ours) in [(60, true), (5, true), (4, false), (1, false)] {
-        let mut world = known();
-        world.pass(1_000);
-        recorded(&mut world).unwrap();
-        let group = Arc::make_mut(world.state.groups.get_mut(&name()).unwrap());
-        let opened_at = WallTime(world.now.0 - 5_600);
-        group.history.push_back(replaced_for_strangeness(6380, opened_at));
-        world.input(GroupsInput::State(Arc::new(world.state.clone())));
-        let heir = "master_replid2:cccc\nsecond_repl_offset:91\nmaster_repl_offset:120\nkeys:5";
-        world.see(6380, |f| f.connected = false);
-        world.see(6379, showing("m", format!("master_replid:bbbb\n{heir}"), None));
-        let (branches, _) = recorded(&mut world).unwrap();
-        assert_eq!(branches, [branch("bbbb", None)]);
-        let old = format!("{}\nuptime_in_seconds:{uptime_s}", place("bbbb", 120, 5));
-        world.see(6380, showing("r", old, Some(6379)));
-        pass(&mut world, 1_500);
-        let news = recorded(&mut world).map(|(branches, _)| branches);
-        let past = branch("cccc", Some(("bbbb", 90)));
-        assert_eq!(news.unwrap_or_default().contains(&past), is_ours, "{uptime_s}");
-    }
 }
 
 #[test]
@@ -267,7 +220,7 @@ fn a_foreign_server_in_the_masters_place_is_down_while_a_replica_holds_the_data(
         world.effects.clear();
         world.see(6379, |f| {
             showing("x", place("ffff", 900, 7), None)(f);
-            f.kinship = Kinship::Foreign(Sign::OtherHistory);
+            Arc::make_mut(f.shown.as_mut().unwrap()).loaded_snapshot = true;
         });
         let told = world.effects.iter().find_map(|e| match e {
             GroupsEffect::Broadcast(all) => all.iter().find(|o| o.down).map(|o| (o.down, o.class)),
@@ -331,32 +284,4 @@ fn too_few_who_want_a_returned_master_replaced_do_not_keep_it_from_being_recorde
     assert!(!is_recorded(&mut world), "it is to be replaced");
     pass(&mut world, 4_000);
     assert!(is_recorded(&mut world));
-}
-
-#[test]
-fn who_was_replaced_once_is_recorded_anew_as_a_master_by_hand() {
-    let mut world = known();
-    world.pass(1_000);
-    recorded(&mut world).unwrap();
-    world.see(6380, |facts| facts.connected = false);
-    let group = Arc::make_mut(world.state.groups.get_mut(&name()).unwrap());
-    let record = Arc::make_mut(&mut group.lineage)
-        .servers
-        .get_mut(&at(6380))
-        .unwrap();
-    (record.in_sync, record.was_master) = (false, true);
-    world.input(GroupsInput::State(Arc::new(world.state.clone())));
-    world.see(6380, |facts| {
-        let own =
-            "master_replid:hhhh\nmaster_replid2:aaaa\nsecond_repl_offset:101\nmaster_repl_offset:901\nkeys:9";
-        showing("r", own.to_owned(), None)(facts);
-        facts.report.as_mut().unwrap().role = ReportedRole::Master;
-        facts.connected = true;
-    });
-    let (_, servers) = recorded(&mut world).unwrap();
-    let place = servers.iter().find(|(address, _)| *address == at(6380));
-    let id = place
-        .and_then(|(_, record)| record.position.as_ref())
-        .map(|p| p.id.as_str());
-    assert_eq!(id, Some("hhhh"));
 }

@@ -21,7 +21,6 @@
 mod advice;
 mod discovery;
 mod foreign;
-mod hold;
 mod holding;
 mod judge;
 mod lineage;
@@ -30,17 +29,14 @@ mod open;
 mod opinion;
 mod parking;
 mod remark;
-mod stranger;
+mod unrelated;
 mod why;
 
 pub use advice::{loss_text, refusal_text};
 pub(crate) use discovery::next_to_forget;
-pub use hold::Hold;
-pub(crate) use holding::HeldClock;
 pub(crate) use open::{is_just_back, is_seen_serving, witness};
-pub(crate) use opinion::{gist, show};
+pub(crate) use opinion::show;
 pub use remark::Remark;
-pub(crate) use stranger::has_stranger;
 pub use why::{Explanation, Forecast, Obstacle, Stage};
 
 #[cfg(test)]

@@ -7,18 +7,20 @@ use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use super::Hold;
 use super::judge::set_hold;
 use super::linking::{is_attaching, is_dialling, is_waking};
-use crate::data::{Return, Room};
+use crate::data::GroupView;
+use crate::data::restart::{Verdict, verdict};
+use crate::data::selection::{Criteria, Selection, is_to_serve_again, select};
+use crate::data::witness::{is_own_error, linked_replica, witness_against};
 use crate::groups::GroupsCore;
+use crate::groups::Hold;
 use crate::groups::attention::{TURN_MS, Turn};
+use crate::groups::choice::FRESH_REPORT_MS;
 use crate::groups::choice::Occasion;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::odown::{linked_replica, witness_against};
 use crate::replicated::{Command, EvidenceNote, Group, Phase, PlanCause, RefusalReason, State, Step};
-use crate::select::{SelectContext, Selection, is_eligible, select};
 use crate::settle::{Presence, is_followed, settled_at};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
@@ -110,11 +112,26 @@ fn bar(core: &GroupsCore, group: &Group, wall: WallTime) -> Option<Option<Hold>>
     }
 }
 
+/// Whether rule 6 applies.
+fn heeds_witnesses(group: &Group, soft: &GroupSoft) -> bool {
+    let own = soft
+        .instances
+        .get(&group.address)
+        .filter(|master| master.connected)
+        .map(|master| master.class);
+    let others = soft
+        .opinions
+        .values()
+        .filter(|(o, _)| o.class == EvidenceClass::PersistFail)
+        .map(|(o, _)| o.class);
+    group.options.replica_witness && !own.into_iter().chain(others).any(is_own_error)
+}
+
 /// A replica that received from the master after that fell silent for this node.
 pub(crate) fn witness<'a>(group: &Group, soft: &'a GroupSoft, now: MonoTime) -> Option<&'a HostPort> {
     let silent = soft.instances.get(&group.address)?.silent_since?;
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    let wanted = group.options.replica_witness;
+    let wanted = heeds_witnesses(group, soft);
     wanted.then(|| witness_against(&soft.replicas(group), &group.address, silent, recent))?
 }
 
@@ -181,7 +198,7 @@ pub(crate) fn is_seen_serving(group: &Group, soft: &GroupSoft, now: MonoTime) ->
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
     };
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    group.options.replica_witness
+    heeds_witnesses(group, soft)
         && soft.instances.get(&group.address).is_some_and(hears)
         && linked_replica(&soft.replicas(group), &group.address, true, recent).is_some()
 }
@@ -298,21 +315,19 @@ pub(super) fn decide(
     heed_witnesses(group, soft, council, odown_since, now)?;
     // It has just come back, not all have heard of it, and nothing says that it is not to stay: nobody is promoted in its place for
     // that moment.
-    let returned = || soft.room(group, now, wall).returned();
-    if is_just_back(group, soft, now) && matches!(returned(), None | Some((Return::Keep | Return::Wait, _))) {
+    let returned = || verdict(&soft.view(group, now, wall));
+    if is_just_back(group, soft, now) && matches!(returned(), None | Some(Verdict::Keep | Verdict::Wait)) {
         return Err(Hold::Reports);
     }
-    let selection = soft.choose(group, Occasion::now(group, now), (now, wall));
+    let selection = soft.choose(group, Occasion::now(now), (now, wall));
     if is_early(group, soft, &selection, odown_since, (now, wall)) {
         return Err(Hold::Reports);
     }
-    let room = soft.room(group, now, wall);
-    if room.is_to_serve_again(selection.chosen.as_ref()) {
+    let view = soft.view(group, now, wall);
+    if is_to_serve_again(&view, &selection) {
         return Err(Hold::ServesAgain);
     }
-    if is_doubted_in_vain(soft, &room, &selection) {
-        return Err(Hold::Reports);
-    }
+
     if selection.chosen.is_some() && council.watches {
         return Ok((council.me, Some(selection)));
     }
@@ -331,13 +346,6 @@ pub(super) fn decide(
     }
 }
 
-/// Whether the others want the master replaced for what it holds, and have not seen yet what this node has.
-fn is_doubted_in_vain(soft: &GroupSoft, room: &Room<'_>, selection: &Selection) -> bool {
-    let (mut opinions, chosen) = (soft.opinions.values(), selection.chosen.as_ref());
-    opinions.any(|(o, _)| o.class == EvidenceClass::Foreign)
-        && chosen.is_some_and(|x| room.is_back_with_all_of(x))
-}
-
 /// Whether a replica that receives from the master speaks against the failover, or may do so in a moment.
 fn heed_witnesses(
     group: &Group,
@@ -346,7 +354,7 @@ fn heed_witnesses(
     odown_since: MonoTime,
     now: MonoTime,
 ) -> Result<(), Hold> {
-    if !group.options.replica_witness {
+    if !heeds_witnesses(group, soft) {
         return Ok(());
     }
     let replicas = soft.replicas(group);
@@ -412,7 +420,7 @@ fn is_early(
     is_stale && odown_ms < patience_ms
         || odown_ms < RECENT_REPORT_MS && soft.instances.get(&group.address).is_some_and(has_old_role)
         || odown_ms < PLACE_PATIENCE_MS && soft.replicas(group).iter().any(has_old_place)
-        || selection.is_early(&soft.room(group, now, wall))
+        || selection.is_early(&soft.view(group, now, wall))
 }
 
 /// Another sentinel sees a candidate, and holds it.
@@ -425,34 +433,32 @@ fn held_by_others(soft: &GroupSoft, group: &Group, counts: impl Fn(NodeId) -> bo
 }
 
 /// Whether a candidate that this node sees is held for the sake of what may come back.
-pub(super) fn holds(group: &Group, soft: &GroupSoft, room: &Room<'_>, now: MonoTime) -> bool {
+pub(super) fn holds(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> bool {
     let may_be = soft.odown_since.is_some() && group.plan.is_none();
     if may_be && witness(group, soft, now).is_some() {
         return true;
     }
-    let selected = || {
-        select(
-            &soft.replicas(group),
-            &soft.context(group, room, Occasion::now(group, now), now),
-            now,
-        )
-    };
+    let selected = || select_by_reports(view, FRESH_REPORT_MS, now);
     may_be && !selected().awaited.is_empty()
 }
 
 /// Replicas that this node could promote, by reports of the last probes.
-pub(super) fn promotable(group: &Group, soft: &GroupSoft, room: &Room<'_>, now: MonoTime) -> u32 {
+pub(super) fn promotable(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> u32 {
     if witness(group, soft, now).is_some() || is_outvoted(group, soft, now) {
         return 0;
     }
-    let reachable = |r: &&InstanceFacts| r.is_reachable(now, 1_000);
-    let context = SelectContext {
-        reports_since: MonoTime(now.0.saturating_sub(RECENT_REPORT_MS)),
-        ..soft.context(group, room, Occasion::now(group, now), now)
-    };
-    let replicas = soft.replicas(group).into_iter().filter(reachable);
-    let eligible = replicas.filter(|r| is_eligible(r, &context, now));
-    u32::try_from(eligible.count()).unwrap_or(u32::MAX)
+    u32::try_from(select_by_reports(view, RECENT_REPORT_MS, now).promotable()).unwrap_or(u32::MAX)
+}
+
+fn select_by_reports(view: &GroupView<'_>, within_ms: u64, now: MonoTime) -> Selection {
+    let reports_since = MonoTime(now.0.saturating_sub(within_ms));
+    select(
+        view,
+        Criteria {
+            reports_since,
+            failed: &[],
+        },
+    )
 }
 
 fn evidence(

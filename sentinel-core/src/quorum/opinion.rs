@@ -6,7 +6,8 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::WallTime;
 
 use super::open;
-use crate::data::Return;
+use crate::data::restart::{Verdict, verdict};
+use crate::groups::digests::gist;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::{InstanceFacts, Report};
 use crate::replicated::Group;
@@ -24,17 +25,8 @@ pub(super) fn own_opinion(
     if is_of_before_the_switch(group, soft, facts) {
         return None;
     }
-    // An emptied master is given up only if somebody else still has the data: not what it was written to since.
-    let copied = |r: &InstanceFacts| {
-        let ids = r.shown.as_ref().zip(facts.shown.as_ref());
-        ids.is_some_and(|(replica, master)| replica.is_linked && replica.id == master.id)
-    };
-    let holds_data = |r: &InstanceFacts| {
-        r.connected && r.keys > Some(0) && r.role() == Some(ReportedRole::Replica) && !copied(r)
-    };
     // Another process than the one that was judged: what it does to the others' data decides, without down-after.
-    let room = soft.room(group, now, wall);
-    let returned = room.returned();
+    let view = soft.view(group, now, wall);
     let is_alive = facts.class == EvidenceClass::Alive;
     // What it said before it was away is no word of now.
     let said = facts
@@ -44,14 +36,9 @@ pub(super) fn own_opinion(
     // One that follows itself is to be compared, or is parked: it may be let serve in a moment.
     let says_replica = said.is_some_and(|report| report.role == ReportedRole::Replica)
         && !facts.follows_itself()
-        && !room.follows_itself();
+        && !view.is_fenced(&group.address);
     let wrong_role = is_alive && says_replica;
-    let replaced = matches!(returned, Some((Return::Replace, _)));
-    // Once the log knows it like that, the group goes on with what it has.
-    let recorded = group.lineage.servers.get(&group.address);
-    let is_settled = !room.is_classic() && recorded.is_none_or(|record| record.run_id == facts.run_id);
-    let is_empty = facts.emptied_since.is_some() && !is_settled;
-    let emptied = is_empty && soft.replicas(group).into_iter().any(holds_data);
+    let replaced = verdict(&view).is_some_and(Verdict::replaces);
     // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
@@ -59,8 +46,8 @@ pub(super) fn own_opinion(
         master: group.name.clone(),
         address: group.address.clone(),
         config_epoch: group.config_epoch,
-        down: !in_tilt && (is_down || emptied || replaced),
-        class: match (wrong_role, emptied || replaced) {
+        down: !in_tilt && (is_down || replaced),
+        class: match (wrong_role, replaced) {
             (true, _) => EvidenceClass::WrongRole,
             (_, true) => EvidenceClass::Foreign,
             _ => facts.class,
@@ -68,8 +55,8 @@ pub(super) fn own_opinion(
         class_age_ms: now.ms_since(facts.class_since),
         refused_count: facts.refused_count,
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
-        promotable_replicas: open::promotable(group, soft, &room, now),
-        holds_candidate: open::holds(group, soft, &room, now),
+        promotable_replicas: open::promotable(group, soft, &view, now),
+        holds_candidate: open::holds(group, soft, &view, now),
     })
 }
 
@@ -88,10 +75,4 @@ pub(crate) fn show(opinions: &[Opinion], effects: &mut Vec<GroupsEffect>) {
 /// Whether peers must hear of it at once; ages alone can wait for the refresh.
 pub(super) fn differs(a: &Opinion, b: &Opinion) -> bool {
     gist(a) != gist(b)
-}
-
-/// What an opinion says, without its ages.
-pub(crate) fn gist(o: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
-    let candidates = (o.promotable_replicas, o.holds_candidate);
-    (o.down, o.class, o.config_epoch, candidates, &o.address)
 }

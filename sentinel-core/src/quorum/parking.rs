@@ -4,9 +4,7 @@
 use sentinel_proto::types::{MasterName, WallTime};
 use smol_str::SmolStr;
 
-use super::has_stranger;
-use super::lineage::branches;
-use crate::data::{Branch, Return, ReturnRow, Shown};
+use crate::data::restart::{Verdict, verdict};
 use crate::groups::GroupsCore;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::replicated::{Command, Group};
@@ -27,7 +25,7 @@ pub(super) fn decide(
     let Some(soft) = core.groups.get_mut(name) else {
         return;
     };
-    let Some((run_id, branches)) = wanted(group, soft, now, wall) else {
+    let Some(run_id) = wanted(group, soft, now, wall) else {
         return;
     };
     if run_id == group.lineage.parked || soft.proposing.busy(now).is_some() {
@@ -37,45 +35,22 @@ pub(super) fn decide(
         master: name.clone(),
         address: group.address.clone(),
         run_id,
-        branches,
+        branches: Vec::new(),
     };
     soft.propose(name, command, now, effects);
 }
 
-type Wanted = (Option<SmolStr>, Vec<Branch>);
-
-/// Which process is to be parked, and what the line lacks of it; `None` = nobody can say now.
-fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Wanted> {
-    let facts = soft.instances.get(&group.address)?;
-    let shown = facts
-        .shown
-        .as_ref()
-        .filter(|_| facts.connected && facts.is_shown)?;
-    let decision = soft.room(group, now, wall).returned();
-    // Who is to take its place may have to wait for others: until then it had better not serve, either.
-    let is_kept_waiting =
-        matches!(decision, Some((Return::Replace, _))) && soft.awaits_others(group, now, wall);
-    match decision {
-        // Parked, it would pass for one of the group's, and be overwritten. The replicas are sheltered from it instead.
-        Some((_, ReturnRow::ForeignReplaced)) => None,
-        _ if is_kept_waiting && group.options.data_park => Some(parked(group, soft, shown, now, wall)),
-        Some((Return::Park, _)) => Some(parked(group, soft, shown, now, wall)),
-        // It takes no writes as it is, and may be the one to serve again.
-        Some((_, ReturnRow::WrongRole)) => Some((None, Vec::new())),
-        // Its end is near anyway.
-        Some((Return::Replace | Return::Wait | Return::Ask, _)) => None,
-        // Somebody may have let it serve for a moment: with the id that it got then it would be a stranger once it is released.
-        Some((Return::Keep, _)) if group.lineage.parked.as_ref() == Some(&shown.run_id) => {
-            Some((None, parked(group, soft, shown, now, wall).1))
+/// The process to park, if any; `None` leaves things as they are.
+fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Option<SmolStr>> {
+    let view = soft.view(group, now, wall);
+    let run_id = &view.shown(&group.address)?.run_id;
+    match verdict(&view) {
+        Some(Verdict::Park) => Some(Some(run_id.clone())),
+        // Writes that it took while its successor waits for others would be lost.
+        Some(Verdict::Stale) if group.options.data_park && soft.awaits_others(group, now, wall) => {
+            Some(Some(run_id.clone()))
         }
-        Some((Return::Keep, _)) => Some((None, Vec::new())),
-        // The process that was judged, if it can be seen at all.
-        None => facts.is_reachable(now, 1_000).then(|| (None, Vec::new())),
+        Some(Verdict::Stale | Verdict::Wait | Verdict::Usurper | Verdict::Unrelated) => None,
+        Some(Verdict::Keep | Verdict::WrongRole) | None => Some(None),
     }
-}
-
-fn parked(group: &Group, soft: &GroupSoft, shown: &Shown, now: MonoTime, wall: WallTime) -> Wanted {
-    let recorded = group.lineage.servers.get(&group.address);
-    let branches = branches(group, shown, recorded, || has_stranger(group, soft, now, wall));
-    (Some(shown.run_id.clone()), branches)
 }

@@ -2,10 +2,10 @@
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use crate::data::AttachRow;
-use crate::failover::left_alone;
+use crate::data::protection::{Overwrite, overwrite};
+use crate::data::selection::better_than_master;
+use crate::data::unrelated::is_unrelated;
 use crate::groups::GroupSoft;
-use crate::lineage::Kinship;
 use crate::replicated::Group;
 use crate::time::MonoTime;
 
@@ -22,7 +22,9 @@ enum Matter {
     /// With the server in reach that holds more. Beside one, `data-park no` does not let the master serve: what it took would be
     /// lost when that one is promoted.
     Parked(Option<HostPort>),
-    Held(AttachRow),
+    Held(&'static str),
+    /// A `FAILOVER` command on the master blocks its writes.
+    HandingOver,
     Foreign,
     /// In the master's place, and nobody is there to take it.
     ForeignMaster,
@@ -33,24 +35,38 @@ pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: Wall
     if group.plan.is_some() {
         return Vec::new();
     }
+    let view = soft.view(group, now, wall);
     let parked = group.lineage.parked.as_ref().map(|_| Remark {
         server: group.address.clone(),
-        matter: Matter::Parked(soft.room(group, now, wall).better_than_master().cloned()),
+        matter: Matter::Parked(better_than_master(&view).cloned()),
     });
-    let alone = left_alone(soft, group, now, wall).map(|(server, row)| Remark {
-        server,
-        matter: match row {
-            AttachRow::Foreign => Matter::Foreign,
-            row => Matter::Held(row),
-        },
+    let alone = group.replicas.keys().filter_map(|server| {
+        let matter = match (overwrite(&view, server), group.lineage.protected.get(server)) {
+            (Overwrite::Unrelated, _) => view.shown(server).map(|_| Matter::Foreign)?,
+            (Overwrite::Wait, Some(protection)) => Matter::Held(protection.text()),
+            (other, _) => Matter::Held(other.held()?),
+        };
+        Some(Remark {
+            server: server.clone(),
+            matter,
+        })
     });
-    let master = soft.instances.get(&group.address);
-    let is_foreign = master.is_some_and(|m| m.connected && matches!(m.kinship, Kinship::Foreign(_)));
+    let master = view.shown(&group.address);
+    let stuck = master.filter(|shown| shown.is_handing_over).map(|_| Remark {
+        server: group.address.clone(),
+        matter: Matter::HandingOver,
+    });
+    let is_foreign = master.is_some() && is_unrelated(&view, &group.address);
     let foreign = is_foreign.then(|| Remark {
         server: group.address.clone(),
         matter: Matter::ForeignMaster,
     });
-    parked.into_iter().chain(foreign).chain(alone).collect()
+    parked
+        .into_iter()
+        .chain(foreign)
+        .chain(stuck)
+        .chain(alone)
+        .collect()
 }
 
 impl Remark {
@@ -60,6 +76,7 @@ impl Remark {
         match self.matter {
             Matter::Parked(_) => "data-parked",
             Matter::Held(_) => "data-held",
+            Matter::HandingOver => "master-failover-state",
             Matter::Foreign | Matter::ForeignMaster => "foreign-instance",
         }
     }
@@ -71,8 +88,11 @@ impl Remark {
         match &self.matter {
             Matter::Parked(None) => format!("{server} takes no writes: servers that are away may hold more"),
             Matter::Parked(Some(better)) => format!("{server} takes no writes: {better} holds more"),
-            Matter::Held(row) => format!("{server} is left alone: {}", row.text()),
-            Matter::Foreign => format!("{server} is left alone: {}", AttachRow::Foreign.text()),
+            Matter::Held(why) => format!("{server} is left alone: {why}"),
+            Matter::HandingOver => format!(
+                "{server} blocks writes: its master_failover_state shows a FAILOVER command in progress"
+            ),
+            Matter::Foreign => format!("{server} is left alone: it holds data of others"),
             Matter::ForeignMaster => {
                 format!(
                     "{server} is in the master's place, and nothing shows that it is of this group: nobody is told to follow it"
@@ -97,6 +117,9 @@ impl Remark {
             Matter::Held(_) => format!(
                 "to keep what it holds, and give up what only others have: SENTINEL ACCEPT-LOSS {master} {host} {port}; \
                  to keep what the master holds, and overwrite EVERY server that is left alone: SENTINEL ACCEPT-LOSS {master}"
+            ),
+            Matter::HandingOver => format!(
+                "if it does not finish, send FAILOVER ABORT to that server, or run SENTINEL FAILOVER {master}"
             ),
             Matter::Foreign => {
                 "move that server to another address, and start the group's own one there".to_owned()

@@ -6,11 +6,10 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
-use super::*;
 use crate::fixture::{at, name, options, three_nodes};
+use crate::groups::Hold;
 use crate::groups::{GroupsCore, GroupsEffect, GroupsInput, Proposer};
 use crate::instance::{InstanceFacts, ReplicationLink, Report};
-use crate::lineage::Kinship;
 use crate::monitor::{Attention, Listing};
 use crate::replicated::{Command, PlanOutcome, State, apply};
 use crate::time::MonoTime;
@@ -672,28 +671,6 @@ fn a_long_gap_is_tilt_and_nothing_is_opened_in_it() {
     );
 }
 
-#[test]
-fn an_emptied_master_is_given_up_at_once_if_a_replica_still_has_the_data() {
-    for (keys, opens) in [(Some(9), true), (Some(0), false), (None, false)] {
-        let mut world = World::new();
-        for port in [6380, 6381] {
-            world.see(port, |f| f.keys = keys);
-        }
-        let now = world.now;
-        world.see(6379, |f| f.emptied_since = Some(now));
-        world.hear(2, |o| {
-            o.class = EvidenceClass::Foreign;
-            o.silent_ms = None;
-        });
-        assert_eq!(
-            !world.proposals().is_empty(),
-            opens,
-            "{:?}",
-            world.core.groups()[&name()].hold
-        );
-    }
-}
-
 /// Of a master that returned, and of a replica that it lost.
 fn see_it_back(world: &mut World, since: MonoTime) {
     let seen = |role: &str, follows: Option<u16>| {
@@ -717,7 +694,7 @@ fn see_it_back(world: &mut World, since: MonoTime) {
 #[test]
 fn a_master_that_is_just_back_is_not_replaced_while_others_have_not_heard_of_it() {
     let mut world = World::new();
-    let record = crate::data::Record {
+    let record = crate::history::Record {
         in_sync: true,
         run_id: "before".into(),
         position: None,
@@ -729,7 +706,7 @@ fn a_master_that_is_just_back_is_not_replaced_while_others_have_not_heard_of_it(
         executable: Default::default(),
         seen: WallTime(1),
     };
-    let mut lineage = crate::lineage::Lineage::default();
+    let mut lineage = crate::history::Lineage::default();
     lineage.servers.insert(at(6379), record);
     let group = world.state.groups.get_mut(&name()).unwrap();
     Arc::make_mut(group).lineage = Arc::new(lineage);

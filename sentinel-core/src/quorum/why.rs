@@ -14,14 +14,14 @@ use std::sync::Arc;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use super::Hold;
 use super::open::{self, Council, REPORT_PATIENCE_MS};
 use super::remark::{Remark, remarks};
-use crate::failover::MASTER_PATIENCE_MS;
 use crate::groups::GroupSoft;
 use crate::groups::GroupsCore;
+use crate::groups::Hold;
 use crate::groups::choice::Occasion;
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
+use crate::operation::MASTER_PATIENCE_MS;
 use crate::replicated::{Group, Phase, Plan, Refusal, Step};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
@@ -333,7 +333,7 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
 }
 
 fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Forecast {
-    let mut selection = soft.choose(group, Occasion::now(group, now), (now, wall));
+    let mut selection = soft.choose(group, Occasion::now(now), (now, wall));
     // What is committed is not guessed again.
     if let Some(Plan {
         phase: Phase::Chosen { replica },
@@ -343,15 +343,16 @@ fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> F
     {
         (selection.chosen, selection.refused) = (Some(replica.clone()), refused.clone());
     }
-    let room = soft.room(group, now, wall);
-    let lost = |target: &HostPort| room.loss_bound(&group.address, target);
+    let view = soft.view(group, now, wall);
+    let lost = |target: &HostPort| view.estimate_loss(&group.address, target);
     Forecast {
         loss_bytes: selection.chosen.as_ref().and_then(lost),
         target: selection.chosen,
         refused: selection.refused,
         notice_ms: group.options.down_after_ms,
-        switch_ms: room
-            .last_switch()
+        switch_ms: view
+            .switches()
+            .next()
             .and_then(|plan| Some(plan.at(Step::Switched)?.ms_since(plan.at(Step::Opened)?))),
     }
 }

@@ -10,7 +10,7 @@ use super::command::{Command, Conclusion, Outcome, Rejection};
 use super::limits;
 use super::plan::{ClosedPlan, Phase, Plan, PlanCause, PlanOutcome, Step};
 use super::state::{Group, HISTORY_LENGTH, KnownReplica, State};
-use crate::data::Record;
+use crate::history::Record;
 
 /// Applies one committed command.
 ///
@@ -58,6 +58,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         | Command::RecordLoss { .. }
         | Command::RecordPositions { .. }
         | Command::Park { .. }
+        | Command::Protect { .. }
         | Command::RecordHeld { .. } => super::apply_data::apply_data(state, command),
         Command::Import { .. } => super::apply_import::apply_import(state, index, command),
         Command::OpenFailover { .. } => open_failover(state, command),
@@ -316,6 +317,7 @@ fn switch(
     group.replicas.insert(from.clone(), KnownReplica { since: at });
     let lineage = std::sync::Arc::make_mut(&mut group.lineage);
     lineage.depose(&from);
+    lineage.protected.remove(address);
     if gives_up_others {
         lineage.accept_loss_of_others(address, failover_epoch);
     }

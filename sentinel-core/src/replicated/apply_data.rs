@@ -10,8 +10,9 @@ use super::change::Change;
 use super::command::{Command, Rejection};
 use super::plan::ClosedPlan;
 use super::state::{Group, State};
-use crate::data::{Branch, Record, Truth};
-use crate::lineage::Lineage;
+use crate::history::Lineage;
+use crate::history::Protection;
+use crate::history::{Branch, Record, Truth};
 
 /// See [`super::apply`].
 pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
@@ -50,6 +51,12 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
             before_ms,
             held_ms,
         } => record_held(state, master, address, (*before_ms, *held_ms)),
+        Command::Protect {
+            master,
+            address,
+            server,
+            protection,
+        } => protect(state, master, address, server, *protection),
         _ => Err(Rejection::WrongPhase),
     }
 }
@@ -84,6 +91,9 @@ fn record_lineage(
     }
     lineage.servers.extend(servers.iter().cloned());
     lineage.servers.retain(|server, _| known.has_server(server));
+    lineage
+        .protected
+        .retain(|server, _| known.replicas.contains_key(server));
     lineage.note_followers();
     if lineage != *known.lineage {
         // A copy has no room to spare, and this had room for every server twice.
@@ -106,6 +116,24 @@ fn accept_loss(
     }
     Arc::make_mut(&mut group.lineage).accept_loss(address, truth, current_epoch);
     Ok(vec![Change::LossAccepted(master.clone())])
+}
+
+fn protect(
+    state: &mut State,
+    master: &MasterName,
+    address: &HostPort,
+    server: &HostPort,
+    protection: Option<Protection>,
+) -> Result<Vec<Change>, Rejection> {
+    if !master_is(state, master, address)?.replicas.contains_key(server) {
+        return Err(Rejection::NotAReplica(server.clone()));
+    }
+    let protected = &mut Arc::make_mut(&mut group_mut(state, master)?.lineage).protected;
+    match protection {
+        Some(protection) => protected.insert(server.clone(), protection),
+        None => protected.remove(server),
+    };
+    Ok(Vec::new())
 }
 
 fn record_loss(

@@ -220,7 +220,10 @@ fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
         else {
             continue;
         };
-        group.replicas.clear();
+        // No master lists a protected server, so it would never be found again.
+        group
+            .replicas
+            .retain(|replica, _| group.lineage.protected.contains_key(replica));
         super::apply_members::stop_expecting(state, |e| e.master == *master);
         changes.push(Change::Reset(master.clone()));
     }

@@ -1,8 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::data::Branch;
 use crate::fixture::{at, name, three_nodes};
+use crate::history::Branch;
 use crate::replicated::{GroupOptions, OptionChange, PlanCause};
 
 fn group_of_three() -> State {
@@ -103,7 +103,7 @@ fn a_second_plan_is_refused_while_one_is_open_and_epochs_are_not_reused() {
 
 /// In the lineage, as a replica.
 fn remember(state: &mut State, port: u16) {
-    let record = crate::data::Record {
+    let record = crate::history::Record {
         in_sync: true,
         run_id: port.to_string().into(),
         position: None,

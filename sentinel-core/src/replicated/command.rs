@@ -10,7 +10,7 @@ use super::options::{GroupOptions, OptionChange};
 use super::plan::{EvidenceNote, PlanCause, PlanOutcome, Refusal, Step};
 use super::positions::Positions;
 use super::state::{Expected, Member};
-use crate::data::{Branch, Record, Truth};
+use crate::history::{Branch, Record, Truth};
 
 /// A change that is proposed to the log. Carries the proposer's wall time and every choice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,7 +166,7 @@ pub enum Command {
         /// Proposer's clock.
         at: WallTime,
     },
-    /// Records how servers of a group are told from foreign ones: see [`crate::lineage`].
+    /// Records how servers of a group are told from foreign ones: see [`crate::history`].
     RecordLineage {
         /// Name.
         master: MasterName,
@@ -288,7 +288,7 @@ pub enum Command {
         /// Bytes of replication stream.
         bytes: u64,
     },
-    /// The master is made read-only for a while, or may serve again: see [`crate::data::Return::Park`].
+    /// The master is made read-only for a while, or may serve again (`data-park`).
     Park {
         /// Name.
         master: MasterName,
@@ -340,6 +340,17 @@ pub enum Command {
     RecordPositions {
         /// Each by itself: what is out of date is passed over.
         groups: Vec<Positions>,
+    },
+    /// Starts or ends the protection of a server. Needs [`sentinel_proto::peer::PROTECTION_SINCE`].
+    Protect {
+        /// Name.
+        master: MasterName,
+        /// The master with which the server was compared; stale when it is not the committed one.
+        address: HostPort,
+        /// The server.
+        server: HostPort,
+        /// `None` ends the protection.
+        protection: Option<crate::history::Protection>,
     },
 }
 

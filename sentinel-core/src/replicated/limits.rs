@@ -13,7 +13,7 @@ use super::command::{Command, Conclusion, Rejection};
 use super::options::{GroupOptions, OPTIONS, OptionChange};
 use super::positions::{MAX_POSITIONS, Positions};
 use super::state::{Group, HISTORY_LENGTH, State};
-use crate::data::{Branch, Record};
+use crate::history::{Branch, Record};
 
 /// Of a master's name. It is in every event, and in the names of keys and files of those who monitor it.
 pub const MAX_NAME_BYTES: usize = 256;

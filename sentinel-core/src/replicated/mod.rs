@@ -49,4 +49,4 @@ pub use downtime::Downtime;
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{Advance, MAX_POSITIONS, Positions};
-pub use state::{Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, State};
+pub use state::{BY_OPERATOR, Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, State};

@@ -237,6 +237,15 @@ impl Plan {
         self.at(Step::Opened).map_or(u64::MAX, |at| wall.0.abs_diff(at.0))
     }
 
+    /// The time of the last step before the plan was closed.
+    pub(crate) fn decided_at(&self) -> Option<WallTime> {
+        self.timeline
+            .iter()
+            .filter(|(step, _)| *step != Step::Closed)
+            .map(|(_, at)| *at)
+            .max()
+    }
+
     /// When a step was first taken; `None` = it was not.
     #[must_use]
     pub fn at(&self, wanted: Step) -> Option<WallTime> {

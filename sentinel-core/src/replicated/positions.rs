@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::group_mut;
 use super::state::{Group, State};
-use crate::data::{Position, Record};
+use crate::history::{Position, Record};
 
 /// Groups in one entry. Each node looks at all of them at once, and nothing else meanwhile: some milliseconds.
 pub const MAX_POSITIONS: usize = 64;

@@ -7,6 +7,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 use serde::de::value::EnumAccessDeserializer;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, Visitor};
 
+use super::BY_OPERATOR;
 use super::apply::apply_command;
 use super::audit::{Altered, Entry, Signature};
 use super::change::Change;
@@ -14,7 +15,6 @@ use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
 use super::plan::PlanCause;
 use super::state::State;
-use crate::standstill::BY_OPERATOR;
 
 /// Applies it; whatever it changed is in the audit, with whoever signed it.
 pub(super) fn apply_signed(

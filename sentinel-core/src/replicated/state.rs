@@ -13,7 +13,7 @@ use super::by_name::{ByName, NameSet};
 use super::downtime::Downtime;
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
-use crate::lineage::Lineage;
+use crate::history::Lineage;
 
 /// Finished plans kept per group.
 pub const HISTORY_LENGTH: usize = 16;
@@ -246,3 +246,7 @@ impl Group {
         same && replicas.all(|replica| self.replicas.contains_key(replica))
     }
 }
+
+/// In the place of a gid: an operator paused the name (`SENTINEL PAUSE`), for no other group. It is recorded as a suspension, so that
+/// sentinels of earlier builds keep to it, and read and write the same log.
+pub const BY_OPERATOR: u64 = u64::MAX;

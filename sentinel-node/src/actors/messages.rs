@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use actix::Message;
-use sentinel_core::failover::Reconf;
+use sentinel_core::groups::Reconf;
 use sentinel_core::groups::{GroupsInput, Times};
 use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
 use sentinel_core::replicated::State;

@@ -11,8 +11,8 @@ use actix::fut::ActorFuture;
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Recipient, WrapFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::failover::Reconf;
 use sentinel_core::groups::GroupsInput;
+use sentinel_core::groups::Reconf;
 use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
@@ -59,7 +59,8 @@ pub struct Monitor {
     flag: Option<Reconf>,
     listed: Option<Box<Listing>>,
     unsent: bool,
-    emptied: bool,
+    /// A hello that waits until the server confirms that it is a replica. On a manually promoted one it would count as a write.
+    hello: Option<Arc<str>>,
     /// The snapshot does not show what the core knows.
     unshown: bool,
     last_answer: Arc<LastAnswer>,
@@ -88,7 +89,7 @@ impl Monitor {
             flag: None,
             listed: None,
             unsent: true,
-            emptied: false,
+            hello: None,
             unshown: true,
             last_answer,
         }
@@ -109,14 +110,21 @@ impl Monitor {
         if !Arc::ptr_eq(&names, self.core.names()) {
             self.core.step(now, MonitorInput::Names(names), &mut effects);
         }
-        if self.core.needs_hello_for(&input) {
-            let hello = MonitorInput::HelloHeard(self.probe.last_hello_length());
-            self.core.step(now, hello, &mut effects);
-        }
+
         // What a healthy instance answers to a probe is no news, or the core says so.
         self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
 
         self.core.step(now, input, &mut effects);
+        if let Some(report) = self
+            .core
+            .facts()
+            .report
+            .as_ref()
+            .filter(|report| report.at == now)
+            && let Some(hello) = self.hello.take().filter(|_| report.role == ReportedRole::Replica)
+        {
+            self.probe.request(ProbeRequest::Publish(hello));
+        }
         effects
     }
 
@@ -196,7 +204,6 @@ impl Monitor {
             }
             MonitorEffect::Event(event) => (self.ports.events)(event),
             MonitorEffect::Changed => {
-                self.say_emptied();
                 self.unsent = true;
                 self.unshown |= !self.core.repeats_itself();
             }
@@ -207,16 +214,6 @@ impl Monitor {
             }
             MonitorEffect::LookUp(host) => self.ports.names.reported(&host),
         }
-    }
-
-    /// An operator wants to know why a master that answers is replaced.
-    fn say_emptied(&mut self) {
-        let emptied = self.core.facts().emptied_since.is_some();
-        if emptied && !self.emptied {
-            let (master, address) = (&self.core.assignment().master, &self.core.facts().address);
-            tracing::warn!("{master}: the master {address} came back from a restart without any data");
-        }
-        self.emptied = emptied;
     }
 
     /// What did not fit is told with all facts.
@@ -334,7 +331,10 @@ impl Handler<SayHello> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: SayHello, _: &mut Context<Self>) {
-        self.probe.request(ProbeRequest::Publish(message.0));
+        match self.core.assignment().is_settled && self.core.facts().connected {
+            true => self.hello = Some(message.0),
+            false => self.probe.request(ProbeRequest::Publish(message.0)),
+        }
     }
 }
 
@@ -399,7 +399,7 @@ pub fn instance_view(
 #[cfg(all(test, target_pointer_width = "64"))]
 mod tests {
     use actix::dev::ContextFut;
-    use sentinel_core::data::Shown;
+    use sentinel_core::instance::Shown;
     use sentinel_core::replicated::Group;
 
     use super::*;

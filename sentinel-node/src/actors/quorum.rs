@@ -12,11 +12,11 @@ use std::time::Duration;
 use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::failover::{
-    Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
-};
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{Attention, Conditions, Periods};
+use sentinel_core::operation::{
+    Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
+};
 use sentinel_core::overload::Load;
 use sentinel_core::replicated::Command;
 use sentinel_core::time::MonoTime;
@@ -186,6 +186,11 @@ impl Quorum {
                 if since.is_some() {
                     self.view.total_tilt.fetch_add(1, Ordering::Relaxed);
                 }
+            }
+            GroupsEffect::Propose(master, proposer, Command::OpenFailover { .. })
+                if self.view.is_seeding.load(Ordering::Acquire) =>
+            {
+                later(ctx, async move { GroupsInput::Proposed(master, proposer, None) });
             }
             GroupsEffect::Propose(master, proposer, command) => {
                 let answer = (self.ports.propose)(command);

@@ -332,7 +332,6 @@ impl Supervisor {
         }
         let (me, name) = (self.me.clone(), master.clone());
         Arc::new(HelloPort {
-            last_length: 0.into(),
             master: master.clone(),
             sink: Arc::clone(&self.parts.hellos),
             hearing_changed: Arc::new(move || {

@@ -151,7 +151,13 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     page.family("instance_downtime", "gauge", "Somebody works on this server.");
     for group in groups() {
         for (server, _) in group.resting(now) {
-            let labels = [("master", group.name.as_str()), ("instance", &server.to_string())];
+            // Prometheus renames `instance`, which stays for existing queries.
+            let server = server.to_string();
+            let labels = [
+                ("master", group.name.as_str()),
+                ("instance", &server),
+                ("server", &server),
+            ];
             page.sample("instance_downtime", &labels, 1);
         }
     }

@@ -179,9 +179,13 @@ pub(super) async fn set(
     Extension(by): Extension<Signature>,
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     headers: HeaderMap,
+    body: bytes::Bytes,
 ) -> Response {
     let asked = allowed(&admin, &name, &headers).and_then(|name| {
-        let Query(pairs) = query.map_err(|rejected| bad_query(&rejected))?;
+        let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
+        if pairs.is_empty() {
+            pairs.extend(form_urlencoded::parse(&body).into_owned());
+        }
         if pairs.is_empty() {
             let remedy = "say which: ?auto-failover=no; GET /v1/masters/{name} shows all options";
             return Err(Failure::new(

@@ -211,7 +211,7 @@ pub(super) const ROUTES: &[Route] = &[
         OPERATOR,
         "/v1/masters/{name}/options",
         || post(orders::set),
-        "Sets the options named as parameters, as SENTINEL SET: all of them, or none",
+        "Sets the options named as parameters, or in a URL-encoded body, as SENTINEL SET: all of them, or none",
         &[(
             "quorum",
             Kind::Count,

@@ -55,7 +55,11 @@ fn json_line(event: &Event) -> String {
 
 fn line(event: &Event) -> String {
     let (index, at) = (event.index, local(event.at));
-    format!("{index} {at} {} {}\n", event.name, event.payload)
+    format!(
+        "{index} {at} {} {}\n",
+        event.name,
+        event.payload.replace(char::is_control, "?")
+    )
 }
 
 /// The time of day.

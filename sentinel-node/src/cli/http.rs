@@ -113,12 +113,16 @@ fn fetch(admin: &str, request: &str) -> Result<(u16, Vec<u8>), String> {
             os_text(error)
         )
     };
-    let address = admin
-        .to_socket_addrs()
-        .map_err(|error| failed(&error))?
-        .next()
-        .ok_or_else(|| format!("'{admin}' is not a host:port"))?;
-    let stream = TcpStream::connect_timeout(&address, CONNECT_DEADLINE).map_err(|error| failed(&error))?;
+    let mut connected = Err(format!("'{admin}' is not a host:port"));
+    for address in admin.to_socket_addrs().map_err(|error| failed(&error))? {
+        connected = connected.or_else(|_| {
+            let stream = TcpStream::connect_timeout(&address, CONNECT_DEADLINE);
+            stream
+                .map(|stream| (address, stream))
+                .map_err(|error| failed(&error))
+        });
+    }
+    let (address, stream) = connected?;
     let timeout = stream.set_read_timeout(Some(READ_DEADLINE));
     timeout.map_err(|error| failed(&error))?;
     let reply = match tls {

@@ -8,6 +8,7 @@ use sentinel_proto::MasterName;
 use crate::admin::model::Health;
 
 use super::args::ChangeArgs;
+use super::http;
 use super::members::{change, said};
 use super::status::encoded;
 
@@ -64,14 +65,19 @@ fn pair(text: &str) -> Result<(String, String), String> {
 /// The exit status is 0 when it is done, here and below.
 #[must_use]
 pub fn set(args: &SetArgs) -> ExitCode {
+    // Options go in the body: one may be a password, and URLs appear in errors and in the logs of proxies.
     let options = args.options.iter();
-    let query = options.map(|(option, value)| format!("{}={}", encoded(option), encoded(value)));
-    let path = format!(
-        "/v1/masters/{}/options?{}",
-        encoded(args.master.as_str()),
-        query.collect::<Vec<_>>().join("&")
+    let pairs: Vec<String> = options
+        .map(|(option, value)| format!("{}={}", encoded(option), encoded(value)))
+        .collect();
+    let path = format!("/v1/masters/{}/options", encoded(args.master.as_str()));
+    let token = args.change.token.clone().or_else(http::token_of_environment);
+    let done = http::post_text::<Health>(
+        &args.change.admin,
+        &path,
+        token.as_ref().map(super::Token::secret),
+        &pairs.join("&"),
     );
-    let done = change::<Health>(&args.change, &path);
     said(done.map(|_| format!("Done for {}.\n", args.master)))
 }
 

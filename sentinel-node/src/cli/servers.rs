@@ -1,5 +1,6 @@
 //! `sentinel-node drain` and `boot-role`: before a data server is stopped, and before it starts.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -159,14 +160,16 @@ fn has_data(dir: &Path) -> Result<bool, String> {
         )
     };
     for entry in dir.read_dir().map_err(unreadable)? {
-        let entry = entry.map_err(unreadable)?;
-        let path = entry.path();
-        let is = |extension: &str| path.extension().is_some_and(|own| own == extension);
-        let metadata = entry.metadata().map_err(unreadable)?;
-        let holds = match metadata.is_dir() {
-            // The name is that of 'appenddirname'.
-            true => path.file_name().is_some_and(|name| name == "appendonlydir") && has_data(&path)?,
-            false => metadata.len() > 0 && (is("rdb") || is("aof")),
+        let path = entry.map_err(unreadable)?.path();
+        // 'appenddirname' can be any name. Other folders, such as lost+found, may be unreadable.
+        let holds = match path.is_dir() {
+            true => path
+                .read_dir()
+                .into_iter()
+                .flatten()
+                .flatten()
+                .any(|entry| is_data_file(&entry.path())),
+            false => is_data_file(&path),
         };
         if holds {
             return Ok(true);
@@ -175,9 +178,38 @@ fn has_data(dir: &Path) -> Result<bool, String> {
     Ok(false)
 }
 
+/// Redis allows any file name, so a file with an unusual one is recognised by its first bytes.
+fn is_data_file(path: &Path) -> bool {
+    const SIGNATURES: [&[u8]; 4] = [b"REDIS0", b"VALKEY0", b"*2\r\n$6\r\nSELECT", b"#TS:"];
+    if !path
+        .metadata()
+        .is_ok_and(|metadata| metadata.is_file() && metadata.len() > 0)
+    {
+        return false;
+    }
+    let mut head = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(16).read_to_end(&mut head));
+    path.extension().is_some_and(|end| end == "rdb" || end == "aof")
+        || read.is_ok() && SIGNATURES.iter().any(|signature| head.starts_with(signature))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_files_of_any_name_are_found() {
+        for (name, text) in [
+            ("redis.db", "REDIS0010"),
+            ("data", "VALKEY080"),
+            ("journal/1", "*2\r\n$6\r\nSELECT\r\n"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::create_dir(dir.path().join("journal")).unwrap();
+            std::fs::write(dir.path().join(name), text).unwrap();
+            assert_eq!(has_data(dir.path()), Ok(true), "{name}");
+        }
+    }
 
     #[test]
     fn files_with_data_are_found() {

@@ -1,11 +1,11 @@
 //! `SENTINEL ACCEPT-LOSS`: what one server holds is the truth, what others have beside it is given up.
 //!
 //! ```text
-//! the master, or nobody is named     a word for the log: see `sentinel_core::data::Truth`
+//! the master, or nobody is named     a word for the log: see `sentinel_core::history::Truth`
 //! another server                     SENTINEL FAILOVER ... TO that server ACCEPT-LOSS
 //! ```
 
-use sentinel_core::data::Truth;
+use sentinel_core::history::Truth;
 use sentinel_core::replicated::{Command, Rejection, Signature};
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::command::FailoverKind;

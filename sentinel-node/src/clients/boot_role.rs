@@ -1,7 +1,7 @@
 //! `SENTINEL BOOT-ROLE`: what a data server that starts is to be, see [`sentinel_core::boot`].
 
 use sentinel_core::boot::{BootRole, LiveMaster, Running, Starting, boot_role};
-use sentinel_core::data::Position;
+use sentinel_core::history::Position;
 use sentinel_core::replicated::Group;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 

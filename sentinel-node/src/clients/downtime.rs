@@ -20,6 +20,11 @@ pub(crate) async fn run(
     seconds: u64,
     reason: String,
 ) -> Result<(), ControlError> {
+    if reason.contains(char::is_control) {
+        return Err(ControlError::Refused(
+            "the reason contains a control character: give one line of plain text".to_owned(),
+        ));
+    }
     let reader = Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads);
     if !reader.state.takes_signatures() {
         return Err(ControlError::Refused(

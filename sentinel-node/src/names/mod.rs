@@ -1,4 +1,4 @@
-//! Host names: looked up beside everything else, never waited for by a monitor, a failover or the start.
+//! Host names: looked up beside everything else, and waited for only briefly.
 //!
 //! ```text
 //! connect, MONITOR, reports --ask--> table (one task) --> a thread per lookup, at most 16, one per name
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! * What a name resolved to last is kept and used while lookups fail or hang; it survives a restart (`memory`).
-//! * A name is looked up again when a connection to it is made, at most once a second.
+//! * A name is looked up again every second while connecting fails, once it succeeds, and every ten seconds after that.
 //! * A lookup that takes longer than a second counts as failed for whoever waits; its thread is left alone and its
 //!   result is taken when it comes. These are threads of their own and not the runtime's: a lookup that hangs holds
 //!   up neither other work nor the end of the process.
@@ -153,7 +153,24 @@ impl Resolver {
         }
     }
 
-    /// The same for a name that a server reported: only where such names are accepted.
+    /// Keeps looking up the name of an open connection: every second while it `is_new`, then every ten.
+    pub fn watch(&self, host: &str, is_new: bool) {
+        let _ = self.ask(host, if is_new { RECONNECT_AGE_MS } else { REPORTED_AGE_MS });
+    }
+
+    /// Whether a fresh lookup shows that a host has left this IP. A slow or failing resolver shows nothing.
+    pub async fn has_left(&self, host: &str, ip: IpAddr) -> bool {
+        let patience = self.shared.snapshot.load().patience(host);
+        if !patience.is_zero()
+            && let Some(answer) = self.ask(host, 0)
+        {
+            let _ = tokio::time::timeout(patience, answer).await;
+        }
+        let ips = self.ips(host);
+        !ips.is_empty() && !ips.contains(&ip.to_canonical())
+    }
+
+    /// As [`Self::want`], for a name that a server reported: only where such names are accepted.
     pub fn reported(&self, host: &str) {
         if self.accepts() {
             self.want(host);

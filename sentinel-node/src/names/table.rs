@@ -66,6 +66,16 @@ impl Snapshot {
         at.is_some_and(|at| now.ms_since(at) < age_ms)
     }
 
+    /// How long a new connection waits for a lookup. IPs remembered from an earlier run are the least reliable.
+    pub(super) fn patience(&self, host: &str) -> Duration {
+        let looked = self.looked(host).unwrap_or_default();
+        Duration::from_millis(match (looked.found, looked.failed) {
+            (_, true) => 0,
+            (true, _) => 50,
+            _ => 250,
+        })
+    }
+
     /// What the last lookup found.
     pub(super) fn last(&self, host: &str) -> Vec<IpAddr> {
         if self.looked(host).is_some_and(|looked| looked.found) {

@@ -70,8 +70,8 @@ impl Outgoing {
         &self.names
     }
 
-    /// Connects to an address, or to the first IP of a name that answers. What the name resolved to last is tried at once,
-    /// while it is looked up again.
+    /// Connects to an address, or to the first IP of a name that answers. If the lookup is slow, what the name resolved to
+    /// last is tried meanwhile.
     ///
     /// # Errors
     /// Of the last attempt.
@@ -79,10 +79,13 @@ impl Outgoing {
         if let Ok(ip) = host.parse() {
             return self.tcp_to(SocketAddr::new(ip, port)).await;
         }
-        let known = self.names.ips(host);
-        let refreshed = self.names.refreshed(host);
         let connect = |ip| self.tcp_to(SocketAddr::new(ip, port)).boxed();
-        let (ip, stream) = race(known, refreshed, connect).await?;
+        let attempt = || race(self.names.ips(host), self.names.refreshed(host), connect);
+        let (mut ip, mut stream) = attempt().await?;
+        // Another server may have taken over the IP.
+        if self.names.has_left(host, ip).await {
+            (ip, stream) = attempt().await?;
+        }
         self.names.connected(host, ip);
         Ok(stream)
     }

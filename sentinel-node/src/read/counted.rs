@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use metrics::{counter, describe_counter, describe_histogram};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use sentinel_core::quorum::{Hold, Obstacle};
+use sentinel_core::groups::Hold;
+use sentinel_core::quorum::Obstacle;
 use sentinel_core::replicated::Change;
 use sentinel_proto::MasterName;
 

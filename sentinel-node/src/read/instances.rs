@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use sentinel_core::failover::Reconf;
+use sentinel_core::groups::Reconf;
 use sentinel_core::replicated::{Group, Phase, State};
 use sentinel_core::stale::Sighting;
 use sentinel_core::time::MonoTime;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use sentinel_core::failover::Reconf;
+use sentinel_core::groups::Reconf;
 use sentinel_core::groups::{Chronicle, Executing};
 pub use sentinel_core::instance::ReportedRole;
 use sentinel_core::membership::MembersShown;
@@ -76,6 +76,8 @@ pub struct NodeView {
     pub is_overloaded: AtomicBool,
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
+    /// The file's lines are not applied yet. One may name another master, so no failover or repair begins.
+    pub is_seeding: AtomicBool,
     /// Times that SENTINEL DEBUG changes.
     pub tuning: Arc<Tuning>,
     /// Host names.
@@ -104,6 +106,7 @@ impl NodeView {
             total_tilt: AtomicU64::new(0),
             is_overloaded: AtomicBool::new(false),
             lag_ms: AtomicU64::new(0),
+            is_seeding: AtomicBool::new(false),
             tuning: Arc::default(),
             names: Resolver::default(),
         }

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use redis::aio::MultiplexedConnection;
-use sentinel_core::failover::{Operation, OperationResult};
-use sentinel_core::monitor::MonitorInput;
+use sentinel_core::monitor::{LinkFailure, MonitorInput};
+use sentinel_core::operation::{Operation, OperationResult, Unfit};
 use sentinel_proto::hello::HELLO_CHANNEL;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Sleep;
 
+use super::channel::{Channel, Relay};
 use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Retirement};
@@ -46,6 +46,7 @@ type Publishing = BoxFuture<'static, (Option<Link>, PublishResult)>;
 pub(super) struct Commands {
     settings: Arc<ArcSwap<LinkSettings>>,
     ports: LinkPorts,
+    relay: Relay,
     link: Option<Link>,
     publishing: Option<Publishing>,
     /// See [`operate::file_after`].
@@ -55,10 +56,11 @@ pub(super) struct Commands {
 }
 
 impl Commands {
-    pub(super) fn new(settings: Arc<ArcSwap<LinkSettings>>, ports: LinkPorts) -> Self {
+    pub(super) fn new(settings: Arc<ArcSwap<LinkSettings>>, ports: LinkPorts, relay: Relay) -> Self {
         Self {
             settings,
             ports,
+            relay,
             link: None,
             publishing: None,
             file_due: None,
@@ -109,7 +111,9 @@ impl Commands {
     /// Forgets a connection that is closed, or was made with other settings.
     fn current(&mut self) -> Arc<LinkSettings> {
         let current = self.settings.load_full();
-        let usable = |(with, connection): &Link| **with == *current && !connection.is_closed();
+        let usable = |(with, connection): &Link| {
+            **with == *current && !connection.is_closed() && !current.has_moved_from(connection.peer_ip)
+        };
         self.link = self.link.take().filter(usable);
         current
     }
@@ -117,7 +121,7 @@ impl Commands {
     async fn serve(&mut self, request: CommandRequest) {
         self.was_asked = true;
         let current = self.current();
-        let connection = match connected(&mut self.link, &current).await {
+        let connection = match connected(&mut self.link, &current, &self.relay).await {
             Ok(connection) => connection,
             Err(why) => return refuse(request, why),
         };
@@ -127,7 +131,9 @@ impl Commands {
         let result = carry_out(&current, connection, &what, &permit).await;
         if matches!(
             result,
-            OperationResult::Unreachable(_) | OperationResult::Unanswered(_)
+            OperationResult::Unfit(Unfit::OtherProcess)
+                | OperationResult::Unreachable(_)
+                | OperationResult::Unanswered(_)
         ) {
             self.link = None;
         }
@@ -154,7 +160,7 @@ impl Commands {
     async fn rewrite_file(&mut self) {
         self.file_due = None;
         let current = self.current();
-        let result = match connected(&mut self.link, &current).await {
+        let result = match connected(&mut self.link, &current, &self.relay).await {
             Ok(connection) => operate_within(&current, connection, &Operation::RewriteFile).await,
             Err(why) => OperationResult::Unreachable(why),
         };
@@ -218,12 +224,21 @@ impl Commands {
 async fn connected<'l>(
     link: &'l mut Option<Link>,
     settings: &Arc<LinkSettings>,
+    relay: &Relay,
 ) -> Result<&'l mut Connection, String> {
     let present = match link.take() {
         Some(present) => present,
         None => {
-            let made = connect(settings, "cmd", CONNECT_LIMIT).await;
-            (Arc::clone(settings), made.map_err(|(_, why)| why)?)
+            let made = match connect(settings, "cmd", CONNECT_LIMIT).await {
+                // A server at `maxclients` accepts the connection, replies with an error and closes it.
+                Err((LinkFailure::Protocol | LinkFailure::Closed, why)) => {
+                    Connection::borrow(relay, settings, CONNECT_LIMIT)
+                        .await
+                        .ok_or(why)
+                }
+                made => made.map_err(|(_, why)| why),
+            };
+            (Arc::clone(settings), made?)
         }
     };
     Ok(&mut link.insert(present).1)
@@ -291,11 +306,7 @@ async fn ended(publishing: &mut Option<Publishing>) -> (Option<Link>, PublishRes
     }
 }
 
-async fn publish_within(
-    settings: &LinkSettings,
-    mut commands: MultiplexedConnection,
-    text: &str,
-) -> PublishResult {
+async fn publish_within(settings: &LinkSettings, mut commands: Channel, text: &str) -> PublishResult {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("PUBLISH")).arg(HELLO_CHANNEL).arg(text);
     let answer = operate::send(&mut commands, &pipe);

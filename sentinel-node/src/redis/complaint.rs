@@ -21,7 +21,14 @@ impl Complaint {
                 "cannot be connected to by fault of this host: {text}. It is not watched, and not called down for this"
             ));
         }
+        if text.contains("invalid peer certificate") {
+            return self.news(format!("has a certificate that this sentinel rejects: {text}. Check tls-ca-cert-file, and the supported certificates in docs/SECURITY.md"));
+        }
         let remedy = match failure {
+            // With TLS 1.3 the alert arrives after the handshake.
+            _ if text.contains("received fatal alert") => {
+                ". Check that the server trusts the issuer of this sentinel's certificate"
+            }
             LinkFailure::Auth => {
                 ". Check 'sentinel auth-user' and 'sentinel auth-pass': it is not watched, and not called down for this"
             }

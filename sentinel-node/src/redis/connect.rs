@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::error::Elapsed;
 
+use super::channel::{Channel, Relay, send};
 use super::dialogue::{Dialogue, Failure};
 use super::link::LinkSettings;
 use super::look::Ahead;
@@ -21,21 +22,43 @@ use crate::net::stream::Stream;
 /// An established connection and the task that drives it; the task ends when the connection does.
 #[derive(Debug)]
 pub(super) struct Connection {
-    pub(super) commands: MultiplexedConnection,
-    pub(super) driver: JoinHandle<()>,
+    pub(super) commands: Channel,
+    /// `None` for the probe's connection, which is borrowed for one operation.
+    driver: Option<JoinHandle<()>>,
+    pub(super) peer_ip: Option<std::net::IpAddr>,
     /// What the server was asked ahead of an order for which clients will wait.
     pub(super) ahead: Option<Ahead>,
 }
 
 impl Connection {
     pub(super) fn is_closed(&self) -> bool {
-        self.driver.is_finished()
+        self.driver.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    /// The probe's connection, if it answers within `limit`.
+    pub(super) async fn borrow(relay: &Relay, settings: &LinkSettings, limit: Duration) -> Option<Self> {
+        let mut commands = Channel::Probe {
+            relay: relay.clone(),
+            generation: None,
+        };
+        let mut ping = redis::pipe();
+        ping.cmd(settings.name("PING"));
+        tokio::time::timeout(limit, send(&mut commands, &ping))
+            .await
+            .ok()?
+            .ok()?;
+        Some(Self {
+            commands,
+            driver: None,
+            peer_ip: None,
+            ahead: None,
+        })
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.driver.abort();
+        self.driver.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -49,7 +72,7 @@ pub(super) async fn connect(
     let prepare = async {
         let stream = secure(settings, stream).await?;
         let connection = handshake(settings, role, stream).await;
-        connection.map_err(|error| (classify(&error), error.to_string()))
+        connection.map_err(|error| (classify(&error), without_arguments(error.to_string())))
     };
     tokio::time::timeout(limit, prepare).await.map_err(late)?
 }
@@ -110,7 +133,7 @@ async fn introduce(
         if settings.user.is_some() && has_no_users(answer.as_error().unwrap_or_default()) {
             answer = dialogue.ask(&[auth, password]).await?;
         }
-        refused = reply::frame_error(&answer);
+        refused = reply::frame_error(&answer).map(without_arguments);
         match &refused {
             None if answer != Frame::OK => {
                 return Err((LinkFailure::Protocol, "AUTH was not answered with OK".to_owned()));
@@ -131,6 +154,12 @@ async fn introduce(
         Some(failure) => Err((failure, error)),
         None => Ok((dialogue, refused)),
     }
+}
+
+/// Redis repeats the arguments of an unknown command, and those of a renamed `AUTH` are the password.
+fn without_arguments(mut error: String) -> String {
+    error.truncate(error.find(", with args").unwrap_or(error.len()));
+    error
 }
 
 /// Redis before 6 knows no users.
@@ -165,13 +194,15 @@ async fn log_in(
 }
 
 async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Result<Connection, RedisError> {
+    let peer_ip = stream.peer_addr().map(|end| end.ip());
     let info = RedisConnectionInfo::default().set_skip_set_lib_name();
     let config = AsyncConnectionConfig::new().set_response_timeout(None);
     let (mut commands, driver) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
     let driver = tokio::spawn(driver);
-    let mut connection = Connection {
-        commands: commands.clone(),
-        driver,
+    let connection = Connection {
+        commands: Channel::Own(commands.clone()),
+        driver: Some(driver),
+        peer_ip,
         ahead: None,
     };
     let refused = log_in(settings, &mut commands).await?;
@@ -182,7 +213,6 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
         .arg(name)
         .to_owned();
     let answer: Result<redis::Value, RedisError> = named.query_async(&mut commands).await;
-    connection.commands = commands;
     match answer {
         Err(error) if error.is_io_error() || error.is_connection_dropped() => Err(error),
         Err(error) if classify(&error) == LinkFailure::Auth && error.code() != Some("NOPERM") => {
@@ -217,4 +247,10 @@ pub(super) fn classify(error: &RedisError) -> LinkFailure {
     } else {
         LinkFailure::Protocol
     }
+}
+
+#[test]
+fn the_error_of_a_renamed_auth_omits_the_password() {
+    let error = "ERR unknown command 'AUTH', with args beginning with: 'secret' ";
+    assert_eq!(without_arguments(error.to_owned()), "ERR unknown command 'AUTH'");
 }

@@ -1,10 +1,10 @@
 //! The server's own FAILOVER: the order to hand over, and its end.
 
-use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
-use sentinel_core::failover::OperationResult;
+use sentinel_core::operation::OperationResult;
 use sentinel_proto::HostPort;
 
+use super::channel::Channel;
 use super::link::LinkSettings;
 use super::operate::{Answer, first_error_text, read_replication, send};
 use super::reply;
@@ -14,7 +14,7 @@ use super::reply;
 /// FAILOVER holds writes back by itself, but lets them go to an error when the server becomes a replica; CLIENT PAUSE
 /// holds them until their connections are closed. A user without the right to it gets the rest.
 pub(super) async fn hand_over(
-    commands: &mut MultiplexedConnection,
+    commands: &mut Channel,
     settings: &LinkSettings,
     to: &HostPort,
     ms: u64,
@@ -68,7 +68,7 @@ fn transaction(settings: &LinkSettings, to: &HostPort, ms: u64, with_pause: bool
 }
 
 /// Ends a hand-over that is not done yet, and reads what came of it.
-pub(super) async fn call_off(commands: &mut MultiplexedConnection, settings: &LinkSettings) -> Answer {
+pub(super) async fn call_off(commands: &mut Channel, settings: &LinkSettings) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("FAILOVER")).arg("ABORT");
     if let Some(error) = first_error_text(&send(commands, &pipe).await?) {

@@ -86,6 +86,11 @@ impl Dialogue {
         }
     }
 
+    /// The server's end of the connection.
+    pub(super) fn peer_ip(&self) -> Option<IpAddr> {
+        self.stream.peer_addr().map(|end| end.ip())
+    }
+
     /// Our end of the connection.
     pub(super) fn local_ip(&self) -> Option<IpAddr> {
         self.stream.local_addr().map(|end| end.ip().to_canonical())

@@ -111,7 +111,6 @@ impl Reports {
         let (input, inputs) = mpsc::unbounded_channel();
         let (one, news) = mpsc::unbounded_channel();
         let hellos = HelloPort {
-            last_length: 0.into(),
             master: master(),
             sink: Arc::new(move |news| drop(one.send(news))),
             hearing_changed: Arc::new(|| {}),

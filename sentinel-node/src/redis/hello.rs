@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use arc_swap::ArcSwap;
 use sentinel_proto::hello::HELLO_CHANNEL;
@@ -91,14 +90,10 @@ pub struct HelloPort {
     pub sink: HelloSink,
     /// Told when [`Hearing`] of the link is another one.
     pub hearing_changed: Arc<dyn Fn() + Send + Sync>,
-    /// Of the last one that was heard, in bytes; 0 = none.
-    pub last_length: AtomicU16,
 }
 
 impl HelloPort {
     pub(super) fn heard(&self, on: &HostPort, payload: String) {
-        let length = u16::try_from(payload.len()).unwrap_or(0);
-        self.last_length.store(length, Ordering::Relaxed);
         (self.sink)(HelloNews::Heard(HelloHeard {
             master: self.master.clone(),
             on: on.clone(),

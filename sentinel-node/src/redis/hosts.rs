@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sentinel_core::failover::{Operation, OperationResult};
+use sentinel_core::operation::{Operation, OperationResult};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use futures::future::BoxFuture;
-use sentinel_core::failover::{Operation, OperationResult};
 use sentinel_core::monitor::MonitorInput;
+use sentinel_core::operation::{Operation, OperationResult};
 use sentinel_core::replicated::GroupOptions;
 use sentinel_proto::{HostPort, SentinelId};
 use tokio::runtime::Handle;
@@ -60,6 +60,14 @@ impl LinkSettings {
         }
     }
 
+    /// Whether the server's host name no longer resolves to the IP of a connection. Container networks reuse IPs.
+    pub(super) fn has_moved_from(&self, ip: Option<std::net::IpAddr>) -> bool {
+        ip.filter(|_| self.address.ip().is_none()).is_some_and(|ip| {
+            let ips = self.outgoing.names().ips(&self.address.host);
+            !ips.is_empty() && !ips.contains(&ip.to_canonical())
+        })
+    }
+
     /// The name under which the servers know an (upper-case) command.
     #[must_use]
     pub fn name<'a>(&'a self, command: &'a str) -> &'a str {
@@ -103,6 +111,7 @@ struct Links {
     hearing: SharedHearing,
     runtime: Handle,
     ports: LinkPorts,
+    relay: super::channel::Relay,
     /// Made for a command, and dropped after a while without any: to most servers nothing is done for months, and there may be thousands.
     commands: ArcSwapOption<Queues>,
 }
@@ -137,12 +146,13 @@ impl LinkHandle {
     pub fn start(settings: Arc<LinkSettings>, runtime: &Handle, ports: LinkPorts) -> (Self, Probe) {
         let hearing = SharedHearing::default();
         let settings = Arc::new(ArcSwap::new(settings));
-        let probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), hearing.clone());
+        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), hearing.clone());
         let links = Links {
             settings,
             hearing,
             runtime: runtime.clone(),
             ports,
+            relay: probe.relay(),
             commands: ArcSwapOption::empty(),
         };
         (Self(Arc::new(links)), probe)
@@ -160,7 +170,11 @@ impl LinkHandle {
         if let Some(theirs) = &*links.commands.compare_and_swap(none, Some(Arc::clone(&queues))) {
             return Arc::clone(theirs);
         }
-        let task = Commands::new(Arc::clone(&links.settings), links.ports.clone());
+        let task = Commands::new(
+            Arc::clone(&links.settings),
+            links.ports.clone(),
+            links.relay.clone(),
+        );
         links
             .runtime
             .spawn(task.run(asked, texts, Retirement(Arc::downgrade(links))));

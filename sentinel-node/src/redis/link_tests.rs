@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use sentinel_core::failover::Expected;
+use sentinel_core::operation::{Condition, Recheck};
 
 use super::super::fake::{Fake, Reports, master, soon};
 use super::super::hello::{HelloNews, PublishResult};
@@ -160,7 +160,7 @@ async fn a_file_that_was_put_off_is_rewritten_though_the_link_ends() {
     let (fake, link, _reports) = world().await;
     let order = Operation::Promote {
         is_rehearsed: true,
-        expected: Expected::default(),
+        recheck: Box::default(),
     };
     let server = async {
         let mut peer = fake.accept_named("cmd").await;
@@ -181,12 +181,14 @@ async fn a_file_that_was_put_off_is_rewritten_though_the_link_ends() {
 fn promotion() -> Operation {
     Operation::Promote {
         is_rehearsed: false,
-        expected: Expected {
+        recheck: Box::new(Recheck {
             run_id: Some("a".into()),
-            id: None,
-            must_hold_keys: false,
-            is_named: false,
-        },
+            condition: Condition::Promotable {
+                id: None,
+                had_data: false,
+                is_named: false,
+            },
+        }),
     }
 }
 
@@ -333,10 +335,17 @@ async fn the_order_to_follow_brings_its_receipt_or_goes_without() {
         let follow = Operation::Follow {
             master: sentinel_proto::HostPort::new("10.0.0.9", 6379),
             resume_writes: false,
-            judged: None,
+            recheck: Box::default(),
         };
         let operation = tokio::spawn(async move { link.operate(follow, granted()).await });
         let mut peer = fake.accept_named("cmd").await;
+        peer.expect(&["INFO"]).await;
+        peer.say(if may_see {
+            "$11\r\nrole:master\r\n"
+        } else {
+            "-NOPERM no info\r\n"
+        })
+        .await;
         for words in order {
             peer.expect(words).await;
         }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use sentinel_core::failover::{Operation, OperationResult, PERMITS_LAST_MS};
+use sentinel_core::operation::{Condition, Operation, OperationResult, PERMITS_LAST_MS};
 use sentinel_proto::info::InstanceReport;
 
 use super::connect::Connection;
@@ -39,22 +39,18 @@ pub(super) async fn look(
     settings: &LinkSettings,
     what: &Operation,
 ) -> Result<(), OperationResult> {
-    let (judge, needs_all): (&(dyn Fn(&InstanceReport) -> _ + Sync), _) = match what {
-        Operation::Promote { expected, .. } => (&|shown| expected.judge(shown), true),
-        Operation::Follow {
-            judged: Some(judged), ..
-        } => (&|shown| judged.judge(shown), judged.until.is_some()),
-        _ => return Ok(()),
+    let Some(recheck) = what.recheck() else {
+        return Ok(());
     };
-    let holds = |ahead: &Ahead| !needs_all || ahead.fresh_until.is_to_come();
-    if let Some(ahead) = connection.ahead.take().filter(holds) {
-        return judge(&ahead.shown).map_err(OperationResult::Unfit);
+    let holds = |ahead: &&Ahead| recheck.condition == Condition::None || ahead.fresh_until.is_to_come();
+    if let Some(ahead) = connection.ahead.as_ref().filter(holds) {
+        return recheck.judge(&ahead.shown).map_err(OperationResult::Unfit);
     }
     let shown = read_all(&mut connection.commands, settings).await;
     match shown.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
         OperationResult::Done {
             report: Some(report), ..
-        } => judge(&report).map_err(OperationResult::Unfit),
+        } => recheck.judge(&report).map_err(OperationResult::Unfit),
         // Without the right to INFO there is nothing to be judged.
         OperationResult::Refused(error) if error.starts_with("NOPERM") => Ok(()),
         other => Err(other),

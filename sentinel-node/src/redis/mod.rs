@@ -5,6 +5,7 @@
 //! probe connection also brings the hellos of other sentinels, where the server can (RESP3); where none of a group's servers can, one more
 //! connection does ([`hello_link::HelloLink`]).
 
+mod channel;
 mod command;
 mod complaint;
 mod connect;

@@ -2,25 +2,17 @@
 
 use std::time::Duration;
 
-use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, RedisError, Value};
-use sentinel_core::failover::{Operation, OperationResult};
 use sentinel_core::monitor::RoleAnswer;
+use sentinel_core::operation::{Operation, OperationResult};
 use sentinel_proto::HostPort;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
 
+use super::channel::Channel;
+pub(super) use super::channel::send;
 use super::link::LinkSettings;
 use super::{coordinated, reply};
-
-/// Sends a pipeline; error replies are values, not errors.
-pub(super) async fn send(
-    commands: &mut MultiplexedConnection,
-    pipe: &Pipeline,
-) -> Result<Vec<Value>, RedisError> {
-    let count = pipe.cmd_iter().count();
-    commands.send_packed_commands(pipe, 0, count).await
-}
 
 /// After how long the file is to be rewritten, where the order itself leaves that out because clients wait.
 pub(super) fn file_after(what: &Operation) -> Option<Duration> {
@@ -39,10 +31,14 @@ pub(super) fn file_after(what: &Operation) -> Option<Duration> {
 
 /// Does one operation.
 pub(super) async fn operate(
-    commands: &mut MultiplexedConnection,
+    commands: &mut Channel,
     settings: &LinkSettings,
     what: &Operation,
 ) -> OperationResult {
+    let may_be_blocked = matches!(what, Operation::PauseWrites { .. } | Operation::HandOver { .. });
+    if may_be_blocked && let Err(error) = abort_failover(commands, settings).await {
+        return OperationResult::Unreachable(error.to_string());
+    }
     let result = match what {
         Operation::CutConnections { of } => cut(commands, settings, of.short()).await,
         Operation::PauseWrites { ms, .. } => pause(commands, settings, *ms).await,
@@ -58,7 +54,7 @@ pub(super) async fn operate(
         Operation::Promote {
             is_rehearsed: true, ..
         } => reconfigure(commands, settings, PROMOTE, &AWAY).await,
-        Operation::Promote { .. } | Operation::StepUp => {
+        Operation::Promote { .. } | Operation::StepUp { .. } => {
             reconfigure(commands, settings, PROMOTE, &AWAY_FILE).await
         }
         Operation::Follow {
@@ -66,15 +62,19 @@ pub(super) async fn operate(
             resume_writes,
             ..
         } => follow(commands, settings, master, *resume_writes).await,
-        Operation::TakeBack { master } => follow(commands, settings, master, false).await,
-        Operation::StepDown { itself } => step_down(commands, settings, itself).await,
-        Operation::Park { itself } => {
-            let port = itself.port.to_string();
-            let order = ["SLAVEOF", &itself.host, &port];
-            let replicas: &[&[&str]] = &[&["CLIENT", "KILL", "TYPE", "slave"]];
-            reconfigure(commands, settings, Change::Follow(&order), replicas).await
+        Operation::TakeBack { master, .. } => follow(commands, settings, master, false).await,
+        Operation::StepDown { itself, .. } => step_down(commands, settings, itself).await,
+        Operation::Park { itself, .. } => fence(commands, settings, itself, &[REPLICAS_AWAY]).await,
+        Operation::Protect { itself, .. } => {
+            fence(
+                commands,
+                settings,
+                itself,
+                &[REPLICAS_AWAY, AWAY[0], AWAY[1], REWRITE],
+            )
+            .await
         }
-        Operation::Unpark => {
+        Operation::Unpark { .. } => {
             let clients: &[&[&str]] = &[&["CLIENT", "KILL", "TYPE", "normal"]];
             reconfigure(commands, settings, PROMOTE, clients).await
         }
@@ -83,8 +83,34 @@ pub(super) async fn operate(
     result.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string()))
 }
 
+async fn fence(
+    commands: &mut Channel,
+    settings: &LinkSettings,
+    itself: &HostPort,
+    then: &[&[&str]],
+) -> Answer {
+    let order = ["SLAVEOF", &itself.host, &itself.port.to_string()];
+    reconfigure(commands, settings, Change::Follow(&order), then).await
+}
+
+/// Ends a `FAILOVER` that somebody else began: it blocks writes, syncs and `SLAVEOF`.
+async fn abort_failover(commands: &mut Channel, settings: &LinkSettings) -> Result<(), RedisError> {
+    if let OperationResult::Done {
+        report: Some(report), ..
+    } = read_replication(commands, settings).await?
+        && report.is_handing_over()
+    {
+        tracing::warn!(
+            "{}: aborting the FAILOVER command that is in progress there",
+            settings.address
+        );
+        one(commands, settings, "FAILOVER", "ABORT").await?;
+    }
+    Ok(())
+}
+
 async fn follow(
-    commands: &mut MultiplexedConnection,
+    commands: &mut Channel,
     settings: &LinkSettings,
     master: &HostPort,
     resume_writes: bool,
@@ -98,13 +124,9 @@ async fn follow(
 }
 
 /// What a master says about its stream, and its end, are one transaction: no write is between them.
-async fn step_down(
-    commands: &mut MultiplexedConnection,
-    settings: &LinkSettings,
-    itself: &HostPort,
-) -> Answer {
+async fn step_down(commands: &mut Channel, settings: &LinkSettings, itself: &HostPort) -> Answer {
     let order = ["SLAVEOF", &itself.host, &itself.port.to_string()];
-    let mut replies = send(commands, &transaction(settings, &[&RECEIPT, &order])).await?;
+    let mut replies = transact(commands, settings, &[&RECEIPT, &order]).await?;
     let role = replies.pop();
     let Some(Value::Array(results)) = replies.last() else {
         let error = first_error_text(&replies).unwrap_or_else(|| "EXEC was not answered".to_owned());
@@ -118,7 +140,7 @@ async fn step_down(
     after(commands, settings, role.as_ref(), before).await
 }
 
-pub(super) async fn read_all(commands: &mut MultiplexedConnection, settings: &LinkSettings) -> Answer {
+pub(super) async fn read_all(commands: &mut Channel, settings: &LinkSettings) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("INFO"));
     let replies = send(commands, &pipe).await?;
@@ -132,12 +154,7 @@ pub(super) async fn read_all(commands: &mut MultiplexedConnection, settings: &Li
     })
 }
 
-async fn one(
-    commands: &mut MultiplexedConnection,
-    settings: &LinkSettings,
-    command: &str,
-    argument: &str,
-) -> Answer {
+async fn one(commands: &mut Channel, settings: &LinkSettings, command: &str, argument: &str) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name(command)).arg(argument);
     let replies = send(commands, &pipe).await?;
@@ -161,7 +178,7 @@ pub(super) fn first_error(replies: &[Value]) -> Option<OperationResult> {
 pub(super) type Answer = Result<OperationResult, RedisError>;
 
 /// Closes the command connections of a former executor, or former ones of this node: not the one that this is sent over.
-async fn cut(commands: &mut MultiplexedConnection, settings: &LinkSettings, short_id: &str) -> Answer {
+async fn cut(commands: &mut Channel, settings: &LinkSettings, short_id: &str) -> Answer {
     let client = settings.name("CLIENT");
     let mut pipe = redis::pipe();
     pipe.cmd(client).arg("ID");
@@ -191,7 +208,7 @@ async fn cut(commands: &mut MultiplexedConnection, settings: &LinkSettings, shor
     Ok(done())
 }
 
-async fn pause(commands: &mut MultiplexedConnection, settings: &LinkSettings, ms: u64) -> Answer {
+async fn pause(commands: &mut Channel, settings: &LinkSettings, ms: u64) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("CLIENT"))
         .arg("PAUSE")
@@ -209,7 +226,7 @@ async fn pause(commands: &mut MultiplexedConnection, settings: &LinkSettings, ms
     Ok(OperationResult::Done { role: None, report })
 }
 
-async fn read_role(commands: &mut MultiplexedConnection, settings: &LinkSettings) -> Answer {
+async fn read_role(commands: &mut Channel, settings: &LinkSettings) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("ROLE"));
     let replies = send(commands, &pipe).await?;
@@ -223,10 +240,7 @@ async fn read_role(commands: &mut MultiplexedConnection, settings: &LinkSettings
 }
 
 /// The next best where ROLE is not allowed.
-pub(super) async fn read_replication(
-    commands: &mut MultiplexedConnection,
-    settings: &LinkSettings,
-) -> Answer {
+pub(super) async fn read_replication(commands: &mut Channel, settings: &LinkSettings) -> Answer {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("INFO")).arg("replication");
     let replies = send(commands, &pipe).await?;
@@ -243,7 +257,7 @@ pub(super) async fn read_replication(
 
 /// A transaction after a hand-over: the clients are sent away before their paused writes would be answered. On a server
 /// that must be a replica by now (`demoted`) nothing is done if it says otherwise.
-async fn release(commands: &mut MultiplexedConnection, settings: &LinkSettings, demoted: bool) -> Answer {
+async fn release(commands: &mut Channel, settings: &LinkSettings, demoted: bool) -> Answer {
     if demoted {
         if let OperationResult::Done {
             role: Some(RoleReport::Master { .. }),
@@ -270,6 +284,7 @@ const AWAY_FILE: [&[&str]; 3] = [AWAY[0], AWAY[1], REWRITE];
 const AWAY_WRITES_FILE: [&[&str]; 4] = [AWAY[0], AWAY[1], UNPAUSE, REWRITE];
 
 const REWRITE: &[&str] = &["CONFIG", "REWRITE"];
+const REPLICAS_AWAY: &[&str] = &["CLIENT", "KILL", "TYPE", "slave"];
 const UNPAUSE: &[&str] = &["CLIENT", "UNPAUSE"];
 
 /// What a transaction changes.
@@ -291,7 +306,7 @@ const RECEIPT: [&str; 2] = ["INFO", "replication"];
 
 /// Sentinel's transaction (sentinel.c `sentinelSendSlaveOf`) with every reply checked, then ROLE in the same round trip.
 async fn reconfigure(
-    commands: &mut MultiplexedConnection,
+    commands: &mut Channel,
     settings: &LinkSettings,
     change: Change<'_>,
     courtesies: &[&[&str]],
@@ -307,7 +322,7 @@ async fn reconfigure(
     let ordered = ordered.into_iter().flatten();
     let mut parts: Vec<&[&str]> = ordered.chain(courtesies.iter().copied()).collect();
     for _ in 0..=parts.len() {
-        let replies = send(commands, &transaction(settings, &parts)).await?;
+        let replies = transact(commands, settings, &parts).await?;
         // MULTI comes first.
         let queued = replies.get(1..=parts.len()).unwrap_or_default();
         let exec = replies.get(parts.len().saturating_add(1));
@@ -315,6 +330,9 @@ async fn reconfigure(
         if let Some(Value::Array(results)) = exec {
             let of = |part| place(part).and_then(|at| results.get(at));
             if let Some(error) = of(order).and_then(reply::error_text) {
+                if error.contains("while failing over") {
+                    abort_failover(commands, settings).await?;
+                }
                 return Ok(OperationResult::Refused(error));
             }
             let shown = of(receipt).and_then(reply::text).map(InstanceReport::parse);
@@ -347,7 +365,7 @@ async fn reconfigure(
 
 /// What the server says to be behind the transaction, and what it showed in it.
 async fn after(
-    commands: &mut MultiplexedConnection,
+    commands: &mut Channel,
     settings: &LinkSettings,
     role: Option<&Value>,
     shown: Option<Box<InstanceReport>>,
@@ -369,16 +387,38 @@ pub(super) fn first_error_text(replies: &[Value]) -> Option<String> {
     replies.iter().find_map(reply::error_text)
 }
 
-fn transaction(settings: &LinkSettings, parts: &[&[&str]]) -> Pipeline {
+/// Sends `parts` as a transaction, then `ROLE`, and returns all replies.
+///
+/// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The parts are then sent bare, and their replies are returned
+/// in the same shape.
+async fn transact(
+    commands: &mut Channel,
+    settings: &LinkSettings,
+    parts: &[&[&str]],
+) -> Result<Vec<Value>, RedisError> {
+    let whole = [&[&["MULTI"][..]], parts, &[&["EXEC"], &["ROLE"]]].concat();
+    let replies = send(commands, &pipeline(settings, &whole)).await?;
+    if !first_error_text(&replies).is_some_and(|error| error.starts_with("OOM")) {
+        return Ok(replies);
+    }
+    let mut results = Vec::new();
+    for batch in parts.split_inclusive(|words| words.first() == Some(&"SLAVEOF")) {
+        results.extend(send(commands, &pipeline(settings, batch)).await?);
+        // Writes must not be resumed on a server that refused to become a replica.
+        if results.last().and_then(reply::error_text).is_some() {
+            break;
+        }
+    }
+    let mut replies = vec![Value::Okay; parts.len().saturating_add(1)];
+    replies.push(Value::Array(results));
+    replies.extend(send(commands, &pipeline(settings, &[&["ROLE"]])).await?);
+    Ok(replies)
+}
+
+fn pipeline(settings: &LinkSettings, parts: &[&[&str]]) -> Pipeline {
     let mut pipe = redis::pipe();
-    pipe.cmd(settings.name("MULTI"));
-    for words in parts {
-        let Some((command, arguments)) = words.split_first() else {
-            continue;
-        };
+    for (command, arguments) in parts.iter().filter_map(|words| words.split_first()) {
         pipe.cmd(settings.name(command)).arg(arguments);
     }
-    pipe.cmd(settings.name("EXEC"));
-    pipe.cmd(settings.name("ROLE"));
     pipe
 }

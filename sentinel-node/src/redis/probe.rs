@@ -19,11 +19,12 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::StreamExt as _;
+use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use sentinel_core::monitor::{LinkFailure, MonitorInput, PingAnswer, RoleAnswer};
 use sentinel_proto::hello::HELLO_CHANNEL;
@@ -31,6 +32,7 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::Frame;
 use tokio::time::Sleep;
 
+use super::channel::{Relay, Relayed};
 use super::complaint::Complaint;
 use super::connect::{Conversation, converse};
 use super::dialogue::{Dialogue, Failure, Incoming};
@@ -55,6 +57,9 @@ const WAITS: Waits = Waits {
     busy: Duration::from_secs(5),
 };
 
+/// DNS may lag behind a restart, so the name of a connection is looked up more often for this many probes.
+const NEW_FOR_PROBES: u32 = 30;
+
 /// A question without an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Asked {
@@ -62,6 +67,7 @@ enum Asked {
     Role,
     Info { full: bool },
     Publish,
+    Relayed,
     Resp3,
     Subscribe,
     Resp2,
@@ -80,6 +86,9 @@ struct Present {
     held: Option<bool>,
     /// Hellos were asked for on this connection.
     listens: bool,
+    relayed: Option<Box<Relayed>>,
+    /// Where the address is a host name: the IP that answered, and the number of probes sent.
+    named: Option<Box<(std::net::IpAddr, u32)>>,
 }
 
 /// Hellos are not asked for again until then.
@@ -135,6 +144,7 @@ pub struct Probe {
     /// The generation of a connection that was asked for a probe, and is gone.
     gone: Option<u64>,
     info: Option<InfoText>,
+    relayed: Option<mpsc::Receiver<Box<Relayed>>>,
 }
 
 impl Probe {
@@ -156,6 +166,7 @@ impl Probe {
             waits: &WAITS,
             gone: None,
             info: None,
+            relayed: None,
         }
     }
 
@@ -165,14 +176,27 @@ impl Probe {
         self.info.as_ref()
     }
 
-    /// Bytes of the last hello that was heard on a server of its group; 0 = none.
-    #[must_use]
-    pub fn last_hello_length(&self) -> u16 {
-        self.hellos.last_length.load(Ordering::Relaxed)
+    /// Opens the queue through which commands can use this connection.
+    pub(super) fn relay(&mut self) -> Relay {
+        let (relay, queue) = mpsc::channel(1);
+        self.relayed = Some(queue);
+        relay
     }
 
     /// The next thing that it learns. What was asked for before is sent meanwhile, so it has to be polled after each request.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<MonitorInput> {
+        if self.present.as_ref().is_some_and(Present::has_moved) {
+            self.close();
+            self.info = None;
+            return Poll::Ready(MonitorInput::Moved);
+        }
+        while let Some(Poll::Ready(Some(relayed))) =
+            self.relayed.as_mut().map(|queue| queue.poll_next_unpin(cx))
+        {
+            if let Some(present) = &mut self.present {
+                present.relay(relayed);
+            }
+        }
         loop {
             if let Some(generation) = self.gone.take() {
                 let failure = LinkFailure::Closed;
@@ -312,6 +336,7 @@ impl Probe {
                 return self.probed(ping, reply::role_of(reply));
             }
             Some(Asked::Info { full }) => return self.informed(full, reply),
+            Some(Asked::Relayed) => present.relay_reply(reply),
             Some(Asked::Publish) => {
                 let refused = reply::frame_error(reply).map(PublishResult::Refused);
                 self.published(refused.unwrap_or(PublishResult::Published));
@@ -427,6 +452,10 @@ impl Present {
     fn new(generation: u64, settings: Arc<LinkSettings>, dialogue: Dialogue) -> Self {
         Self {
             generation,
+            named: dialogue
+                .peer_ip()
+                .filter(|_| settings.address.ip().is_none())
+                .map(|ip| Box::new((ip, 0))),
             has_renamed: !settings.renamed.is_empty(),
             settings,
             dialogue,
@@ -434,6 +463,36 @@ impl Present {
             ping: None,
             held: None,
             listens: false,
+            relayed: None,
+        }
+    }
+
+    fn has_moved(&self) -> bool {
+        self.named
+            .as_ref()
+            .is_some_and(|named| self.settings.has_moved_from(Some(named.0)))
+    }
+
+    /// Sends commands, unless they are meant for an earlier connection or nobody waits for them any more.
+    fn relay(&mut self, relayed: Box<Relayed>) {
+        let is_meant = relayed
+            .generation
+            .is_none_or(|generation| generation == self.generation);
+        if is_meant && self.relayed.is_none() && !relayed.answer.is_canceled() {
+            self.dialogue.say_encoded(&relayed.request);
+            self.unanswered
+                .extend(std::iter::repeat_n(Asked::Relayed, relayed.count));
+            self.relayed = Some(relayed);
+        }
+    }
+
+    fn relay_reply(&mut self, reply: &Frame) {
+        let complete = self.relayed.take_if(|relayed| {
+            relayed.replies.push(reply.clone());
+            relayed.replies.len() >= relayed.count
+        });
+        if let Some(relayed) = complete {
+            let _ = relayed.answer.send((self.generation, relayed.replies));
         }
     }
 
@@ -443,6 +502,13 @@ impl Present {
     }
 
     fn probe(&mut self, with_role: bool) {
+        if let Some((_, probes)) = self.named.as_deref_mut() {
+            *probes = probes.saturating_add(1);
+            self.settings
+                .outgoing
+                .names()
+                .watch(&self.settings.address.host, *probes < NEW_FOR_PROBES);
+        }
         if self.awaits_info() {
             self.held = Some(with_role);
             return;

@@ -46,6 +46,8 @@ const OPTIONS: &[&str] = &[
     "replica-read-only",
     "replica-priority",
     "maxmemory",
+    "repl-timeout",
+    "repl-ping-replica-period",
 ];
 
 /// Never fails: what went wrong is part of the answer. `wall` is the time now.
@@ -65,6 +67,22 @@ pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime)
         _ => Access::Failed(text),
     };
     Surveyed::new(address, access)
+}
+
+/// Whether a server answers as a master.
+pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
+    let ask = async {
+        converse(settings, "check", CONNECT_LIMIT)
+            .await?
+            .0
+            .ask(&[settings.name("INFO"), "replication"])
+            .await
+    };
+    let Ok(Ok(info)) = tokio::time::timeout(LIMIT, ask).await else {
+        return false;
+    };
+    InstanceReport::parse(info.as_bytes().unwrap_or_default()).role
+        == Some(sentinel_proto::info::ReportedRole::Master)
 }
 
 async fn ask(
@@ -132,6 +150,10 @@ async fn refused(
     }
     // A proxy may say OK to MULTI and carry out what follows: something harmless shows whether it waits.
     let held = dialogue.ask(&[settings.name("PING")]).await?;
+    // Over `maxmemory`, old servers queue nothing. A failover then does without the transaction.
+    if frame_error(&held).is_some_and(|error| error.starts_with("OOM")) {
+        return Ok(Vec::new());
+    }
     if held.as_str() != Some("QUEUED") {
         let error = "commands behind it are not held back".to_owned();
         return Ok(vec![("MULTI".to_owned(), error)]);

@@ -177,7 +177,9 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
         ));
     }
     let trust = Arc::new(trust.unwrap_or_default());
-    let shown = files::own(&settings.client, files::CLIENT, &provider)?.unwrap_or_else(|| Arc::clone(&own));
+    let own = trust.complete(own);
+    let shown = files::own(&settings.client, files::CLIENT, &provider)?;
+    let shown = shown.map_or_else(|| Arc::clone(&own), |shown| trust.complete(shown));
     let server = server_config(settings, &provider, Arc::clone(&own), &trust, clock)?;
     // Tokens say who may do what there; no browser has a certificate of its own.
     let for_anybody = TlsConfig {

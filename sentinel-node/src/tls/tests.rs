@@ -144,6 +144,10 @@ async fn a_chain_is_verified_and_names_are_not() {
         error.contains("UnknownIssuer"),
         "without the certificate between: {error}"
     );
+    let bundle = format!("{}{}", root.pem(), middle.pem());
+    let completed = side(&folder.path().join("b"), &leaf.pem(), &key, &bundle);
+    handshake(&completed, &client).await.unwrap();
+    handshake(&client, &completed).await.unwrap();
     let stranger = ca(None);
     let other = issued(&folder.path().join("o"), &stranger, &root.pem(), |_| {});
     assert!(

@@ -14,6 +14,7 @@ use tokio_rustls::rustls::crypto::{
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
@@ -36,6 +37,25 @@ impl Trust {
         self.anchors.push(anchor.to_owned());
         self.certificates.push(certificate);
         Ok(())
+    }
+
+    /// Appends the intermediate certificates that only the CA file has, as OpenSSL does.
+    pub(super) fn complete(&self, mut own: Arc<CertifiedKey>) -> Arc<CertifiedKey> {
+        let issuer_of = |certificate: &CertificateDer<'_>| match Version1::parse(certificate) {
+            Some(old) => Some(old.issuer.to_vec()),
+            None => Some(EndEntityCert::try_from(certificate).ok()?.issuer().to_vec()),
+        };
+        while let Some(issuer) = own.cert.last().and_then(issuer_of) {
+            let mut trusted = self.anchors.iter().zip(&self.certificates);
+            let next = trusted.find(|(anchor, certificate)| {
+                *anchor.subject == *issuer
+                    && issuer_of(certificate).as_ref() != Some(&issuer)
+                    && !own.cert.contains(certificate)
+            });
+            let Some((_, next)) = next else { break };
+            Arc::make_mut(&mut own).cert.push(next.clone());
+        }
+        own
     }
 
     /// Nobody is trusted.

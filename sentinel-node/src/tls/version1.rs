@@ -19,7 +19,7 @@ pub(super) struct Version1<'a> {
     /// What the issuer has signed.
     signed: &'a [u8],
     /// Name of the issuer, without the outermost tag (as in [`TrustAnchor`]).
-    issuer: &'a [u8],
+    pub(super) issuer: &'a [u8],
     /// Seconds since 1970.
     not_before: u64,
     not_after: u64,

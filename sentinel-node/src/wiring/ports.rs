@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use actix::Recipient;
 use futures::FutureExt as _;
-use sentinel_core::failover::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish, request};
+use sentinel_core::failover::request;
 use sentinel_core::groups::GroupsInput;
+use sentinel_core::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
 use sentinel_core::standstill::standstill;
 use sentinel_proto::command::SimulatedFailure;
 use sentinel_proto::{HostPort, MasterName};
@@ -53,6 +54,15 @@ pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
 pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
     Arc::new(move |link, what, guard| {
         let (backing, clock) = (backing.clone(), Arc::clone(&clock));
+        if guard.plan.is_none()
+            && !what.is_read()
+            && view.is_seeding.load(std::sync::atomic::Ordering::Acquire)
+        {
+            return std::future::ready(OperationResult::Denied(
+                "the configuration file is not applied yet".to_owned(),
+            ))
+            .boxed();
+        }
         let what = spelled(what, &view, &guard.master, &link.address());
         async move {
             let (asked, master) = (what.clone(), guard.master.clone());
@@ -119,34 +129,22 @@ pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
 }
 
 /// A master is named to its replicas as it is to clients, and a replica to its master as that one lists it.
-fn spelled(what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
+fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
     let names = &view.names;
-    match what {
-        Operation::HandOver { to, ms } => {
+    match &mut what {
+        Operation::HandOver { to, .. } => {
             let info = view.instance(group, instance).and_then(|i| i.info_text.clone());
             let listed = info.map(|text| text.report().replicas);
-            let same = |listed: &HostPort| names.same(listed, &to);
+            let same = |listed: &HostPort| names.same(listed, to);
             let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
-            let to = listed.unwrap_or_else(|| names.shown(&to));
-            Operation::HandOver { to, ms }
+            *to = listed.unwrap_or_else(|| names.shown(to));
         }
-        Operation::Follow {
-            master,
-            resume_writes,
-            judged,
-        } => Operation::Follow {
-            master: names.shown(&master),
-            resume_writes,
-            judged,
-        },
-        Operation::TakeBack { master } => Operation::TakeBack {
-            master: names.shown(&master),
-        },
-        Operation::StepDown { itself } => Operation::StepDown {
-            itself: names.shown(&itself),
-        },
-        other => other,
+        Operation::Follow { master, .. }
+        | Operation::TakeBack { master, .. }
+        | Operation::StepDown { itself: master, .. } => *master = names.shown(master),
+        _ => {}
     }
+    what
 }
 
 /// A Raft majority stands behind this node, and what it has applied since still wants the operation.

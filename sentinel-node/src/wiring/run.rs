@@ -85,7 +85,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (bridge, news) = PeerBridge::new();
     let members = Members::new();
     let settings_of_peers = peer_settings(&config, &dir, outgoing.clone())?;
-    let for_checks = outgoing.clone();
+    let (for_checks, for_seeding) = (outgoing.clone(), outgoing.clone());
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
     let base = lone_settings(&config, clock.wall());
@@ -129,7 +129,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     listeners.serve(&context, &config, counted::install(), asked, for_checks);
     say_ready();
     let lines = source(config, &raft, context, facts);
-    let seeding = tokio::spawn(seed(lines, requests, clock)).abort_handle();
+    let seeding = tokio::spawn(seed(lines, requests, for_seeding, clock)).abort_handle();
     let [failure, fresh] = watch_log(&raft, view);
 
     stop.cancelled().await;
@@ -262,6 +262,7 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     let names = names::start(dir.facts(), Arc::clone(clock)).await?;
     names.set_policy(sentinel.resolve_hostnames, sentinel.announce_hostnames);
     let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
+    view.is_seeding = true.into();
     view.names = names;
     view.script_paths
         .store(Arc::new(ScriptPaths::from_config(config)));
@@ -376,8 +377,7 @@ fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: Local
 }
 
 /// The file's lines go to the log; from then on the log's go to the file, if it is to be written.
-async fn seed(lines: Source, requests: Option<Requests>, clock: SharedClock) {
-    let names = &lines.view.names;
+async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clock: SharedClock) {
     let by = |at| Signature {
         author: Author {
             name: "sentinel.conf".to_owned(),
@@ -391,11 +391,15 @@ async fn seed(lines: Source, requests: Option<Requests>, clock: SharedClock) {
         &lines.config.masters,
         &lines.facts,
         &lines.raft,
-        names,
+        (&lines.view.myid, &outgoing),
         &clock,
         by,
     )
     .await;
+    lines
+        .view
+        .is_seeding
+        .store(false, std::sync::atomic::Ordering::Release);
     if let Some(requests) = requests {
         lines.run(requests).await;
     }

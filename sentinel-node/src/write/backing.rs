@@ -7,7 +7,7 @@
 //!
 //! An answer counts for 10 ms from the *question*, by clocks that go on while the process is stopped or its machine
 //! suspended. Whoever takes over a failover waits for twice that before it closes the connections of its predecessor
-//! ([`sentinel_core::failover::PERMITS_LAST_MS`]): nothing that was permitted before comes behind that.
+//! ([`sentinel_core::operation::PERMITS_LAST_MS`]): nothing that was permitted before comes behind that.
 //!
 //! Replaced: a question for each order. A planned failover gives four in a row while clients wait, and many masters that die at once
 //! want thousands.
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Authority, RaftHandle};
-use sentinel_core::failover::PERMITS_LAST_MS;
+use sentinel_core::operation::PERMITS_LAST_MS;
 use sentinel_core::replicated::State;
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
-use sentinel_core::failover::NoChoice;
+use sentinel_core::operation::NoChoice;
 use sentinel_core::replicated::{Command, GroupOptions, Rejection, Signature, State};
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle, RaftStatus};
-use sentinel_core::failover::{Wish, request};
+use sentinel_core::failover::request;
+use sentinel_core::operation::Wish;
 use sentinel_core::replicated::{Command, Rejection, Signature, State};
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;

@@ -5,10 +5,14 @@ use std::time::Duration;
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
 use sentinel_core::replicated::{Command, Rejection, Signature, State};
 use sentinel_core::time::WallTime;
+use sentinel_proto::{HostPort, SentinelId};
 
 use crate::clock::SharedClock;
 use crate::file::{MasterConfig, seed};
 use crate::names::Resolver;
+use crate::net::outgoing::Outgoing;
+use crate::redis::link::LinkSettings;
+use crate::redis::survey::is_master;
 use crate::write::control::signed;
 
 /// The lines as this node last applied or wrote them.
@@ -25,10 +29,11 @@ pub async fn run(
     masters: &[MasterConfig],
     facts: &LocalFacts,
     raft: &RaftHandle,
-    names: &Resolver,
+    (myid, outgoing): (&SentinelId, &Outgoing),
     clock: &SharedClock,
     by: impl Fn(WallTime) -> Signature,
 ) {
+    let names = outgoing.names();
     let remembered = recall(masters, facts).await;
     masters.iter().for_each(|master| names.want(&master.address.host));
     let mut warned = Vec::new();
@@ -48,8 +53,23 @@ pub async fn run(
         }
         let state = raft.state();
         let spelled = spelled(masters, remembered.as_deref(), &state, names);
-        let seeding = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
-        warn(&seeding.warnings, &mut warned);
+        let mut seeding = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
+        if seeding.disputed.is_empty() {
+            warn(&seeding.warnings, &mut warned);
+        }
+        let checks = seeding.disputed.iter().map(|(master, address)| async {
+            let group = state.groups.get(master.as_str())?;
+            let link = |server: &HostPort| LinkSettings::new(server.clone(), &group.options, myid, outgoing);
+            let has_moved = is_master(&link(address)).await && !is_master(&link(&group.address)).await;
+            has_moved.then(|| Command::SetAddress {
+                master: master.clone(),
+                address: address.clone(),
+                expected: group.address.clone(),
+            })
+        });
+        seeding
+            .commands
+            .extend(futures::future::join_all(checks).await.into_iter().flatten());
         if propose_all(seeding.commands, raft, || by(clock.wall())).await {
             break;
         }

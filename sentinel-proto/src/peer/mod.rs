@@ -35,7 +35,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 4 | [`PeerBody::Look`]; the log is as before |
 /// | 5 | [`PeerBody::Digest`]; the log is as before |
 /// | 6 | the positions of many groups in one entry |
-pub const LOG_VERSION: u32 = 6;
+/// | 7 | protected servers |
+pub const LOG_VERSION: u32 = 7;
+
+/// The first [`LOG_VERSION`] that can protect a server.
+pub const PROTECTION_SINCE: u32 = 7;
 
 /// The [`LOG_VERSION`] with which an entry for the positions of many groups came.
 pub const POSITIONS_SINCE: u32 = 6;

@@ -1,7 +1,8 @@
 //! Faults, operators, and the end of both.
 
-use sentinel_core::failover::{NoChoice, Prospect, Wish, request};
+use sentinel_core::failover::request;
 use sentinel_core::groups::GroupsInput;
+use sentinel_core::operation::{NoChoice, Prospect, Wish};
 use sentinel_core::replicated::{Command, OptionChange};
 use sentinel_proto::types::NodeId;
 
@@ -173,7 +174,6 @@ impl World {
                     return;
                 }
                 self.servers.no_one(server);
-                self.note_made_master(server);
                 if self.rng.chance(5_000) {
                     self.servers.rewrite_config(server);
                 }
@@ -188,16 +188,13 @@ impl World {
                     .process(server)
                     .is_none_or(|p| p.is_loading(self.now));
                 if server != master && !loading {
-                    self.given_up_by_hand(server);
                     self.servers.follow(server, master, By::Hand);
                 }
             }
             Fault::Flush => self.flush(),
             Fault::Priority { at, priority } => {
                 let server = self.resolve(at);
-                if std::mem::replace(&mut self.servers.list[server].settings.priority, priority) == 0 {
-                    self.invariants.reach.allowed.insert(server, self.now);
-                }
+                self.servers.list[server].settings.priority = priority;
             }
             Fault::Failover { node, coordinated } => self.failover_by_hand(node, coordinated),
             _ => {}
@@ -210,7 +207,6 @@ impl World {
     }
 
     fn server_gone(&mut self, server: usize, back: u64) {
-        self.note_end(server);
         self.close_links(server);
         self.cut_clients(server);
         if back > 0 {
@@ -249,8 +245,8 @@ impl World {
         for _ in 0..writes {
             self.servers.write(server, Kind::Write, 100);
         }
-        // Half of them had that in a file.
-        if writes % 2 == 0 {
+        // Those of scenarios, and half of the others, loaded that from a snapshot.
+        if writes % 2 == 0 || self.told.is_some() {
             self.servers.list[server].settings.persistence = Persistence::Rdb;
             if let Some(process) = self.servers.process_mut(server) {
                 process.keys_loaded = writes;
@@ -433,7 +429,6 @@ impl World {
             self.node_back(node);
         }
         for server in 0..self.servers.list.len() {
-            self.stranger_goes(server);
             if let Some(ours) = self.servers.list[server].replaced.take() {
                 self.servers.kill(server, false);
                 self.server_gone(server, 0);

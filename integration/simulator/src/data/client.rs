@@ -67,7 +67,8 @@ impl World {
     }
 
     fn client_writes(&mut self, client: usize, server: usize, kind: Kind, bytes: u64) {
-        if self.servers.write(server, kind, bytes).is_some() {
+        if let Some(write) = self.servers.write(server, kind, bytes) {
+            self.meter.writes.push(write);
             self.clients[client].acknowledged += 1;
             self.digest.mix(server as u64 + 1);
             self.coverage.note("write acknowledged");

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::failover::{Operation, OperationResult};
 use sentinel_core::groups::GroupsEffect;
 use sentinel_core::monitor::MonitorEffect;
+use sentinel_core::operation::{Operation, OperationResult};
 use sentinel_core::replicated::{Command, Conclusion, PlanOutcome};
 
 use super::log::Entry;
@@ -46,7 +46,8 @@ impl DataCoverage {
     /// What must occur in a run of so many histories and did not.
     #[must_use]
     pub fn missing(&self, histories: u64) -> Vec<&'static str> {
-        let must = MUST.iter().filter(|_| histories >= 500);
+        let rare = ["order: take back"].iter().filter(|_| histories >= 20_000);
+        let must = MUST.iter().filter(|_| histories >= 500).chain(rare);
         must.filter(|what| !self.0.iter().any(|(known, _)| known == *what))
             .copied()
             .collect()
@@ -100,9 +101,10 @@ impl DataCoverage {
             Operation::Promote { .. } => "order: promote",
             Operation::Follow { .. } => "order: follow",
             Operation::StepDown { .. } => "order: step down",
-            Operation::StepUp => "order: step up",
+            Operation::StepUp { .. } => "order: step up",
             Operation::Park { .. } => "order: park",
-            Operation::Unpark => "order: unpark",
+            Operation::Protect { .. } => "order: protect",
+            Operation::Unpark { .. } => "order: unpark",
             Operation::TakeBack { .. } => "order: take back",
         });
     }
@@ -177,7 +179,7 @@ fn closed(outcome: &PlanOutcome) -> &'static str {
 }
 
 /// What every run of some hundred histories must have in it.
-const MUST: [&str; 68] = [
+const MUST: [&str; 67] = [
     "monitor: connect",
     "monitor: disconnect",
     "monitor: probe",
@@ -203,7 +205,7 @@ const MUST: [&str; 68] = [
     "order: follow",
     "order: step down",
     "order: step up",
-    "order: take back",
+    "order: protect",
     "result: done",
     "result: refused",
     "result: unreachable",
@@ -228,7 +230,6 @@ const MUST: [&str; 68] = [
     "operation lost with its connection",
     "write acknowledged",
     "data replaced by a copy",
-    "writes of a deposed master discarded",
     "fault: kill",
     "fault: stop",
     "fault: power",

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use sentinel_core::data::{Room, Shown};
 use sentinel_core::instance::InstanceFacts;
+use sentinel_core::instance::Shown;
 use sentinel_core::time::MonoTime;
 
 use super::world::World;
@@ -40,8 +40,7 @@ fn heard(facts: &InstanceFacts, now: MonoTime) -> String {
         "not connected"
     };
     format!(
-        "{connected}, {class:?} for {age} ms, {:?}, silent {silent:?}, {}",
-        facts.kinship,
+        "{connected}, {class:?} for {age} ms, silent {silent:?}, {}",
         report.unwrap_or_default()
     )
 }
@@ -55,26 +54,14 @@ impl World {
         let Some((group, soft)) = state.groups.get(&self.master).zip(soft) else {
             return format!("n{node} knows nothing");
         };
-        let (now, wall) = (self.nodes[node].mono(self.now), self.nodes[node].wall(self.now));
-        let room = Room::new(group, &soft.instances, now, wall);
+        let now = self.nodes[node].mono(self.now);
         let mut text = format!(
-            "n{node} sees, returned {:?}, hold {:?}\n           line {:?}",
-            room.returned(),
-            soft.hold,
-            room.line()
+            "n{node} sees, hold {:?}\n           {:?}",
+            soft.hold, group.lineage
         );
         for (address, facts) in soft.instances.iter() {
-            let standing = &room.server(address).standing;
             let data = facts.shown.as_ref().map_or(String::new(), |s| shown(s, now));
-            let relation = room.relation(&group.address, address);
-            let (attach, promote) = (room.attach(address), room.promote(address, false));
-            let others: Vec<_> = soft
-                .instances
-                .values()
-                .map(|other| &other.address)
-                .filter(|other| *other != address)
-                .collect();
-            let rank = room.rank(address, &others);
+
             let is_master = if *address == group.address {
                 " (master)"
             } else {
@@ -82,8 +69,7 @@ impl World {
             };
             let _ = write!(
                 text,
-                "\n           {address}{is_master}: {}\n             {data}\n             {standing:?}, to the master \
-                 {relation:?}, attach {attach:?}, promote {promote:?}, rank {rank:?}",
+                "\n           {address}{is_master}: {}\n             {data}",
                 heard(facts, now)
             );
         }

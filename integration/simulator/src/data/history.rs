@@ -173,15 +173,6 @@ impl History {
         }
         Point { branch, depth }
     }
-
-    /// The part of a data set that was there at that time.
-    pub(crate) fn as_of(&self, point: Point, at: u64) -> Point {
-        let mut point = point;
-        while point.depth > 0 && self.step(point).at > at {
-            point.depth -= 1;
-        }
-        point
-    }
 }
 
 #[cfg(test)]
@@ -205,7 +196,5 @@ mod tests {
         assert_eq!(history.towards(base, other), other);
         let flushed = history.append(other, Kind::Flush, 18, 8);
         assert_eq!(history.keys(flushed), 0);
-        assert_eq!(history.step(history.as_of(one, 5)).writes, 4);
-        assert_eq!(history.as_of(one, 4), history.as_of(base, 4));
     }
 }

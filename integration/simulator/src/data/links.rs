@@ -1,9 +1,9 @@
 //! The links of nodes to servers, as the shell keeps them: one that probes, and one that carries INFO and operations, one request
 //! after the other. Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
 
-use sentinel_core::failover::{Guard, Operation, OperationResult};
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer};
+use sentinel_core::operation::{Guard, Operation, OperationResult};
 use sentinel_core::standstill::standstill;
 use sentinel_proto::info::InstanceReport;
 
@@ -178,9 +178,7 @@ impl World {
     /// No server has a password: where the group has one, AUTH is answered with an error.
     fn greet(&self, node: usize) -> Option<LinkFailure> {
         self.group_at(node)?.options.auth_pass.as_ref()?;
-        if self.is_out(DataMutant::AuthCloses) {
-            return Some(LinkFailure::Auth);
-        }
+
         Greeting::Auth.failure(
             Some("ERR"),
             "ERR AUTH <password> called without any password configured",
@@ -605,7 +603,7 @@ impl World {
         let was_replica = self.servers.process(server).is_some_and(|p| !p.is_master());
         let came = self.operate(server, what, guard, sending);
         self.servers.ordered_at(server, number, sent.at);
-        self.after_order(node, (server, was_replica), what, sent, &came);
+        self.after_order((server, was_replica), what, sent, &came);
         self.say(|| format!("n{node} -> R{server}: {what:?} {came:?}"));
         self.order(node, server, what);
         match came {

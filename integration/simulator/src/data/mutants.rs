@@ -33,44 +33,14 @@ pub enum DataMutant {
     NotDemoted,
     /// A pause of writes is over before what rests on it is sent, and the old master is not asked where its stream ended.
     PauseTrusted,
-    /// As Sentinel does it: nobody's data is looked at.
-    Classic,
-    /// Nobody is waited for: the first that can be read is promoted.
-    NoHold,
     /// A master is replaced although its replicas receive from it.
     NoWitness,
-    /// Who is to be promoted is not looked at on the connection that carries the order.
-    NoLook,
-    /// ... only for the first order of a plan, not where it is sent again.
-    LookOnce,
-    /// A server that broke off a load into an emptied data set counts as one that has all that its offset says.
-    HollowCounts,
-    /// A master that somebody made by hand is no candidate.
-    HandMasterExcluded,
-    /// ... is made a replica again, whatever was written to it.
-    HandMasterDemoted,
-    /// Whose link has been down for long, or was never up, is no candidate.
-    LinkAgeExcludes,
-    /// Who shows no `slave_repl_offset` is no candidate.
-    NoOffsetExcludes,
-    /// Who has no keys is no candidate, also where nobody has any.
-    BlankExcluded,
-    /// A master that comes back as another process counts as the one that it was.
-    ReturnUnseen,
-    /// ... with the keys that it had.
-    EmptyReturnUnseen,
-    /// Somebody else's server at an address of the group counts as the one that was there.
-    StrangerAdopted,
-    /// ... where it is the old master of a failover that somebody asked for.
-    StrangerDemoted,
     /// A choice rests on the last report: nobody is asked afresh, nor looked at for its priority before the order.
     OldReports,
     /// What an executor of an earlier generation concludes is applied.
     GenerationUnread,
     /// An order without an answer counts as refused.
     SilenceIsRefusal,
-    /// Nothing is recorded of ids and positions.
-    Unrecorded,
     /// The late answer to a promotion counts for whatever replica is being promoted by then.
     LateAnswerCounts,
     /// A node that hears the raft_leader answers clients, however far behind its log is.
@@ -79,14 +49,8 @@ pub enum DataMutant {
     FreshWithoutTime,
     /// The log takes values of any size.
     NoLimits,
-    /// A monitor line that names a new server keeps those of before as its replicas, and what is known of them.
-    EditKeepsReplicas,
     /// That a node has no descriptor for a connection counts as the server's silence.
     EmfileIsSilence,
-    /// An error to AUTH closes the connection.
-    AuthCloses,
-    /// Replicas are read only from a server that says that it is a master.
-    ListedByMastersOnly,
     /// One server under two addresses is two.
     TwoNames,
     /// A PING without an answer is forgotten with its connection.
@@ -162,66 +126,7 @@ const ROWS: &[Row] = &[
         scenario!("not-demoted"),
     ),
     ("pause-trusted", M::PauseTrusted, &[K::PlannedLoss], seed(159)),
-    ("classic", M::Classic, &[K::BestData], seed(33)),
-    ("no-hold", M::NoHold, &[K::Left], seed(12)),
     ("no-witness", M::NoWitness, &[K::Healthy], seed(55)),
-    ("no-look", M::NoLook, &[K::BestData], scenario!("no-look")),
-    ("look-once", M::LookOnce, &[K::BestData], scenario!("look-once")),
-    ("hollow-counts", M::HollowCounts, &[K::BestData], seed(10_924)),
-    (
-        "hand-master-excluded",
-        M::HandMasterExcluded,
-        &[K::BestData],
-        seed(2_008),
-    ),
-    (
-        "hand-master-demoted",
-        M::HandMasterDemoted,
-        &[K::Destruction],
-        scenario!("hand-master-demoted"),
-    ),
-    (
-        "link-age-excludes",
-        M::LinkAgeExcludes,
-        &[K::Masterless],
-        scenario!("link-age-excludes"),
-    ),
-    (
-        "no-offset-excludes",
-        M::NoOffsetExcludes,
-        &[K::Masterless],
-        scenario!("no-offset-excludes"),
-    ),
-    (
-        "blank-excluded",
-        M::BlankExcluded,
-        &[K::Masterless],
-        scenario!("blank-excluded"),
-    ),
-    (
-        "return-unseen",
-        M::ReturnUnseen,
-        &[K::BestData, K::Left],
-        scenario!("return-unseen"),
-    ),
-    (
-        "empty-return-unseen",
-        M::EmptyReturnUnseen,
-        &[K::Left],
-        scenario!("empty-return-unseen"),
-    ),
-    (
-        "stranger-adopted",
-        M::StrangerAdopted,
-        &[K::Foreign],
-        scenario!("stranger-adopted"),
-    ),
-    (
-        "stranger-demoted",
-        M::StrangerDemoted,
-        &[K::Foreign],
-        scenario!("stranger-demoted"),
-    ),
     (
         "old-reports",
         M::OldReports,
@@ -240,7 +145,6 @@ const ROWS: &[Row] = &[
         &[K::Permit],
         scenario!("silence-is-refusal"),
     ),
-    ("unrecorded", M::Unrecorded, &[K::Convergence], seed(48)),
     (
         "late-answer-counts",
         M::LateAnswerCounts,
@@ -261,28 +165,10 @@ const ROWS: &[Row] = &[
     ),
     ("no-limits", M::NoLimits, &[K::Resources], scenario!("no-limits")),
     (
-        "edit-keeps-replicas",
-        M::EditKeepsReplicas,
-        &[K::Foreign],
-        scenario!("edit-keeps-replicas"),
-    ),
-    (
         "emfile-is-silence",
         M::EmfileIsSilence,
         &[K::Healthy],
         scenario!("emfile-is-silence"),
-    ),
-    (
-        "auth-closes",
-        M::AuthCloses,
-        &[K::Masterless],
-        scenario!("auth-closes"),
-    ),
-    (
-        "listed-by-masters-only",
-        M::ListedByMastersOnly,
-        &[K::Masterless],
-        scenario!("listed-by-masters-only"),
     ),
     ("two-names", M::TwoNames, &[K::Permit], scenario!("two-names")),
     ("ping-forgotten", M::PingForgotten, &[K::Unanswered], seed(3)),

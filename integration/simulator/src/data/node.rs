@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use sentinel_core::failover::{Guard, Operation, OperationResult, Wish};
 use sentinel_core::groups::{GroupsCore, GroupsInput};
 use sentinel_core::monitor::{Assignment, Attention, MonitorCore, MonitorInput};
+use sentinel_core::operation::{Guard, Operation, OperationResult, Wish};
 use sentinel_core::time::{MonoTime, WallTime};
 
 use sentinel_proto::types::NodeId;

@@ -23,8 +23,8 @@ fn noticed(
     let mut options = Options {
         kinds: kinds.to_vec(),
         mutant: Some(mutant),
-        trace: false,
         variation,
+        ..Options::default()
     };
     let failures = Some(broken(&options)).filter(|failures| !failures.is_empty())?;
     options.mutant = None;

@@ -1,6 +1,7 @@
 //! What an operation does to a server when it arrives: what `sentinel-node` sends for it, and what it makes of the answers.
 
-use sentinel_core::failover::{Expected, Judged, Operation, OperationResult};
+use sentinel_core::operation::Recheck;
+use sentinel_core::operation::{Operation, OperationResult};
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
@@ -120,6 +121,10 @@ const NOTHING: OperationResult = OperationResult::Done {
 impl Servers {
     /// Does it.
     pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> Came {
+        let recheck = what.recheck().filter(|_| !sending.again);
+        if let Some(came) = recheck.and_then(|recheck| self.looks_other(server, recheck)) {
+            return came;
+        }
         match what {
             Operation::CutConnections { .. } => answer(NOTHING),
             Operation::PauseWrites { ms, .. } => self.pause_writes(server, *ms),
@@ -150,25 +155,23 @@ impl Servers {
                 self.transaction(server, None, true, sending)
             }
             Operation::ReadAll => answer(self.read_all(server)),
-            Operation::Promote { expected, .. } => self.promote(server, expected, sending),
+            Operation::Protect { .. } => self.transaction(server, Some(Some(server)), false, sending),
             Operation::Park { .. } => self.park(server, sending),
-            Operation::Unpark => self.unpark(server),
-            Operation::StepUp => self.transaction(server, Some(None), false, sending),
+            Operation::Unpark { .. } => self.unpark(server),
+            Operation::Promote { .. } | Operation::StepUp { .. } => {
+                self.transaction(server, Some(None), false, sending)
+            }
             Operation::StepDown { .. } => self.step_down(server, sending),
-            Operation::TakeBack { master } => match self.number_of(master) {
+            Operation::TakeBack { master, .. } => match self.number_of(master) {
                 Some(master) => self.transaction(server, Some(Some(master)), false, sending),
                 None => refused("ERR no such master"),
             },
             Operation::Follow {
                 master,
                 resume_writes,
-                judged,
+                ..
             } => match self.number_of(master) {
                 Some(master) => {
-                    let look = judged.as_ref().filter(|_| !sending.again);
-                    if let Some(came) = look.and_then(|judged| self.looks_other(server, judged)) {
-                        return came;
-                    }
                     let before = self.report(server).map(Box::new);
                     with_receipt(
                         self.transaction(server, Some(Some(master)), *resume_writes, sending),
@@ -192,30 +195,12 @@ impl Servers {
         answer(NOTHING)
     }
 
-    /// INFO, and the order behind it on the same connection.
-    fn promote(&mut self, server: usize, expected: &Expected, sending: Sending) -> Came {
-        // What is sent once more is the transaction alone.
-        if !sending.again {
-            match self.read_all(server) {
-                OperationResult::Done {
-                    report: Some(report), ..
-                } => {
-                    if let Err(unfit) = expected.judge(&report) {
-                        return answer(OperationResult::Unfit(unfit));
-                    }
-                }
-                other => return answer(other),
-            }
-        }
-        self.transaction(server, Some(None), false, sending)
-    }
-
-    /// INFO, before a server is told to follow. `None` = it is what was judged.
-    fn looks_other(&self, server: usize, judged: &Judged) -> Option<Came> {
+    /// INFO, before a server is told to follow. `None` = it is what was recheck.
+    fn looks_other(&self, server: usize, recheck: &Recheck) -> Option<Came> {
         match self.read_all(server) {
             OperationResult::Done {
                 report: Some(report), ..
-            } => judged
+            } => recheck
                 .judge(&report)
                 .err()
                 .map(|unfit| answer(OperationResult::Unfit(unfit))),
@@ -363,6 +348,14 @@ impl Servers {
             if order.is_some() {
                 return refused(error);
             }
+        }
+        // Redis refuses REPLICAOF during a FAILOVER; the node then sends FAILOVER ABORT.
+        if order.is_some()
+            && self
+                .process_mut(server)
+                .is_some_and(|p| p.handing_over.take().is_some())
+        {
+            return refused("ERR REPLICAOF not allowed while failing over.");
         }
         let denied = self.list[server].settings.denied;
         let may_not = denied.config || denied.kill || resume && denied.pause;

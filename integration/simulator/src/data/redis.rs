@@ -212,14 +212,6 @@ impl Process {
     pub(crate) fn is_linked(&self) -> bool {
         matches!(self.upstream.map(|u| u.link), Some(Link::Up))
     }
-
-    /// Emptied for a copy that never came whole.
-    pub(crate) fn is_hollow(&self) -> bool {
-        let without = self
-            .upstream
-            .is_some_and(|u| !u.has_position && !matches!(u.link, Link::Up));
-        without && self.data == Point::EMPTY && self.offset > 0
-    }
 }
 
 /// A server: its address, and what is there.

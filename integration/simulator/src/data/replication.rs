@@ -24,7 +24,6 @@ const IN_THE_AIR: u64 = 4;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Replaced {
     pub(crate) server: usize,
-    pub(crate) master: usize,
     pub(crate) old: Point,
     pub(crate) new: Point,
     pub(crate) by: By,
@@ -586,7 +585,6 @@ impl Servers {
         }
         self.news.push(Replaced {
             server: replica,
-            master: upstream.master,
             old,
             new: content.data,
             by: upstream.by,

@@ -19,6 +19,8 @@ pub struct Options {
     pub trace: bool,
     /// Which variation of the history; 0 = itself.
     pub variation: u64,
+    /// `data-grace` in milliseconds, if not the default.
+    pub data_grace: Option<u64>,
 }
 
 impl Options {
@@ -52,12 +54,15 @@ pub struct History {
     pub coverage: DataCoverage,
     /// Virtual milliseconds.
     pub virtual_ms: u64,
+    /// What it cost the users.
+    pub outcomes: super::Outcomes,
 }
 
 /// Runs the history of a seed, without some of its events.
 #[must_use]
 pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
     let mut schedule = Schedule::draw(seed);
+    schedule.data_grace = options.data_grace;
     let mut number = 0;
     schedule.events.retain(|_| {
         number += 1;
@@ -72,6 +77,7 @@ pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
     History {
         failures: options.failures(seed, broken),
         digest: world.digest.0,
+        outcomes: world.outcomes(),
         coverage: world.coverage,
         virtual_ms: world.now,
     }
@@ -90,6 +96,8 @@ pub struct Many {
     pub coverage: DataCoverage,
     /// Virtual milliseconds.
     pub virtual_ms: u64,
+    /// What it cost the users.
+    pub outcomes: super::Outcomes,
     /// Of all digests: whatever happened in any of the histories changes it.
     pub digest: u64,
 }
@@ -102,6 +110,7 @@ impl Many {
         self.histories += 1;
         self.virtual_ms += history.virtual_ms;
         self.digest ^= history.digest;
+        self.outcomes.add(history.outcomes);
         self.coverage.add(&history.coverage);
         for failure in history.failures {
             *self.broken.entry(failure.kind).or_insert(0) += 1;
@@ -124,6 +133,7 @@ impl Many {
         self.histories += other.histories;
         self.virtual_ms += other.virtual_ms;
         self.digest ^= other.digest;
+        self.outcomes.add(other.outcomes);
         self.coverage.add(&other.coverage);
         for (kind, count) in other.broken {
             *self.broken.entry(kind).or_insert(0) += count;

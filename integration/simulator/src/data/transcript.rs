@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use sentinel_core::failover::Operation;
+use sentinel_core::operation::Operation;
 use sentinel_proto::event::Event;
 
 use super::run::{Failure, Options};
@@ -147,10 +147,13 @@ fn command(what: &Operation) -> Option<String> {
             let unpause = if *resume_writes { ", CLIENT UNPAUSE" } else { "" };
             format!("REPLICAOF {} {}{unpause}", master.host, master.port)
         }
-        Operation::Promote { .. } | Operation::StepUp | Operation::Unpark => "REPLICAOF NO ONE".to_owned(),
-        Operation::TakeBack { master }
-        | Operation::StepDown { itself: master }
-        | Operation::Park { itself: master } => {
+        Operation::Promote { .. } | Operation::StepUp { .. } | Operation::Unpark { .. } => {
+            "REPLICAOF NO ONE".to_owned()
+        }
+        Operation::TakeBack { master, .. }
+        | Operation::StepDown { itself: master, .. }
+        | Operation::Protect { itself: master, .. }
+        | Operation::Park { itself: master, .. } => {
             format!("REPLICAOF {} {}", master.host, master.port)
         }
         Operation::PauseWrites { ms, .. } => format!("CLIENT PAUSE {ms} WRITE"),

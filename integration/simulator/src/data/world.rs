@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sentinel_core::failover::Operation;
 use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{
     Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
 };
+use sentinel_core::operation::Operation;
 use sentinel_core::replicated::{Command, Group, GroupOptions, State, apply};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole;
@@ -133,6 +133,7 @@ pub(crate) struct World {
     pub(crate) net: Net,
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
+    pub(crate) meter: super::outcomes::Meter,
     pub(crate) coverage: DataCoverage,
     pub(crate) digest: Digest,
     pub(crate) mutant: Option<DataMutant>,
@@ -180,6 +181,7 @@ impl World {
             net: Net::new(schedule.travel),
             clients: schedule.clients.iter().map(|every| Client::new(*every)).collect(),
             invariants: Invariants::default(),
+            meter: super::outcomes::Meter::default(),
             coverage: DataCoverage::default(),
             digest: Digest(0xcbf2_9ce4_8422_2325),
             now: 0,
@@ -250,9 +252,8 @@ impl World {
             self.servers.now = at;
             self.invariants.at(at);
             if at > end {
-                match self.schedule.ends_at {
-                    None => self.not_converged(),
-                    Some(_) => self.judge_the_end(),
+                if self.schedule.ends_at.is_none() {
+                    self.not_converged();
                 }
                 break;
             }
@@ -487,7 +488,6 @@ impl World {
             MonitorEffect::Event(event) => self.event(node, &event),
             MonitorEffect::Changed => self.report(node, instance),
             MonitorEffect::WentOn => self.report_progress(node, instance),
-            MonitorEffect::ReplicasListed(_) if self.ignores_listing(server_of(instance)) => {}
             MonitorEffect::ReplicasListed(listing) => {
                 let by = self.servers.address_of(instance);
                 let input = GroupsInput::Listed(self.master.clone(), by, listing);
@@ -506,7 +506,7 @@ impl World {
             return;
         };
         let mut told = facts;
-        self.as_seen(node, server_of(instance), &mut told);
+        self.as_seen(server_of(instance), &mut told);
         let input = GroupsInput::Instance(self.master.clone(), told.into());
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
@@ -722,6 +722,7 @@ fn first_state(
     options.failover_timeout_ms = schedule.failover_timeout;
     options.replica_witness = schedule.witness;
     options.data_park = schedule.park;
+    options.data_grace_ms = schedule.data_grace.unwrap_or(options.data_grace_ms);
     if let Some(mutant) = mutant {
         mutant.change_options(&mut options);
     }

@@ -32,6 +32,8 @@ pub struct Seeding {
     pub commands: Vec<Command>,
     /// To be logged once, at level warning.
     pub warnings: Vec<String>,
+    /// Edited addresses of masters that have failed over since the line was written. The servers' roles decide.
+    pub disputed: Vec<(sentinel_proto::MasterName, sentinel_proto::HostPort)>,
 }
 
 /// Compares the file with what this node applied last and with the applied state.
@@ -121,8 +123,10 @@ fn edited(
                 expected: before.address.clone(),
             });
         } else {
-            seeding.warnings.push(format!(
-                "the file now names {} as the address of {}, but the group has moved on to {} since the line was \
+            seeding
+                .disputed
+                .push((master.name.clone(), master.address.clone()));
+            seeding.warnings.push(format!("the file now names {} as the address of {}, but the group has moved on to {} since the line was \
                  written: the address is left alone",
                 master.address, master.name, group.address
             ));

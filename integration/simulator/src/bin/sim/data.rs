@@ -26,6 +26,7 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
         mutant,
         trace: arguments.trace,
         variation: arguments.variation,
+        data_grace: arguments.data_grace,
     })
 }
 
@@ -103,6 +104,7 @@ fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
         "digest {:016x}, {} virtual ms",
         history.digest, history.virtual_ms
     );
+    println!("{}", history.outcomes);
     for Failure { kind, what, .. } in &history.failures {
         println!("seed {seed}: {what}");
         if arguments.without.is_empty() && !arguments.trace {
@@ -129,6 +131,7 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
         println!("MISSING {what}");
     }
     print_broken(&sum);
+    println!("{}", sum.outcomes);
     println!(
         "{} histories, {} virtual s, {} broken, digest {:016x}",
         sum.histories,

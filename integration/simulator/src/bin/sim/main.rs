@@ -18,6 +18,7 @@ usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories
   --invariants all|A,B    with --data: what is checked (default: all)
   --variations N          with --data --seed or --script: the same faults at other times, N times
   --variation K           ... one of those
+  --data-grace MS         with --data: this data-grace instead of the default
   --mutant NAME           a rule out of force, in one history or in many";
 
 #[derive(Default)]
@@ -28,6 +29,7 @@ struct Arguments {
     threads: u64,
     trace: bool,
     variation: u64,
+    data_grace: Option<u64>,
     variations: Option<u64>,
     without: Vec<usize>,
     mutant: Option<AnyMutant>,
@@ -61,6 +63,7 @@ fn arguments() -> Result<Arguments, String> {
             "--threads" => parsed.threads = number(value()?)?,
             "--known-mutants" => parsed.known = true,
             "--stale" => parsed.stale = true,
+            "--data-grace" => parsed.data_grace = Some(number(value()?)?),
             "--variation" => parsed.variation = number(value()?)?,
             "--variations" => parsed.variations = Some(number(value()?)?),
             "--trace" => parsed.trace = true,

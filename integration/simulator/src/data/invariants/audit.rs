@@ -3,8 +3,8 @@
 //!
 //! Source: docs/ADMIN.md, `why` and the timeline of a failover.
 
-use sentinel_core::failover::Operation;
 use sentinel_core::groups::GroupsEffect;
+use sentinel_core::operation::Operation;
 use sentinel_core::replicated::{Command, Group, PlanCause};
 use sentinel_proto::types::HostPort;
 

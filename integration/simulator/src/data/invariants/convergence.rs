@@ -1,9 +1,6 @@
-//! After healing: one master, all servers attached to it, all sentinels agree, nothing under way; and no server in reach holds
-//! anything that the master lacks.
+//! After healing: one master, all servers attached to it, all sentinels agree, nothing under way.
 //!
-//! Who is left alone by design (docs/DATA.md, "Who is made a replica") is decided about by an operator, who comes 30 s after healing.
-//!
-//! Source: docs/DATA.md, "What is promised": the cluster comes to rest with the best data that came back.
+//! An operator comes 30 s after healing, and decides about protected and unrelated servers.
 
 use super::super::world::World;
 use super::Kind;
@@ -64,39 +61,6 @@ impl World {
         }
     }
 
-    /// A scenario ends, maybe in the middle of something: who can be reached and holds what the master lacks is left alone for a
-    /// reason, or the master is being replaced.
-    pub(crate) fn judge_the_end(&mut self) {
-        let master = self.committed_master();
-        let node = self.log.leader.filter(|leader| self.has_contact(*leader));
-        let Some(node) = node.filter(|_| self.has_master()) else {
-            return;
-        };
-        let there = |(server, _): &(usize, u64)| {
-            self.answers(*server).is_some() && self.left_alone(node, *server).is_none()
-        };
-        if let Some((server, writes)) = self.lacked_by(master).into_iter().find(there) {
-            let what = format!("R{server} holds {writes} writes that the master R{master} lacks");
-            self.invariants.fail(Kind::Left, what);
-        }
-    }
-
-    /// Servers that hold writes which the master lacks, and how many; but for what a failover counted as its loss.
-    fn lacked_by(&self, master: usize) -> Vec<(usize, u64)> {
-        let data = self.data_of(master);
-        let others =
-            (0..self.servers.list.len()).filter(|server| *server != master && !self.is_apart(*server));
-        let is_deposed = |server: usize| {
-            let mut deposed = self.invariants.destruction.deposed.iter();
-            deposed.any(|d| d.server == server && d.is_astray)
-        };
-        let beyond = |server: usize| self.servers.history.excess(self.data_of(server), data).0;
-        others
-            .map(|server| (server, beyond(server)))
-            .filter(|(server, writes)| *writes > 0 && !is_deposed(*server))
-            .collect()
-    }
-
     /// Time is over.
     pub(crate) fn not_converged(&mut self) {
         let why = self.why_not_converged();
@@ -104,11 +68,7 @@ impl World {
             self.say(|| self.explain(node));
         }
         self.coverage.note("end: not converged");
-        let master = self.committed_master();
-        for (server, writes) in self.lacked_by(master) {
-            let what = format!("R{server} holds {writes} writes that the master R{master} lacks; {why}");
-            self.invariants.fail(Kind::Left, what);
-        }
+
         self.invariants.fail(Kind::Convergence, why);
     }
 }

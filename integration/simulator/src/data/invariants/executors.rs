@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::failover::Guard;
+use sentinel_core::operation::Guard;
 use sentinel_core::replicated::Command;
 
 use super::super::log::node_id;

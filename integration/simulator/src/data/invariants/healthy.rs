@@ -1,6 +1,6 @@
 //! A master that serves, and whose replicas receive from it, is not replaced because some sentinels do not hear it.
 //!
-//! Another process than the one that the log remembers is judged by what it came back with (docs/DATA.md), not by whether it serves.
+//! This is rule 6 of docs/DATA.md. For `data-grace` after a restart, rule 1 may replace a master that serves.
 //!
 //! Source: integration/scripts/28-cut-from-the-majority.txt. Where the group's
 //! `replica-witness` is off, nobody asks the replicas.
@@ -94,9 +94,20 @@ impl World {
         };
         let (agreeing, executor, master) = (*agreeing, *executor, self.committed_master());
         let since = self.now.saturating_sub(SETTLED_MS + self.schedule.down_after);
+        let grace = self
+            .log
+            .last()
+            .groups
+            .get(&self.master)
+            .map_or(0, |group| group.options.data_grace_ms);
         let well = |p: &Process| {
             let faults_end = p.hung_until.max(p.busy_until).max(p.loading_until).max(p.started);
-            p.is_master() && !p.disk_full && faults_end < since && self.is_recorded(master, p)
+            let is_newly_restarted = p.started > 0 && self.now <= p.started + grace + SETTLED_MS;
+            p.is_master()
+                && !p.disk_full
+                && !is_newly_restarted
+                && faults_end < since
+                && self.is_recorded(master, p)
         };
         let serves =
             self.servers.process(master).is_some_and(well) && !self.servers.list[master].is_foreign();

@@ -2,30 +2,26 @@
 
 mod addresses;
 mod audit;
-mod best_data;
 mod convergence;
-mod counted_loss;
-mod destruction;
 mod events;
 mod excluded;
 mod executors;
 mod healthy;
-mod masterless;
 mod never_held;
-mod parked;
 mod paused;
 mod permit;
+mod planned_loss;
+mod reach;
 mod reads;
 mod resources;
 mod unanswered;
-mod unawaited;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use sentinel_core::failover::{Expected, Guard, Operation};
+use sentinel_core::operation::Condition;
+use sentinel_core::operation::{Guard, Operation};
 use sentinel_core::replicated::State;
-use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 
 use super::links::Sent;
@@ -41,18 +37,6 @@ pub enum Kind {
     Addresses,
     /// Only the chosen replica is promoted, by the executor, under an applied plan.
     Permit,
-    /// No order of ours discards a write that is not contained in what replaces it, or counted.
-    Destruction,
-    /// Nobody else's data is overwritten.
-    Foreign,
-    /// Who is promoted has the best data in reach.
-    BestData,
-    /// After healing nothing in reach is better than what the master has.
-    Left,
-    /// Never without a master for too long.
-    Masterless,
-    /// The counted loss is the real one, or unknown.
-    CountedLoss,
     /// The same for failovers that somebody asked for.
     PlannedLoss,
     /// ... and lose nothing of a master that can be asked.
@@ -81,16 +65,10 @@ pub enum Kind {
 
 impl Kind {
     /// All, with their names.
-    pub const ALL: [(&'static str, Self); 21] = [
+    pub const ALL: [(&'static str, Self); 15] = [
         ("executors", Self::Executors),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
-        ("destruction", Self::Destruction),
-        ("foreign", Self::Foreign),
-        ("best-data", Self::BestData),
-        ("left", Self::Left),
-        ("masterless", Self::Masterless),
-        ("counted-loss", Self::CountedLoss),
         ("planned-loss", Self::PlannedLoss),
         ("revoked", Self::Revoked),
         ("excluded", Self::Excluded),
@@ -132,13 +110,11 @@ pub(crate) struct Invariants {
     executors: executors::Executors,
     addresses: addresses::Addresses,
     events: events::Events,
-    destruction: destruction::Destruction,
-    masterless: masterless::Masterless,
+    deposed: Option<planned_loss::Deposed>,
     reads: reads::Reads,
     resources: resources::Resources,
     receipts: healthy::Receipts,
-    pub(crate) reach: best_data::Reach,
-    pub(crate) unawaited: unawaited::Unawaited,
+    reach: BTreeMap<(usize, usize), u64>,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
     revocable: BTreeSet<u64>,
     /// What was last counted as the loss of a failover, in bytes: the receipt of an order is on its way to the log.
@@ -146,16 +122,7 @@ pub(crate) struct Invariants {
     /// The failover epoch of a plan against a healthy master, and how it was.
     unhealthy: Option<(u64, String)>,
     /// Orders that were carried out, by number.
-    pub(crate) orders: BTreeMap<u64, Order>,
-}
-
-/// An order that reached its server.
-#[derive(Debug, Clone)]
-pub(crate) struct Order {
-    pub(crate) at: u64,
-    pub(crate) node: usize,
-    pub(crate) what: Operation,
-    pub(crate) guard: Guard,
+    pub(crate) orders: BTreeSet<u64>,
 }
 
 impl Invariants {
@@ -213,43 +180,29 @@ impl World {
         }
         self.note_masters();
         self.judge_addressee(server, what);
-        let is_obeyed = |expected: &Expected| {
-            let info = self.servers.info(server, true).map(InstanceReport::parse);
-            info.is_some_and(|info| expected.judge(&info).is_ok())
-        };
-        if matches!(what, Operation::Promote { expected, .. } if !expected.is_named && is_obeyed(expected)) {
-            self.note_who_is_away(server);
-        }
+
         let result = self.invariants.executors.ordered(node, guard);
         self.invariants.check(Kind::Executors, result);
         let result = permit::arrived(what, guard, self.log.last());
         self.invariants.check(Kind::Permit, result);
-        let order = Order {
-            at: self.now,
-            node,
-            what: what.clone(),
-            guard: guard.clone(),
-        };
-        self.invariants.orders.insert(number, order);
+        self.invariants.orders.insert(number);
     }
 
     /// It was done.
     pub(crate) fn after_order(
         &mut self,
-        node: usize,
         (server, was_replica): (usize, bool),
         what: &Operation,
         sent: &Sent,
         came: &Came,
     ) {
-        if matches!(what, Operation::Follow { .. }) {
-            self.note_traces(server);
-        }
-        if let (Operation::Promote { expected, .. }, true) = (what, came.is_master()) {
+        if let (Operation::Promote { recheck, .. }, true) = (what, came.is_master()) {
             self.judge_going_on();
-            self.judge_promotion_sent_at(node, server, sent);
             // A master does not tell its priority; and what is sent once more rests on what INFO said just before.
-            if was_replica && !expected.is_named && !sent.again {
+            if was_replica
+                && matches!(recheck.condition, Condition::Promotable { is_named: false, .. })
+                && !sent.again
+            {
                 self.judge_priority(server);
             }
         }
@@ -260,7 +213,6 @@ impl World {
         let result = self.invariants.addresses.committed(self.log.last());
         self.invariants.check(Kind::Addresses, result);
         self.note_switch();
-        self.note_choice();
         self.note_masters();
         self.judge_opening();
         self.judge_reasons();
@@ -273,6 +225,7 @@ impl World {
         }
         for news in std::mem::take(&mut self.servers.news) {
             self.say(|| format!("{news:?}"));
+            self.coverage.note("data replaced by a copy");
             self.judge_replacement(news);
         }
     }
@@ -280,10 +233,10 @@ impl World {
     /// Ten times a second.
     pub(crate) fn watch(&mut self) {
         self.invariants.at(self.now);
-        self.reattached();
+        self.watch_deposed();
+        self.sample_outcomes();
         self.watch_reach();
         self.watch_receipts();
-        self.watch_masterless();
         self.watch_pauses();
         self.watch_starved();
         self.watch_holds();

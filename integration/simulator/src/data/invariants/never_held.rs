@@ -1,8 +1,8 @@
 //! An ordinary crash, restart, hang or reboot is never held: no sentinel waits for a server that is away, and no master is parked.
 //!
-//! Source: docs/DATA.md, "What is promised".
+//! Source: docs/DATA.md, rule 2.
 
-use sentinel_core::quorum::Hold;
+use sentinel_core::groups::Hold;
 
 use super::super::schedule::{Fault, Profile};
 use super::super::world::World;

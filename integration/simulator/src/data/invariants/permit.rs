@@ -4,7 +4,7 @@
 //!
 //! Source: docs/ARCHITECTURE.md, "A failover" (intent is committed before the act); `sentinel-core/src/failover/revoke.rs`.
 
-use sentinel_core::failover::{Guard, Operation};
+use sentinel_core::operation::{Guard, Operation};
 use sentinel_core::replicated::{ClosedPlan, Phase, Plan, State};
 use sentinel_proto::types::HostPort;
 
@@ -17,7 +17,7 @@ impl World {
     pub(super) fn judge_addressee(&mut self, server: usize, what: &Operation) {
         if self.is_apart(server) {
             self.invariants.fail(
-                Kind::Foreign,
+                Kind::Permit,
                 format!("R{server} is not of the group, and is told {what:?}"),
             );
         }

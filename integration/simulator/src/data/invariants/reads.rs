@@ -9,10 +9,11 @@ use super::super::log::LEASE_MS;
 use super::super::redis::Process;
 use super::super::world::World;
 use super::Kind;
-use super::destruction::ROLE_EVERY_MS;
 
 /// Clocks run slow by a tenth, and this is looked at ten times a second.
 const SLACK_MS: u64 = 150;
+/// A healthy server is asked for its role this often.
+const ROLE_EVERY_MS: u64 = 1_000;
 /// A probe verifies for half of down-after, and for so long at most.
 const VERIFIED_MS: u64 = 2_000;
 

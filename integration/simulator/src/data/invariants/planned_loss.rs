@@ -1,0 +1,145 @@
+//! A planned failover loses no write of a master that can be reached, and never records less than it lost.
+
+use sentinel_core::replicated::{Command, Conclusion};
+
+use super::super::world::World;
+use super::Kind;
+
+use crate::data::history::Point;
+use crate::data::redis::By;
+use crate::data::replication::Replaced;
+use sentinel_core::replicated::PlanCause;
+
+/// A master process that a planned failover replaced, until it replicates from the new master.
+#[derive(Debug)]
+pub(crate) struct Deposed {
+    server: usize,
+    run: u64,
+    epoch: u64,
+    successor: Point,
+    was_to_be_revoked: bool,
+}
+
+impl World {
+    pub(super) fn note_switch(&mut self) {
+        let [.., before, after] = self.log.states.as_slice() else {
+            return;
+        };
+        let groups = before
+            .groups
+            .get(&self.master)
+            .zip(after.groups.get(&self.master));
+        let Some((before, after)) = groups.filter(|(before, after)| before.address != after.address) else {
+            return;
+        };
+        self.coverage.note("switched");
+        let plan = before.plan.as_deref().filter(|plan| plan.cause.is_requested());
+        self.invariants.deposed = plan.and_then(|plan| {
+            let server = self
+                .servers
+                .number_of(&before.address)
+                .filter(|server| !self.servers.list[*server].is_foreign())?;
+            let (epoch, accepts_loss) = (
+                plan.failover_epoch,
+                plan.cause == PlanCause::Named { accept_loss: true },
+            );
+            Some(Deposed {
+                server,
+                run: self.servers.process(server)?.run,
+                epoch,
+                successor: self
+                    .servers
+                    .process(self.servers.number_of(&after.address)?)?
+                    .data,
+                was_to_be_revoked: self.invariants.revocable.contains(&epoch) && !accepts_loss,
+            })
+        });
+    }
+
+    /// Judges a full sync that replaced the data of a server.
+    pub(super) fn judge_replacement(&mut self, news: Replaced) {
+        let deposed = self
+            .invariants
+            .deposed
+            .take_if(|deposed| deposed.server == news.server);
+        let is_ordered = matches!(news.by, By::Order(_)) && !news.other_process;
+        if let Some(deposed) = deposed.filter(|_| is_ordered) {
+            let lost = |kept| self.servers.history.excess(news.old, kept);
+            let (writes, bytes) = lost(news.new).min(lost(deposed.successor));
+            if writes > 0 {
+                self.judge_count(&deposed, bytes);
+            }
+        }
+    }
+
+    pub(super) fn watch_deposed(&mut self) {
+        self.invariants.deposed.take_if(|deposed| {
+            self.servers
+                .process(deposed.server)
+                .is_none_or(|p| p.run != deposed.run || p.is_linked())
+        });
+    }
+
+    /// A node proposes something: a count, which the log gets when it can, or a switch.
+    pub(crate) fn note_proposal(&mut self, node: usize, command: &Command) {
+        if let Command::RecordLoss {
+            failover_epoch,
+            bytes,
+            ..
+        } = command
+        {
+            self.invariants.counts.insert(*failover_epoch, *bytes);
+        }
+        let Command::Conclude {
+            failover_epoch,
+            conclusion: Conclusion::Switch { address, .. } | Conclusion::SwitchTo { address, .. },
+            ..
+        } = command
+        else {
+            return;
+        };
+        self.judge_switch(node, address);
+        let group = self.log.last().groups.get(&self.master);
+        let is_planned = group
+            .and_then(|group| group.plan.as_deref())
+            .is_some_and(|plan| plan.cause.is_requested());
+        if is_planned && self.is_known(node, self.committed_master()) {
+            self.invariants.revocable.insert(*failover_epoch);
+        } else {
+            self.invariants.revocable.remove(failover_epoch);
+        }
+    }
+
+    /// A deposed master lost so many bytes of what clients wrote to it.
+    pub(crate) fn judge_count(&mut self, deposed: &Deposed, bytes: u64) {
+        if deposed.was_to_be_revoked && bytes > 0 {
+            let what = format!(
+                "plan {} lost {bytes} bytes of R{}, which could be asked",
+                deposed.epoch, deposed.server
+            );
+            self.invariants.fail(Kind::Revoked, what);
+        }
+        let state = self.log.last();
+        let Some(group) = state.groups.get(&self.master) else {
+            return;
+        };
+        let closed = group
+            .history
+            .iter()
+            .find(|c| c.plan.failover_epoch == deposed.epoch);
+        let Some(bound) = closed.and_then(|c| c.loss_bound_bytes) else {
+            return;
+        };
+        let bound = bound.max(self.invariants.counts.get(&deposed.epoch).copied().unwrap_or(0));
+        self.coverage.note("a loss was counted");
+        if bound < bytes {
+            let cause = closed.map(|c| format!("{:?}", c.plan.cause)).unwrap_or_default();
+            let cause = cause.split(' ').next().unwrap_or_default().to_owned();
+            let what = format!(
+                "plan {} ({cause}) recorded {bound} bytes, R{} lost {bytes}",
+                deposed.epoch, deposed.server
+            );
+            self.invariants.fail(Kind::PlannedLoss, what);
+        }
+    }
+}

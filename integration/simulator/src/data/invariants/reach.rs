@@ -1,0 +1,76 @@
+//! Which sentinel can talk to which server, and since when.
+
+use super::super::redis::Process;
+use super::super::world::World;
+use sentinel_core::groups::GroupSoft;
+use sentinel_core::instance::InstanceFacts;
+
+/// Who has been in reach for longer is known.
+const KNOWN_MS: u64 = 1_000;
+
+impl World {
+    fn soft(&self, node: usize) -> Option<&GroupSoft> {
+        let groups = self.nodes[node].memory.as_ref()?.groups.groups();
+        groups.get(&self.master).map(Box::as_ref)
+    }
+
+    pub(super) fn facts(&self, node: usize, server: usize) -> Option<&InstanceFacts> {
+        let address = &self.servers.list[server].address;
+        self.soft(node)?.instances.get(address)
+    }
+
+    pub(super) fn is_known(&self, node: usize, server: usize) -> bool {
+        let since = self.invariants.reach.get(&(node, server));
+        since.is_some_and(|since| self.now - since > KNOWN_MS) && !self.is_held_up(node, server)
+    }
+
+    /// The answers of a server may be late, or have been until a moment ago.
+    fn is_held_up(&self, node: usize, server: usize) -> bool {
+        let now = self.nodes[node].mono(self.now);
+        let is_late = |facts: &InstanceFacts| {
+            facts.silent_since.is_some() || now.ms_since(facts.class_since) < KNOWN_MS
+        };
+        self.facts(node, server).is_some_and(is_late)
+    }
+
+    fn can_be_asked(&self, node: usize, server: usize) -> bool {
+        let now = self.now;
+        let process = self
+            .answering(node, server)
+            .filter(|_| self.nodes[node].runs(now));
+        process.is_some_and(|p| !p.is_busy(now) && !p.is_loading(now))
+    }
+
+    fn in_reach(&self, server: usize) -> bool {
+        let reached = (0..self.nodes.len())
+            .filter(|n| self.nodes[*n].runs(self.now) && self.net.reaches(*n, server))
+            .count();
+        reached * 2 > self.nodes.len()
+    }
+
+    pub(super) fn answers(&self, server: usize) -> Option<&Process> {
+        let (now, of) = (self.now, &self.servers.list[server]);
+        let able = |p: &&Process| !p.is_hung(now) && !p.is_busy(now) && !p.is_loading(now);
+        of.process
+            .as_ref()
+            .filter(able)
+            .filter(|_| self.in_reach(server) && !of.is_foreign())
+    }
+
+    pub(crate) fn has_master(&self) -> bool {
+        self.answers(self.committed_master())
+            .is_some_and(Process::is_master)
+    }
+
+    pub(super) fn watch_reach(&mut self) {
+        for node in 0..self.nodes.len() {
+            for server in 0..self.servers.list.len() {
+                if self.can_be_asked(node, server) {
+                    self.invariants.reach.entry((node, server)).or_insert(self.now);
+                } else {
+                    self.invariants.reach.remove(&(node, server));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! `make parity`: prints a Markdown table, and exits 1 if we do worse than Redis Sentinel where no rule intends it.
+
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::Result;
+use clap::Parser;
+use integration::harness::sentinel::Program;
+use integration::parity::{Outcome, Persistence, SCENARIOS, Setup, run, run_random};
+
+/// Compares sentinel-node with redis-sentinel on real servers
+#[derive(Parser)]
+struct Arguments {
+    /// Run only scenarios whose name contains one of these texts
+    only: Vec<String>,
+    /// Chain this many random operations instead, divided among four deployments
+    #[arg(long)]
+    random: Option<usize>,
+    /// Seed of the random operations
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Rows that run at the same time
+    #[arg(long, default_value_t = 8)]
+    jobs: usize,
+}
+
+type Run = Box<dyn Fn(&Program) -> Result<Outcome> + Sync>;
+
+struct Row {
+    name: String,
+    setup: Setup,
+    rule: Option<u8>,
+    run: Run,
+}
+
+fn rows(arguments: &Arguments) -> Vec<Row> {
+    let Some(count) = arguments.random else {
+        let wanted = SCENARIOS
+            .iter()
+            .filter(|s| arguments.only.is_empty() || arguments.only.iter().any(|only| s.name.contains(only)));
+        let row = |s: &'static integration::parity::Scenario| Row {
+            name: s.name.to_owned(),
+            setup: s.setup,
+            rule: s.rule,
+            run: Box::new(|program| run(s, program)),
+        };
+        return wanted.map(row).collect();
+    };
+    let kinds = [
+        ("redis-6.2", Persistence::Rdb),
+        ("redis-7.0", Persistence::Aof),
+        ("redis-8", Persistence::Rdb),
+        ("valkey-9", Persistence::None),
+    ];
+    let count = count.div_ceil(kinds.len());
+    let row = |(seed, (server, persistence))| {
+        let setup = Setup {
+            server: Some(server),
+            persistence,
+            has_names: false,
+            down_after_ms: Some(2_000),
+        };
+        Row {
+            name: format!("{count} random operations, seed {seed}"),
+            setup,
+            rule: None,
+            run: Box::new(move |program| run_random(setup, program, seed, count)),
+        }
+    };
+    (arguments.seed..).zip(kinds).map(row).collect()
+}
+
+/// Prints one row, and returns whether it is acceptable.
+fn compare(row: &Row, program: &Program) -> bool {
+    let mut stock = Err(anyhow::anyhow!("it did not run"));
+    let ours = std::thread::scope(|scope| {
+        scope.spawn(|| stock = (row.run)(&Program::Stock));
+        (row.run)(program)
+    });
+    let (is_good, verdict) = match (&ours, &stock, row.rule) {
+        (Ok(ours), Ok(stock), _) if ours.is_healthy() && !ours.is_worse_than(stock) => {
+            (true, "ok".to_owned())
+        }
+        (Ok(ours), Ok(_), Some(rule)) if ours.masters == 1 && ours.fails_over => {
+            (true, format!("rule {rule}"))
+        }
+        (Ok(_), Ok(_), _) => (false, "WORSE".to_owned()),
+        _ => (false, "ERROR".to_owned()),
+    };
+    let [ours, stock] = [ours, stock].map(|outcome| {
+        let outcome = outcome.inspect_err(|error| eprintln!("{}: {error:#}", row.name));
+        outcome.map_or_else(|_| "error".to_owned(), |outcome| outcome.to_string())
+    });
+    let setup = row.setup;
+    let names = if setup.has_names { ", names" } else { "" };
+    let timeouts = if setup.down_after_ms.is_none() {
+        ", defaults"
+    } else {
+        ""
+    };
+    let server = setup.server.unwrap_or("system");
+    println!(
+        "| {} | {server}, {:?}{names}{timeouts} | {ours} | {stock} | {verdict} |",
+        row.name, setup.persistence
+    );
+    is_good
+}
+
+fn main() -> Result<ExitCode> {
+    let arguments = Arguments::parse();
+    let (program, rows) = (Program::from_environment()?, rows(&arguments));
+    anyhow::ensure!(
+        !rows.is_empty(),
+        "no scenario matches; run without arguments to see all"
+    );
+    println!(
+        "Each result: writable masters, writes lost, seconds without writes, operator needed, later failover works.\n"
+    );
+    println!("| Operation | Setup | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
+    let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    std::thread::scope(|scope| {
+        for _ in 0..arguments.jobs.max(1) {
+            scope.spawn(|| {
+                while let Some(row) = rows.get(next.fetch_add(1, Ordering::SeqCst)) {
+                    failed.fetch_add(usize::from(!compare(row, &program)), Ordering::SeqCst);
+                }
+            });
+        }
+    });
+    Ok(ExitCode::from(u8::from(failed.into_inner() > 0)))
+}

@@ -1,0 +1,419 @@
+//! Three servers and three sentinels on loopback addresses, with the steps that operations are made of.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
+
+use super::client::Writer;
+use crate::harness::located::PrivateNames;
+use crate::harness::ports::Port;
+use crate::harness::process::{Process, tail};
+use crate::harness::redis::{self, info_fields};
+use crate::harness::resp::{Client, Value};
+use crate::harness::sentinel::{GROUP, Program};
+use crate::harness::wait::wait_for_every;
+
+/// The indices of the servers, and of the sentinels.
+pub(super) const ALL: [usize; 3] = [0, 1, 2];
+/// A fourth server, which is not part of the group.
+pub(super) const OUTSIDER: usize = 3;
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How the servers keep their data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Persistence {
+    /// In memory only. A restart also empties the directory, as in a container without a volume.
+    None,
+    /// Snapshots.
+    Rdb,
+    /// An append-only file.
+    Aof,
+}
+
+/// What a scenario runs on.
+#[derive(Debug, Clone, Copy)]
+pub struct Setup {
+    /// A folder of `integration/install-servers`; `None` is the system's server.
+    pub server: Option<&'static str>,
+    /// How data is kept.
+    pub persistence: Persistence,
+    /// Servers are addressed by host name. This needs a mount namespace.
+    pub has_names: bool,
+    /// `down-after-milliseconds`; `None` leaves all timeouts at their defaults.
+    pub down_after_ms: Option<u64>,
+}
+
+/// Where the processes listen. Servers share one port and have an IP each, like containers.
+#[derive(Debug)]
+pub(super) struct Network {
+    pub(super) sentinels: Vec<Port>,
+    port: Port,
+    rotation: AtomicUsize,
+    has_names: bool,
+}
+
+impl Network {
+    fn ip(&self, server: usize) -> String {
+        let place = if server == OUTSIDER {
+            server
+        } else {
+            (server + self.rotation.load(Ordering::SeqCst)) % ALL.len()
+        };
+        format!("127.0.0.{}", 11 + place)
+    }
+
+    pub(super) fn host(&self, server: usize) -> String {
+        if self.has_names {
+            format!("redis-{server}.test")
+        } else {
+            self.ip(server)
+        }
+    }
+
+    pub(super) fn port(&self) -> String {
+        self.port.number().to_string()
+    }
+
+    pub(super) fn connect(&self, server: usize, timeout: Duration) -> Result<Client> {
+        Client::connect_to(&self.ip(server), self.port.number(), timeout)
+    }
+
+    /// Sends `SENTINEL <verb> <master> <rest>`.
+    pub(super) fn ask(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<Value> {
+        Client::connect(self.sentinels[sentinel].number(), TIMEOUT)?
+            .command(&[&["SENTINEL", verb, GROUP], rest].concat())
+    }
+
+    pub(super) fn master_at(&self, sentinel: usize) -> Result<usize> {
+        let reply = self.ask(sentinel, "GET-MASTER-ADDR-BY-NAME", &[])?;
+        let host = reply.array()?.first().context("no address")?.text()?;
+        ALL.into_iter()
+            .find(|server| host == self.host(*server))
+            .context("an unknown address")
+    }
+}
+
+/// The running processes. All end when it is dropped.
+#[derive(Debug)]
+pub(super) struct Deployment {
+    pub(super) client: Writer,
+    pub(super) network: Arc<Network>,
+    pub(super) setup: Setup,
+    /// The group failed to recover from a step by itself.
+    pub(super) is_stuck: bool,
+    /// The address at which an unrelated server answers.
+    pub(super) unrelated: Option<usize>,
+    servers: [Option<Process>; 4],
+    pub(super) sentinels: [Option<Process>; 3],
+    program: Program,
+    names: Option<PrivateNames>,
+    folder: TempDir,
+}
+
+impl Deployment {
+    pub(super) fn start(setup: Setup, program: &Program) -> Result<Self> {
+        let is_kept = std::env::var_os("SENTINEL_TEST_KEEP").is_some();
+        let folder = tempfile::Builder::new()
+            .prefix("sentinel-parity-")
+            .disable_cleanup(is_kept)
+            .tempdir()?;
+        let network = Arc::new(Network {
+            sentinels: ALL.iter().map(|_| Port::reserve()).collect::<Result<_>>()?,
+            port: Port::reserve()?,
+            rotation: AtomicUsize::new(0),
+            has_names: setup.has_names,
+        });
+        let mut this = Self {
+            client: Writer::default(),
+            network,
+            setup,
+            is_stuck: false,
+            unrelated: None,
+            servers: Default::default(),
+            sentinels: Default::default(),
+            program: program.clone(),
+            names: setup
+                .has_names
+                .then(|| PrivateNames::new(folder.path()))
+                .transpose()?,
+            folder,
+        };
+        this.rotate_ips()?;
+        for server in ALL {
+            this.start_from_template(server, (server > 0).then_some(0))?;
+        }
+        this.wait("the replicas are attached", || this.all_follow(0))?;
+        for sentinel in ALL {
+            this.write_sentinel_file(sentinel, 0)?;
+            this.start_sentinel(sentinel)?;
+        }
+        this.client = Writer::start(Arc::clone(&this.network));
+        this.settle();
+        ensure!(!this.is_stuck, "the deployment did not form\n{}", this.logs());
+        Ok(this)
+    }
+
+    /// Gives each server the IP of the next.
+    pub(super) fn rotate_ips(&self) -> Result<()> {
+        self.network.rotation.fetch_add(1, Ordering::SeqCst);
+        let lines = ALL.map(|server| format!("{} {}\n", self.network.ip(server), self.network.host(server)));
+        self.names
+            .iter()
+            .try_for_each(|names| names.set_hosts(&lines.concat()))
+    }
+
+    pub(super) fn dir(&self, server: usize) -> PathBuf {
+        self.folder.path().join(format!("data-{server}"))
+    }
+
+    fn file(&self, kind: &str, index: usize, extension: &str) -> PathBuf {
+        self.folder.path().join(format!("{kind}-{index}.{extension}"))
+    }
+
+    fn spawn(&self, kind: &str, index: usize, program: &Path, options: &[String]) -> Result<Process> {
+        let args = [&[self.file(kind, index, "conf").display().to_string()], options].concat();
+        let (program, args) = match &self.names {
+            Some(names) => names.wrap(program, &args)?,
+            None => (program.to_owned(), args),
+        };
+        Process::spawn(
+            kind,
+            &program,
+            &args,
+            self.folder.path(),
+            &self.file(kind, index, "log"),
+        )
+    }
+
+    /// Starts a server from a newly written file, as configuration management does.
+    pub(super) fn start_from_template(&mut self, server: usize, replica_of: Option<usize>) -> Result<()> {
+        let persistence = match self.setup.persistence {
+            Persistence::None => "save \"\"",
+            Persistence::Rdb => "save 3600 1",
+            Persistence::Aof => "save \"\"\nappendonly yes",
+        };
+        let (port, host) = (self.network.port(), self.network.host(server));
+        let mut text = format!(
+            "port {port}\ndir {}\nprotected-mode no\nreplica-announce-ip {host}\n{persistence}\n",
+            self.dir(server).display()
+        );
+        text.extend(replica_of.map(|master| format!("replicaof {} {port}\n", self.network.host(master))));
+        std::fs::write(self.file("redis", server, "conf"), text)?;
+        self.start_server(server)
+    }
+
+    /// Starts a server from the file that it last wrote.
+    pub(super) fn start_server(&mut self, server: usize) -> Result<()> {
+        let program = match self.setup.server {
+            Some(name) => Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join(format!("../target/servers/{name}/bin/redis-server")),
+            None => redis::program()?,
+        };
+        std::fs::create_dir_all(self.dir(server))?;
+        self.servers[server] = Some(self.spawn(
+            "redis",
+            server,
+            &program,
+            &["--bind".into(), self.network.ip(server)],
+        )?);
+        self.wait("the server answers", || self.tell(server, &["DBSIZE"]))
+    }
+
+    pub(super) fn write_sentinel_file(&self, sentinel: usize, master: usize) -> Result<()> {
+        let network = &self.network;
+        let mut text = format!("port {}\nbind 127.0.0.1\n", network.sentinels[sentinel].number());
+        if self.setup.has_names {
+            text.push_str("sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n");
+        }
+        text.push_str(&format!(
+            "sentinel monitor {GROUP} {} {} 2\n",
+            network.host(master),
+            network.port()
+        ));
+        if let Some(ms) = self.setup.down_after_ms {
+            text.push_str(&format!(
+                "sentinel down-after-milliseconds {GROUP} {ms}\nsentinel failover-timeout {GROUP} 10000\n"
+            ));
+        }
+        Ok(std::fs::write(self.file("sentinel", sentinel, "conf"), text)?)
+    }
+
+    pub(super) fn start_sentinel(&mut self, sentinel: usize) -> Result<()> {
+        self.sentinels[sentinel] = Some(self.spawn("sentinel", sentinel, &self.program.path()?, &[])?);
+        Ok(())
+    }
+
+    pub(super) fn process(&mut self, server: usize) -> Result<&mut Process> {
+        self.servers[server].as_mut().context("the server is not running")
+    }
+
+    /// SIGKILL.
+    pub(super) fn kill(&mut self, server: usize) -> Result<()> {
+        self.servers[server] = None;
+        if self.setup.persistence == Persistence::None {
+            self.wipe(server)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// SIGTERM, on which a persistent server saves.
+    pub(super) fn stop(&mut self, server: usize) -> Result<()> {
+        self.process(server)?.terminate()?;
+        self.kill(server)
+    }
+
+    pub(super) fn wipe(&self, server: usize) -> Result<()> {
+        // A child process of a killed server may still be writing.
+        self.wait("the directory is removed", || {
+            Ok(std::fs::remove_dir_all(self.dir(server))?)
+        })?;
+        Ok(std::fs::create_dir(self.dir(server))?)
+    }
+
+    pub(super) fn connect(&self, server: usize) -> Result<Client> {
+        self.network.connect(server, TIMEOUT)
+    }
+
+    pub(super) fn tell(&self, server: usize, words: &[&str]) -> Result<()> {
+        let reply = self.connect(server)?.command(words)?;
+        ensure!(reply.error().is_none(), "{words:?}: {reply}");
+        Ok(())
+    }
+
+    pub(super) fn replicate(&self, server: usize, master: usize) -> Result<()> {
+        self.tell(
+            server,
+            &["REPLICAOF", &self.network.host(master), &self.network.port()],
+        )
+    }
+
+    /// The master that all running sentinels name.
+    pub(super) fn master(&self) -> Result<usize> {
+        let mut named = self
+            .running_sentinels()
+            .map(|sentinel| self.network.master_at(sentinel));
+        let first = named.next().context("no sentinel runs")??;
+        ensure!(
+            named.all(|other| other.ok() == Some(first)),
+            "the sentinels disagree"
+        );
+        Ok(first)
+    }
+
+    /// The master, then the replicas.
+    pub(super) fn roles(&self) -> Result<[usize; 3]> {
+        let master = self.master()?;
+        Ok(ALL.map(|step| (master + step) % ALL.len()))
+    }
+
+    fn running_sentinels(&self) -> impl Iterator<Item = usize> {
+        ALL.into_iter()
+            .filter(|sentinel| self.sentinels[*sentinel].is_some())
+    }
+
+    fn running_servers(&self) -> impl Iterator<Item = usize> {
+        ALL.into_iter()
+            .filter(|server| self.servers[*server].is_some() && self.unrelated != Some(*server))
+    }
+
+    pub(super) fn writable_masters(&self) -> usize {
+        self.running_servers()
+            .filter(|server| self.tell(*server, &["SET", "writable", "1"]).is_ok())
+            .count()
+    }
+
+    pub(super) fn follows(&self, server: usize, master: usize) -> Result<()> {
+        let info = info_fields(&mut self.connect(server)?, "replication")?;
+        let is_linked = info
+            .get("master_link_status")
+            .is_some_and(|status| status == "up");
+        ensure!(
+            is_linked && info.get("master_host") == Some(&self.network.host(master)),
+            "server {server} does not replicate from {master}"
+        );
+        Ok(())
+    }
+
+    fn all_follow(&self, master: usize) -> Result<()> {
+        self.running_servers()
+            .filter(|server| *server != master)
+            .try_for_each(|server| self.follows(server, master))
+    }
+
+    fn is_healthy(&self) -> Result<()> {
+        self.all_follow(self.master()?)?;
+        for sentinel in self.running_sentinels() {
+            let ask = |verb| self.network.ask(sentinel, verb, &[]);
+            let master = ask("MASTER")?.pairs()?;
+            ensure!(
+                master["flags"] == "master" && master["num-other-sentinels"] == "2",
+                "{master:?}"
+            );
+            ensure!(ask("CKQUORUM")?.error().is_none(), "no quorum");
+            let is_up = |replica: &&Value| {
+                replica
+                    .pairs()
+                    .is_ok_and(|r| r["flags"] == "slave" && r["master-link-status"] == "ok")
+            };
+            let known = ask("REPLICAS")?.array()?.iter().filter(is_up).count();
+            ensure!(
+                known + 1 >= self.running_servers().count(),
+                "sentinel {sentinel} sees {known} replicas"
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn wait(&self, what: &str, look: impl FnMut() -> Result<()>) -> Result<()> {
+        let patience = Duration::from_millis(45_000 + self.setup.down_after_ms.unwrap_or(60_000));
+        wait_for_every(Duration::from_millis(100), what, patience, look)
+    }
+
+    /// Takes the result of waiting for the sentinels. If they did not act, an operator is needed.
+    fn note(&mut self, recovery: Result<()>) -> bool {
+        if let Err(why) = &recovery {
+            eprintln!("{:?}, {}: {why:#}", self.program, self.folder.path().display());
+            self.is_stuck = true;
+        }
+        recovery.is_ok()
+    }
+
+    /// Waits until the group has been healthy for two seconds of writes.
+    pub(super) fn settle(&mut self) {
+        let mut since = self.client.count();
+        let settled = self.wait("the group is healthy", || {
+            self.is_healthy().inspect_err(|_| since = self.client.count())?;
+            ensure!(self.client.count() >= since + 100, "the client does not write");
+            Ok(())
+        });
+        self.note(settled);
+    }
+
+    /// Waits until the sentinels name another master, and it accepts writes.
+    pub(super) fn await_failover(&mut self, old: usize) -> bool {
+        let replaced = self.wait("the master is replaced", || {
+            let new = self.master()?;
+            ensure!(new != old, "it is still server {old}");
+            self.tell(new, &["SET", "writable", "1"])
+        });
+        self.note(replaced)
+    }
+
+    pub(super) fn logs(&self) -> String {
+        let of = |kind: &str| {
+            ALL.map(|index| {
+                format!(
+                    "--- {kind} {index}\n{}\n",
+                    tail(&self.file(kind, index, "log"), 20)
+                )
+            })
+            .concat()
+        };
+        of("sentinel") + &of("redis")
+    }
+}

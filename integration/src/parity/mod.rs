@@ -1,0 +1,117 @@
+//! `make parity`: the same operations on real servers, once under our sentinels and once under Redis Sentinel.
+
+mod client;
+mod deployment;
+mod operations;
+mod scenarios;
+
+use std::fmt;
+
+use anyhow::{Context, Result};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+
+use crate::harness::sentinel::Program;
+use deployment::Deployment;
+pub use deployment::{Persistence, Setup};
+pub use scenarios::{SCENARIOS, Scenario};
+
+/// Asynchronous replication can lose this many writes in flight under either sentinel.
+const IN_FLIGHT: usize = 3;
+/// Outages that differ by less, in seconds, count as equal: servers reconnect once a second.
+const OUTAGE_NOISE_S: f64 = 2.0;
+
+/// How one run ended.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Outcome {
+    /// The group's servers that accept writes at the end.
+    pub masters: usize,
+    /// Acknowledged writes that the final master lacks.
+    pub lost: usize,
+    /// Seconds in which the client could not write.
+    pub outage_s: f64,
+    /// The group did not return to one master with all replicas attached.
+    pub needs_operator: bool,
+    /// Killing the master afterwards led to a failover.
+    pub fails_over: bool,
+}
+
+impl Outcome {
+    /// One master, no operator, and a working failover.
+    #[must_use]
+    pub fn is_healthy(&self) -> bool {
+        self.masters == 1 && !self.needs_operator && self.fails_over
+    }
+
+    /// Whether any column is worse than in `other`.
+    #[must_use]
+    pub fn is_worse_than(&self, other: &Self) -> bool {
+        self.masters.abs_diff(1) > other.masters.abs_diff(1)
+            || self.lost > other.lost + IN_FLIGHT
+            || self.outage_s > other.outage_s + OUTAGE_NOISE_S
+            || self.needs_operator && !other.needs_operator
+            || !self.fails_over && other.fails_over
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let word = |yes: bool| if yes { "yes" } else { "no" };
+        write!(
+            f,
+            "{}, {}, {:.1}, {}, {}",
+            self.masters,
+            self.lost,
+            self.outage_s,
+            word(self.needs_operator),
+            word(self.fails_over)
+        )
+    }
+}
+
+/// Runs one scenario. An error means that its steps could not be carried out.
+pub fn run(scenario: &Scenario, program: &Program) -> Result<Outcome> {
+    measure(scenario.setup, program, scenario.operation)
+}
+
+/// Runs `count` random ordinary operations, each after the group has recovered from the last.
+pub fn run_random(setup: Setup, program: &Program, seed: u64, count: usize) -> Result<Outcome> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    measure(setup, program, |deployment| {
+        for step in 1..=count {
+            let (name, operation) = operations::ORDINARY.choose(&mut rng).context("no operations")?;
+            eprintln!("seed {seed}, step {step}: {name}");
+            operation(deployment).context(*name)?;
+            deployment.settle();
+            if deployment.is_stuck {
+                break;
+            }
+        }
+        Ok(())
+    })
+}
+
+fn measure(
+    setup: Setup,
+    program: &Program,
+    operation: impl FnOnce(&mut Deployment) -> Result<()>,
+) -> Result<Outcome> {
+    let mut deployment = Deployment::start(setup, program)?;
+    operation(&mut deployment).with_context(|| deployment.logs())?;
+    deployment.settle();
+    let needs_operator = deployment.is_stuck;
+    let ledger = deployment.client.finish()?;
+    let master = deployment.master()?;
+    let masters = deployment.writable_masters();
+    let lost = ledger.missing_on(&mut deployment.connect(master)?)?;
+    deployment.kill(master)?;
+    let fails_over = deployment.await_failover(master);
+    Ok(Outcome {
+        masters,
+        lost,
+        outage_s: ledger.outage_ms / 1_000.0,
+        needs_operator,
+        fails_over,
+    })
+}

@@ -1,0 +1,397 @@
+//! What people, their tools and their hardware do to a running deployment.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::deployment::{ALL, Deployment, OUTSIDER, Persistence};
+use crate::harness::time::pause_ms;
+
+pub(super) type Operation = fn(&mut Deployment) -> Result<()>;
+
+/// Operations that the random mode chains. Each leaves all processes running.
+pub(super) const ORDINARY: [(&str, Operation); 14] = [
+    ("master crashes", crash_master),
+    ("master restarts", restart_master),
+    ("master hangs", hang_master),
+    ("master loses its volume", replace_master_volume),
+    ("replica restarts as a master", restart_replica_as_master),
+    ("replica loses its volume", replace_replica_volume),
+    ("rolling restart", rolling_restart),
+    ("SENTINEL FAILOVER", sentinel_failover),
+    ("FAILOVER on the master", server_failover),
+    ("accidental promotion", accidental_promotion),
+    ("chained replica", chain_replicas),
+    ("SENTINEL RESET", reset_sentinels),
+    ("sentinels restart", restart_sentinels),
+    ("everything restarts", restart_everything),
+];
+
+pub(super) fn crash_master(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.kill(master)?;
+    d.await_failover(master);
+    d.start_server(master)
+}
+
+pub(super) fn restart_master(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.stop(master)?;
+    d.start_server(master)
+}
+
+pub(super) fn hang_master(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.process(master)?.freeze()?;
+    d.await_failover(master);
+    d.process(master)?.thaw()
+}
+
+pub(super) fn restart_master_stale(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.tell(master, &["SAVE"])?;
+    d.settle();
+    d.kill(master)?;
+    d.start_server(master)
+}
+
+pub(super) fn replace_master_volume(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.kill(master)?;
+    d.wipe(master)?;
+    d.start_from_template(master, None)
+}
+
+pub(super) fn replace_replica_volume(d: &mut Deployment) -> Result<()> {
+    let [master, replica, _] = d.roles()?;
+    d.kill(replica)?;
+    d.wipe(replica)?;
+    d.start_from_template(replica, Some(master))
+}
+
+pub(super) fn restart_replica_as_master(d: &mut Deployment) -> Result<()> {
+    let [_, replica, _] = d.roles()?;
+    d.stop(replica)?;
+    d.start_from_template(replica, None)
+}
+
+pub(super) fn crash_loop(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.stop(master)?;
+    d.await_failover(master);
+    for _ in 0..3 {
+        d.start_from_template(master, None)?;
+        d.stop(master)?;
+    }
+    d.start_from_template(master, None)
+}
+
+pub(super) fn upgrade_master_to_valkey(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.stop(master)?;
+    d.await_failover(master);
+    d.setup.server = Some("valkey-9");
+    d.start_server(master)
+}
+
+pub(super) fn rolling_restart(d: &mut Deployment) -> Result<()> {
+    for server in d.roles()?.into_iter().rev() {
+        if server == d.master()? {
+            sentinel_failover(d)?;
+        }
+        d.stop(server)?;
+        d.start_from_template(server, Some(d.master()?))?;
+        d.settle();
+    }
+    Ok(())
+}
+
+pub(super) fn rolling_upgrade(d: &mut Deployment) -> Result<()> {
+    d.setup.server = Some("redis-8");
+    rolling_restart(d)
+}
+
+/// The inventory still names the first server as the master, although there has been a failover.
+pub(super) fn rerun_playbook(d: &mut Deployment) -> Result<()> {
+    crash_master(d)?;
+    for server in ALL {
+        d.settle();
+        d.stop(server)?;
+        d.start_from_template(server, (server > 0).then_some(0))?;
+    }
+    Ok(())
+}
+
+pub(super) fn sentinel_failover(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.wait("the failover is accepted", || {
+        let reply = d.network.ask(0, "FAILOVER", &[])?;
+        ensure!(reply.is_ok(), "{reply}");
+        Ok(())
+    })?;
+    d.await_failover(master);
+    Ok(())
+}
+
+pub(super) fn server_failover(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.tell(master, &["FAILOVER"])?;
+    d.await_failover(master);
+    Ok(())
+}
+
+pub(super) fn stuck_server_failover(d: &mut Deployment) -> Result<()> {
+    let [master, replica, _] = d.roles()?;
+    d.process(replica)?.freeze()?;
+    d.tell(master, &["SET", "unreplicated", "1"])?;
+    d.tell(
+        master,
+        &["FAILOVER", "TO", &d.network.host(replica), &d.network.port()],
+    )?;
+    d.kill(replica)?;
+    // The operator needs a moment to notice.
+    pause_ms(3_000);
+    sentinel_failover(d)?;
+    d.start_server(replica)
+}
+
+pub(super) fn manual_switchover(d: &mut Deployment) -> Result<()> {
+    let [master, new, other] = d.roles()?;
+    d.tell(new, &["REPLICAOF", "NO", "ONE"])?;
+    d.replicate(master, new)?;
+    d.replicate(other, new)
+}
+
+pub(super) fn accidental_promotion(d: &mut Deployment) -> Result<()> {
+    d.tell(d.roles()?[1], &["REPLICAOF", "NO", "ONE"])
+}
+
+pub(super) fn promotion_with_writes(d: &mut Deployment) -> Result<()> {
+    accidental_promotion(d)?;
+    d.tell(d.roles()?[1], &["SET", "only-here", "1"])
+}
+
+pub(super) fn chain_replicas(d: &mut Deployment) -> Result<()> {
+    let [_, one, other] = d.roles()?;
+    d.replicate(other, one)
+}
+
+pub(super) fn reset_sentinels(d: &mut Deployment) -> Result<()> {
+    ALL.into_iter()
+        .try_for_each(|sentinel| d.network.ask(sentinel, "RESET", &[]).map(drop))
+}
+
+pub(super) fn restart_sentinels(d: &mut Deployment) -> Result<()> {
+    d.sentinels = Default::default();
+    ALL.into_iter()
+        .try_for_each(|sentinel| d.start_sentinel(sentinel))
+}
+
+/// Stops everything, does something, and starts the servers, master first, and then the sentinels.
+fn while_stopped(d: &mut Deployment, change: Operation) -> Result<()> {
+    let servers = d.roles()?;
+    d.sentinels = Default::default();
+    servers.into_iter().try_for_each(|server| d.stop(server))?;
+    if d.setup.persistence == Persistence::None {
+        d.client.write_off();
+    }
+    change(d)?;
+    servers
+        .into_iter()
+        .try_for_each(|server| d.start_server(server))?;
+    restart_sentinels(d)
+}
+
+pub(super) fn restart_everything(d: &mut Deployment) -> Result<()> {
+    while_stopped(d, |_| Ok(()))
+}
+
+pub(super) fn swap_ips(d: &mut Deployment) -> Result<()> {
+    while_stopped(d, |d| d.rotate_ips())
+}
+
+pub(super) fn swap_ips_under_sentinels(d: &mut Deployment) -> Result<()> {
+    ALL.into_iter().try_for_each(|server| d.stop(server))?;
+    d.rotate_ips()?;
+    ALL.into_iter().try_for_each(|server| d.start_server(server))
+}
+
+/// After a failover, everything is redeployed with a third server as the master.
+pub(super) fn redeploy_with_another_master(d: &mut Deployment) -> Result<()> {
+    crash_master(d)?;
+    d.settle();
+    let old = d.master()?;
+    let servers = [ALL.len() - old, 0, old];
+    d.sentinels = Default::default();
+    servers.into_iter().rev().try_for_each(|server| d.stop(server))?;
+    for server in servers {
+        d.start_from_template(server, (server != servers[0]).then_some(servers[0]))?;
+        d.write_sentinel_file(server, servers[0])?;
+    }
+    restart_sentinels(d)
+}
+
+/// All servers lose power. The replica with the oldest snapshot returns long before the others.
+pub(super) fn power_loss(d: &mut Deployment) -> Result<()> {
+    let [master, stale, other] = d.roles()?;
+    d.tell(stale, &["SAVE"])?;
+    d.settle();
+    d.tell(master, &["SAVE"])?;
+    [master, stale, other]
+        .into_iter()
+        .try_for_each(|server| d.kill(server))?;
+    d.start_server(stale)?;
+    pause_ms(10_000);
+    d.start_server(master)?;
+    d.start_server(other)
+}
+
+pub(super) fn lose_master_and_replica(d: &mut Deployment) -> Result<()> {
+    let [master, replica, _] = d.roles()?;
+    d.kill(replica)?;
+    crash_master(d)?;
+    d.start_from_template(replica, Some(master))
+}
+
+/// Starts the outside server, and leaves a snapshot of its data in its directory.
+fn start_outsider(d: &mut Deployment) -> Result<()> {
+    d.start_from_template(OUTSIDER, None)?;
+    d.tell(OUTSIDER, &["SET", "theirs", "1"])?;
+    d.tell(OUTSIDER, &["SAVE"])
+}
+
+fn copy_outsiders_snapshot(d: &Deployment, server: usize) -> Result<()> {
+    std::fs::copy(d.dir(OUTSIDER).join("dump.rdb"), d.dir(server).join("dump.rdb"))?;
+    Ok(())
+}
+
+pub(super) fn restore_everywhere(d: &mut Deployment) -> Result<()> {
+    start_outsider(d)?;
+    let servers = d.roles()?;
+    for server in servers.into_iter().rev() {
+        d.stop(server)?;
+        copy_outsiders_snapshot(d, server)?;
+    }
+    d.client.write_off();
+    servers
+        .into_iter()
+        .try_for_each(|server| d.start_server(server))?;
+    d.settle();
+    d.is_stuck |= d.master()? != servers[0];
+    Ok(())
+}
+
+pub(super) fn import_by_replication(d: &mut Deployment) -> Result<()> {
+    start_outsider(d)?;
+    let master = d.master()?;
+    d.replicate(master, OUTSIDER)?;
+    let is_imported = d
+        .wait("the data is imported", || d.follows(master, OUTSIDER))
+        .is_ok();
+    d.is_stuck |= !is_imported || d.master()? != master;
+    d.client.write_off();
+    d.tell(master, &["REPLICAOF", "NO", "ONE"])
+}
+
+/// An unrelated server takes the master's address. Too few sentinels run to agree, so an operator forces the failover.
+pub(super) fn unrelated_server_at_master(d: &mut Deployment) -> Result<()> {
+    let set_quorum = |d: &Deployment, value| {
+        (0..2).try_for_each(|s| d.network.ask(s, "SET", &["quorum", value]).map(drop))
+    };
+    start_outsider(d)?;
+    set_quorum(d, "3")?;
+    d.sentinels[2] = None;
+    let master = d.master()?;
+    d.kill(master)?;
+    copy_outsiders_snapshot(d, master)?;
+    pause_ms(2_000);
+    d.unrelated = Some(master);
+    d.start_from_template(master, None)?;
+    sentinel_failover(d)?;
+    d.tell(master, &["CLIENT", "KILL", "TYPE", "normal"])?;
+    set_quorum(d, "2")
+}
+
+pub(super) fn fill_master_disk(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.wipe(master)?;
+    std::fs::create_dir(d.dir(master).join("dump.rdb"))?;
+    d.tell(master, &["BGSAVE"])?;
+    d.await_failover(master);
+    // A replica that cannot save ends itself at the first write, so the repair includes a restart.
+    d.kill(master)?;
+    d.wipe(master)?;
+    d.start_server(master)
+}
+
+pub(super) fn hang_full_master(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.tell(master, &["CONFIG", "SET", "maxmemory", "1"])?;
+    hang_master(d)?;
+    d.settle();
+    d.tell(master, &["CONFIG", "SET", "maxmemory", "0"])
+}
+
+/// Clients take every free connection of the replicas until the failover is over.
+pub(super) fn crash_at_maxclients(d: &mut Deployment) -> Result<()> {
+    let [master, replicas @ ..] = d.roles()?;
+    let network = std::sync::Arc::clone(&d.network);
+    let mut held = Vec::new();
+    let mut fill = || {
+        for replica in replicas {
+            let connections = std::iter::repeat_with(|| {
+                let mut client = network.connect(replica, Duration::from_secs(1)).ok()?;
+                client
+                    .command(&["PING"])
+                    .ok()?
+                    .error()
+                    .is_none()
+                    .then_some(client)
+            });
+            held.extend(connections.take(40).map_while(|client| client));
+        }
+    };
+    for replica in replicas {
+        d.tell(replica, &["CONFIG", "SET", "maxclients", "32"])?;
+    }
+    fill();
+    d.kill(master)?;
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::SeqCst) {
+                fill();
+                pause_ms(200);
+            }
+        });
+        let replaced = d.wait("the master is replaced", || {
+            ensure!(d.master()? != master, "not yet");
+            Ok(())
+        });
+        d.is_stuck |= replaced.is_err();
+        is_over.store(true, Ordering::SeqCst);
+    });
+    drop(held);
+    d.start_server(master)
+}
+
+/// The manual's procedure for restoring an older snapshot on the master alone. Redis Sentinel rejects the two options.
+pub(super) fn restore_on_master(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    d.tell(master, &["SAVE"])?;
+    d.tell(master, &["SET", "mistake", "1"])?;
+    d.settle();
+    d.network
+        .ask(0, "SET", &["data-grace", "0", "auto-failover", "no"])?;
+    d.kill(master)?;
+    d.client.write_off();
+    d.start_server(master)?;
+    d.settle();
+    d.network
+        .ask(0, "SET", &["data-grace", "30000", "auto-failover", "yes"])?;
+    d.settle();
+    d.is_stuck |=
+        d.master()? != master || d.connect(master)?.command(&["TYPE", "mistake"])?.text()? != "none";
+    Ok(())
+}

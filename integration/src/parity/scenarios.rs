@@ -1,0 +1,96 @@
+//! Which operation runs on which servers.
+
+use super::deployment::{Persistence as P, Setup};
+use super::operations::{self as op, Operation};
+
+/// One row of the table.
+#[derive(Debug, Clone, Copy)]
+pub struct Scenario {
+    /// What happens.
+    pub name: &'static str,
+    /// What it runs on.
+    pub setup: Setup,
+    /// The data safety rule that departs from Sentinel here on purpose.
+    pub rule: Option<u8>,
+    pub(super) operation: Operation,
+}
+
+const fn row(name: &'static str, operation: Operation, server: &'static str, persistence: P) -> Scenario {
+    let setup = Setup {
+        server: Some(server),
+        persistence,
+        has_names: false,
+        down_after_ms: Some(2_000),
+    };
+    Scenario {
+        name,
+        setup,
+        rule: None,
+        operation,
+    }
+}
+
+impl Scenario {
+    const fn names(mut self) -> Self {
+        self.setup.has_names = true;
+        self
+    }
+
+    const fn defaults(mut self) -> Self {
+        self.setup.down_after_ms = None;
+        self
+    }
+
+    const fn rule(mut self, number: u8) -> Self {
+        self.rule = Some(number);
+        self
+    }
+}
+
+/// All scenarios.
+#[rustfmt::skip]
+pub const SCENARIOS: &[Scenario] = &[
+    row("master crashes", op::crash_master, "redis-8", P::Rdb).defaults(),
+    row("master crashes", op::crash_master, "redis-6.2", P::None).names(),
+    row("master hangs", op::hang_master, "valkey-9", P::Aof),
+    row("master restarts", op::restart_master, "redis-6.2", P::Rdb),
+    row("master restarts", op::restart_master, "redis-8", P::Aof),
+    row("master restarts", op::restart_master, "valkey-9", P::Aof).names(),
+    row("master restarts", op::restart_master, "redis-7.0", P::Rdb).defaults(),
+    row("master restarts empty", op::restart_master, "redis-7.0", P::None).rule(1),
+    row("master restarts stale", op::restart_master_stale, "redis-8", P::Rdb).defaults().rule(1),
+    row("master loses its volume", op::replace_master_volume, "valkey-9", P::Aof).rule(1),
+    row("replica loses its volume", op::replace_replica_volume, "redis-8", P::Rdb).names(),
+    row("replica restarts as a master", op::restart_replica_as_master, "redis-7.0", P::Aof),
+    row("replica restarts as a master", op::restart_replica_as_master, "redis-6.2", P::Rdb),
+    row("replica restarts as a master", op::restart_replica_as_master, "valkey-9", P::None).defaults(),
+    row("old master is in a crash loop", op::crash_loop, "redis-8", P::Rdb),
+    row("master is upgraded to Valkey", op::upgrade_master_to_valkey, "redis-7.0", P::Aof),
+    row("rolling restart", op::rolling_restart, "valkey-9", P::None).names(),
+    row("rolling upgrade to Redis 8", op::rolling_upgrade, "redis-6.2", P::Rdb),
+    row("playbook names the former master", op::rerun_playbook, "redis-7.0", P::Aof),
+    row("playbook names the former master", op::rerun_playbook, "redis-8", P::Rdb),
+    row("SENTINEL FAILOVER", op::sentinel_failover, "redis-8", P::Aof),
+    row("FAILOVER on the master", op::server_failover, "valkey-9", P::Rdb),
+    row("FAILOVER on the master is stuck", op::stuck_server_failover, "redis-7.0", P::Rdb),
+    row("switchover with REPLICAOF", op::manual_switchover, "redis-6.2", P::Aof),
+    row("accidental promotion", op::accidental_promotion, "redis-8", P::None),
+    row("manual promotion with writes", op::promotion_with_writes, "valkey-9", P::Rdb).rule(4),
+    row("chained replica", op::chain_replicas, "redis-7.0", P::None),
+    row("SENTINEL RESET", op::reset_sentinels, "valkey-9", P::Rdb),
+    row("sentinels restart", op::restart_sentinels, "redis-6.2", P::Aof),
+    row("everything restarts", op::restart_everything, "redis-8", P::None),
+    row("everything restarts", op::restart_everything, "valkey-9", P::Aof),
+    row("names swap IPs while stopped", op::swap_ips, "redis-7.0", P::Rdb).names(),
+    row("names swap IPs under the sentinels", op::swap_ips_under_sentinels, "redis-8", P::Aof).names(),
+    row("redeployed with another master", op::redeploy_with_another_master, "redis-7.0", P::Aof),
+    row("power loss, stale replica first", op::power_loss, "redis-8", P::Rdb).rule(2),
+    row("master and one replica crash", op::lose_master_and_replica, "redis-6.2", P::Aof),
+    row("backup is restored everywhere", op::restore_everywhere, "redis-7.0", P::Rdb),
+    row("backup is restored on the master", op::restore_on_master, "redis-8", P::Rdb),
+    row("import by replication", op::import_by_replication, "redis-8", P::Rdb),
+    row("unrelated server at the master", op::unrelated_server_at_master, "redis-7.0", P::Rdb).rule(5),
+    row("master's disk is full", op::fill_master_disk, "valkey-9", P::Rdb).defaults(),
+    row("master over maxmemory hangs", op::hang_full_master, "redis-7.0", P::None),
+    row("replicas are at maxclients", op::crash_at_maxclients, "redis-7.0", P::None),
+];

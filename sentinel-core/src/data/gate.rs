@@ -1,0 +1,112 @@
+//! The gate that constructs every `REPLICAOF`.
+//!
+//! Each one carries a [`Recheck`]. The shell evaluates it against `INFO` on the connection that sends the command, so a
+//! server that restarted or changed since the decision is not touched.
+
+use sentinel_proto::HostPort;
+
+use super::GroupView;
+use super::protection::{Overwrite, is_manually_promoted, overwrite};
+use super::unrelated::is_unrelated;
+use crate::instance::{ReportedRole, Shown};
+use crate::operation::{Condition, Operation, Recheck};
+use crate::replicated::PlanCause;
+
+/// A role change that the failover logic asks for. [`Operation`] describes the commands of each.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RoleChange<'a> {
+    Promote {
+        /// The server as it was when it was chosen.
+        chosen: Option<&'a Shown>,
+        is_rehearsed: bool,
+    },
+    Follow {
+        /// It is the old master of a planned failover, and its clients are waiting.
+        resume_writes: bool,
+    },
+    TakeBack,
+    StepDown,
+    StepUp,
+    Park,
+    Unpark,
+    Protect,
+}
+
+/// The operation for a role change; `None` if the rules forbid it now.
+pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>) -> Option<Operation> {
+    let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
+    let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
+    let is_allowed = match change {
+        RoleChange::Promote { .. } if accepts_loss => true,
+        // A planned failover has compared the two servers itself, and cannot wait for their monitors to reconnect.
+        RoleChange::Follow { resume_writes: true } => {
+            matches!(overwrite(view, server), Overwrite::Allowed | Overwrite::Wait)
+        }
+        RoleChange::Follow { .. } | RoleChange::TakeBack => overwrite(view, server) == Overwrite::Allowed,
+        _ => !is_unrelated(view, server),
+    };
+    let shown = view.last_shown(server);
+    let recheck = |shown: Option<&Shown>, condition| {
+        let run_id = shown
+            .map(|shown| shown.run_id.clone())
+            .filter(|run_id| !run_id.is_empty());
+        Box::new(Recheck { run_id, condition })
+    };
+    let same_process = || recheck(shown, Condition::None);
+    let unchanged = || recheck(shown, before_overwriting(view, server));
+    let (master, itself) = (view.group.address.clone(), server.clone());
+    is_allowed.then(|| match change {
+        RoleChange::Promote { chosen, is_rehearsed } => {
+            let is_named = matches!(cause, Some(PlanCause::Named { .. }));
+            let chosen = chosen.or(shown);
+            let bound = chosen.filter(|_| !is_named);
+            let condition = Condition::Promotable {
+                id: bound.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
+                had_data: !accepts_loss && chosen.is_some_and(|chosen| !chosen.is_empty),
+                is_named,
+            };
+            Operation::Promote {
+                recheck: recheck(bound, condition),
+                is_rehearsed,
+            }
+        }
+        RoleChange::Follow { resume_writes } => Operation::Follow {
+            master,
+            resume_writes,
+            recheck: unchanged(),
+        },
+        RoleChange::TakeBack => Operation::TakeBack {
+            master,
+            recheck: unchanged(),
+        },
+        RoleChange::StepDown => Operation::StepDown {
+            itself,
+            recheck: same_process(),
+        },
+        RoleChange::StepUp => Operation::StepUp {
+            recheck: same_process(),
+        },
+        RoleChange::Park => Operation::Park {
+            itself,
+            recheck: same_process(),
+        },
+        RoleChange::Unpark => Operation::Unpark {
+            recheck: same_process(),
+        },
+        RoleChange::Protect => Operation::Protect {
+            itself,
+            recheck: same_process(),
+        },
+    })
+}
+
+/// What must still hold for rule 4 not to apply.
+fn before_overwriting(view: &GroupView<'_>, server: &HostPort) -> Condition {
+    match view.last_shown(server).filter(|_| !view.is_classic()) {
+        Some(shown) if shown.role == ReportedRole::Replica => Condition::Replica,
+        Some(shown) if is_manually_promoted(view, server) && !shown.is_written() => {
+            Condition::Unwritten(shown.change)
+        }
+        _ => Condition::None,
+    }
+}

@@ -1,0 +1,203 @@
+//! Taking over an applied state: a later one of the same group of sentinels, or that of another group.
+//!
+//! With another group the members, their identities and the incarnations of the masters are others; the servers are the same,
+//! and so is what the monitors see of them. So facts stay, and so do operations on their way: there is never more than one for an
+//! instance, and the guard of a former one does not hold any more. What sentinels said to each other goes, and what this node did
+//! for a plan is over.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sentinel_proto::types::{MasterName, NodeId};
+
+use crate::groups::GroupSoft;
+use crate::groups::GroupsCore;
+use crate::groups::HeldClock;
+use crate::groups::proposing::Proposing;
+use crate::replicated::{Group, PlanOutcome, State};
+use crate::settle::Presence;
+use crate::time::MonoTime;
+use crate::watching::concerned;
+
+impl GroupsCore {
+    /// This node is another one to Raft from now on. The state of its new group follows.
+    pub(super) fn identify(&mut self, me: NodeId) {
+        if me == self.me {
+            return;
+        }
+        self.me = me;
+        self.refresh.forget_hashes();
+        self.presence = Presence::default();
+        self.proposed_epoch = self.state.current_epoch;
+        for soft in self.groups.values_mut() {
+            soft.opinions.clear();
+            soft.proposing = Proposing::default();
+            soft.work.forget_plan();
+        }
+    }
+
+    /// Takes over a state; returns the groups that differ from before (unchanged ones are shared).
+    pub(super) fn adopt(&mut self, state: Arc<State>, now: MonoTime) -> BTreeSet<MasterName> {
+        let other_gid = state.membership.gid != self.state.membership.gid;
+        // Who counts, who watches, and what may be done, is asked for each group again.
+        let concerned = concerned(&state, &self.state).filter(|_| !other_gid);
+        let touched = state
+            .groups_changed_since(&self.state)
+            .map(|group| group.name.clone());
+        let mut touched: BTreeSet<MasterName> = touched.collect();
+        match concerned {
+            Some(names) => touched.extend(names),
+            None => touched.extend(state.groups.keys().cloned()),
+        }
+        for name in &touched {
+            let Some(group) = state.groups.get(name) else {
+                continue;
+            };
+            let before = self.state.groups.get(name);
+            let soft = self.groups.entry(name.clone()).or_default();
+            let opinions = soft.opinions.len();
+            match before {
+                Some(before) if other_gid => soft.go_over(group, before.address == group.address, now),
+                _ if soft.incarnation != group.incarnation => soft.begin(group, now),
+                _ => {}
+            }
+            soft.looked_at = None;
+            soft.follow(group, now);
+            if soft.opinions.len() < opinions {
+                self.refresh.forget_hashes();
+            }
+        }
+        // All that the state has are here now: whoever is too many is gone from it.
+        if self.groups.len() > state.groups.len() {
+            self.groups.retain(|name, _| state.groups.contains_key(name));
+            self.refresh.forget_hashes();
+            self.attended.keep(|name| state.groups.contains_key(name));
+        }
+        touched.extend(self.see_applied(state.last_applied));
+        self.proposed_epoch = match other_gid {
+            true => state.current_epoch,
+            false => self.proposed_epoch.max(state.current_epoch),
+        };
+        if other_gid {
+            self.presence = Presence::default();
+        }
+        self.state = state;
+        self.presence.update(self.me, &self.state, &self.connected, now);
+        touched
+    }
+
+    /// The groups whose proposals waited for a state of this index.
+    fn see_applied(&mut self, index: u64) -> Vec<MasterName> {
+        let later = self.awaited.split_off(&index.saturating_add(1));
+        let names = std::mem::replace(&mut self.awaited, later).into_values();
+        let waited = |name: &MasterName| {
+            self.groups.get_mut(name).is_some_and(|soft| {
+                let recorded = soft.proposing.see(index);
+                soft.work.proposing.see(index) || recorded
+            })
+        };
+        names.flatten().filter(waited).collect()
+    }
+}
+
+impl GroupSoft {
+    /// A group that is new: nothing of a former one of this name is true of it.
+    fn begin(&mut self, group: &Group, now: MonoTime) {
+        *self = Self {
+            incarnation: group.incarnation,
+            closed_plans: closed_plans(group),
+            config_epoch: group.config_epoch,
+            config_since: now,
+            ..Self::default()
+        };
+    }
+
+    /// The same master in another group of sentinels.
+    fn go_over(&mut self, group: &Group, same_address: bool, now: MonoTime) {
+        let before = std::mem::take(self);
+        *self = Self {
+            instances: before.instances,
+            attention: before.attention,
+            foreign: before.foreign,
+            work: before.work,
+            ..Self::default()
+        };
+        self.work.forget_plan();
+        self.begin_epoch(group, now);
+        self.incarnation = group.incarnation;
+        self.closed_plans = closed_plans(group);
+        if same_address {
+            // Whether it is still down is counted anew, and said if not.
+            self.odown_since = before.odown_since;
+            self.odown_at = before.odown_at;
+            self.first_down = before.first_down;
+            // Its monitor goes on, and tells only what changes; the new log may not have them yet.
+            self.listed = before.listed;
+        }
+    }
+
+    /// Opinions and ODOWN were about the former address: a new master is never judged by them.
+    fn begin_epoch(&mut self, group: &Group, now: MonoTime) {
+        self.config_epoch = group.config_epoch;
+        self.config_since = now;
+        self.opinions.clear();
+        self.odown_since = None;
+        self.reached_since = None;
+        self.first_down = None;
+        self.hold = None;
+        self.held = HeldClock::default();
+        self.listed = None;
+        self.no_good_announced = false;
+        self.work.forget_repairs();
+    }
+
+    /// What changed of a known group.
+    fn follow(&mut self, group: &Group, now: MonoTime) {
+        if self.config_epoch != group.config_epoch {
+            self.begin_epoch(group, now);
+        }
+        self.follow_plan(group, now);
+        if self.closed_plans != closed_plans(group) {
+            self.closed_plans = closed_plans(group);
+            self.back_off(group, now);
+        }
+    }
+
+    /// A plan was closed. A master that was well again is no failure, and the next suspicion is a new one; unless that is how the plan
+    /// right before it ended, too: then who opens them and who closes them disagree, and would fill the log.
+    fn back_off(&mut self, group: &Group, now: MonoTime) {
+        let mut outcomes = group.history.iter().rev().map(|closed| &closed.outcome);
+        let is_prompt = self.not_before.is_some_and(|at| now.ms_since(at) < PROMPT_MS);
+        let failed = match outcomes.next() {
+            Some(last @ PlanOutcome::MasterReturned) => is_prompt && outcomes.next() == Some(last),
+            last => last.is_some_and(|outcome| !outcome.switched()),
+        };
+        self.failures = if failed {
+            self.failures.saturating_add(1)
+        } else {
+            0
+        };
+        self.not_before = Some(if failed {
+            now.plus(backoff_ms(self.failures))
+        } else {
+            now
+        });
+    }
+}
+
+/// A plan that is over so soon after it could be opened is about the same suspicion as the one before.
+const PROMPT_MS: u64 = 250;
+
+fn closed_plans(group: &Group) -> u64 {
+    group
+        .history
+        .back()
+        .map_or(0, |closed| closed.plan.failover_epoch)
+}
+
+/// 0.1 s doubling to 5 s.
+fn backoff_ms(failures: u32) -> u64 {
+    100u64
+        .saturating_mul(1 << failures.saturating_sub(1).min(6))
+        .min(5_000)
+}

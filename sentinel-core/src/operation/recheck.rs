@@ -1,0 +1,99 @@
+//! The last check before a `REPLICAOF`, made on the connection that sends it.
+
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use smol_str::SmolStr;
+
+use crate::instance::ChangeMark;
+
+/// What a server must still report for a role change to go ahead. A field that it does not report passes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Recheck {
+    /// The process about which the decision was made.
+    pub run_id: Option<SmolStr>,
+    /// What else the decision rests on.
+    pub condition: Condition,
+}
+
+/// The state that a decision rests on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Condition {
+    /// Any state will do.
+    #[default]
+    None,
+    /// It is still a replica.
+    Replica,
+    /// Its write counter has not moved.
+    Unwritten(Option<ChangeMark>),
+    /// It still has the data for which it was chosen.
+    Promotable {
+        /// Its replication ID then.
+        id: Option<SmolStr>,
+        /// It was not empty then.
+        had_data: bool,
+        /// An operator named it, so its priority does not matter.
+        is_named: bool,
+    },
+}
+
+/// Why a role change was not sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unfit {
+    /// It is loading its data.
+    Loading,
+    /// It has restarted.
+    OtherProcess,
+    /// It has copied other data.
+    OtherData,
+    /// It has lost its data.
+    Blank,
+    /// Its priority is now 0.
+    PriorityZero,
+    /// It may have taken writes of its own.
+    Written,
+}
+
+impl Unfit {
+    /// The reason, for the log file.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Loading => "it is loading its data",
+            Self::OtherProcess => "it was started again since it was chosen",
+            Self::OtherData => "it copied other data since it was chosen",
+            Self::Blank => "it holds no keys, and the group does",
+            Self::PriorityZero => "its priority is 0",
+            Self::Written => "it may have been written to since it was looked at",
+        }
+    }
+}
+
+impl Recheck {
+    /// Checks a fresh `INFO`.
+    ///
+    /// # Errors
+    /// What has changed since the decision.
+    pub fn judge(&self, now: &InstanceReport) -> Result<(), Unfit> {
+        let unfit_if = |condition: bool, why: Unfit| if condition { Err(why) } else { Ok(()) };
+        let differ = |a: &Option<SmolStr>, b: &Option<SmolStr>| a.is_some() && b.is_some() && a != b;
+        unfit_if(differ(&self.run_id, &now.run_id), Unfit::OtherProcess)?;
+        let is_master = now.role == Some(ReportedRole::Master);
+        match &self.condition {
+            Condition::None => Ok(()),
+            Condition::Replica => unfit_if(is_master, Unfit::Written),
+            Condition::Unwritten(mark) => unfit_if(is_master && *mark != ChangeMark::of(now), Unfit::Written),
+            Condition::Promotable {
+                id,
+                had_data,
+                is_named,
+            } => {
+                unfit_if(now.loading == Some(true), Unfit::Loading)?;
+                unfit_if(differ(id, &now.replid) && *id != now.replid2, Unfit::OtherData)?;
+                unfit_if(
+                    *had_data && now.is_empty() && now.master_link_up != Some(true),
+                    Unfit::Blank,
+                )?;
+                unfit_if(!is_named && now.priority() == 0, Unfit::PriorityZero)
+            }
+        }
+    }
+}
