@@ -10,10 +10,10 @@ export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
-SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency integration/install-servers
+SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency integration/install-servers integration/build-releases
 
 .DEFAULT_GOAL := help
-.PHONY: help demo cluster test console-test parity sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help demo cluster test console-test parity upgrade-test sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -45,6 +45,10 @@ parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--rando
 	@integration/install-servers
 	$(BUILD) --release --bin parity
 	@$(TARGET)/release/parity $(ARGS)
+
+upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
+	@integration/build-releases
+	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build::
 
 sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every rule put out of force once
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000

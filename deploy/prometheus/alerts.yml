@@ -40,7 +40,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The sentinel {{ $labels.instance }} does not reach a majority of the others"
-          description: "Without a majority nothing is failed over. 'sentinel-node members' shows who is away."
+          description: "Without a majority nothing is failed over. 'sentinel-node members' shows which are missing. If they are lost for good, run 'sentinel-node recover' on a survivor."
 
       - alert: SentinelAway
         expr: sentinel_usable_sentinels < sentinel_sentinels
@@ -48,7 +48,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} misses a sentinel of its group"
-          description: "'sentinel-node members' names it. Start it; a host that is lost is replaced by a new sentinel at its address."
+          description: "'sentinel-node members' names it. Start it. If its host is lost, start a new sentinel and run 'SENTINEL RESET *'."
 
       - alert: SentinelActsNot
         expr: max by (master) (sentinel_settled == 0 or sentinel_suspended == 1)

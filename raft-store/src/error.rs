@@ -36,12 +36,20 @@ pub enum OpenError {
     },
     /// A file is damaged.
     #[error(
-        "{path}: {reason}; the file was left as it is. Restore it, or remove the data directory to start as a new node that joins again"
+        "{path}: {reason}; the file was left as it is. Restore it, or move this sentinel's raft-<port> directory away to rejoin as a new sentinel"
     )]
     Corrupt {
         /// File concerned.
         path: PathBuf,
         /// What is wrong with it.
+        reason: String,
+    },
+    /// An intact record that this build cannot decode.
+    #[error("{path}: {reason}. A newer version may have written it; start that version. Nothing was changed")]
+    Undecodable {
+        /// File concerned.
+        path: PathBuf,
+        /// The decoder's error.
         reason: String,
     },
     /// A whole file, of a layout that this build does not read.
@@ -113,7 +121,7 @@ impl OpenError {
         let path = path.to_path_buf();
         match error {
             CodecError::Version { found } => Self::OtherLayout { path, found: *found },
-            other => Self::Corrupt {
+            other => Self::Undecodable {
                 path,
                 reason: other.to_string(),
             },

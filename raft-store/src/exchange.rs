@@ -30,6 +30,7 @@ use crate::layout;
 use crate::machine::apply_membership;
 use crate::status::{Config, RaftStatus};
 use crate::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership};
+use sentinel_core::replicated::founding::carried_over;
 
 /// All that a node holds of its group, committed or not.
 #[derive(Debug, Clone)]
@@ -219,13 +220,21 @@ impl Shared {
         .await?;
         engine.stop().await;
         let held = held(engine).await.map_err(|e| e.to_string());
-        if let Err(refusal) = held.and_then(|held| guard(&held)) {
-            return Err(self.resume_group(&mut slot, &member, refusal).await);
-        }
+        let held = match held.and_then(|held| guard(&held).map(|()| held.state)) {
+            Ok(held) => held,
+            Err(refusal) => return Err(self.resume_group(&mut slot, &member, refusal).await),
+        };
         let base = Arc::clone(&self.lone_base);
         let switched = with_dir(&mut slot, move |dir| {
-            dir.put_in_force(next)?;
             let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.lone_file(), &e))?;
+            if matches!(why, LeftBecause::Dissolved | LeftBecause::HalfMade) {
+                layout::write(
+                    &dir.lone_file(),
+                    crate::sealed::Kind::Lone,
+                    &carried_over(dir.lone_settings(&base)?, &held),
+                )?;
+            }
+            dir.put_in_force(next)?;
             dir.lone_settings(&base)
         });
         let settings = match switched.await {
@@ -414,21 +423,24 @@ pub(crate) async fn held(engine: &GroupEngine) -> io::Result<Held> {
         None => State::default(),
     };
     let entries = engine.log.entries_after(view.index).await?;
-    for entry in &entries {
-        let index = entry.log_id.index;
-        match &entry.payload {
-            EntryPayload::Normal(logged) => drop(apply(&mut state, index, &logged.0)),
-            EntryPayload::Membership(membership) => drop(apply_membership(&mut state, membership)),
-            EntryPayload::Blank => {}
-        }
-        state.last_applied = index;
-    }
+    entries.iter().for_each(|entry| replay(&mut state, entry));
     Ok(Held {
         state,
         applied: view.index.unwrap_or(0),
         unapplied: commands(entries),
         config: engine.observer.status().config,
     })
+}
+
+/// Applies an entry outside the engine.
+pub(crate) fn replay(state: &mut State, entry: &Entry) {
+    let index = entry.log_id.index;
+    match &entry.payload {
+        EntryPayload::Normal(logged) => drop(apply(state, index, &logged.0)),
+        EntryPayload::Membership(membership) => drop(apply_membership(state, membership)),
+        EntryPayload::Blank => {}
+    }
+    state.last_applied = index;
 }
 
 fn commands(entries: Vec<Entry>) -> Vec<(u64, Command)> {

@@ -167,6 +167,12 @@ impl RaftHandle {
         self.shared.running.load().generation.gid
     }
 
+    /// The same, once an exchange that is under way has ended.
+    pub async fn gid_after_exchange(&self) -> u64 {
+        drop(self.shared.dir.lock().await);
+        self.gid()
+    }
+
     /// Whether this node holds a group's log: it founded one, or a raft_leader sent it entries.
     #[must_use]
     pub fn is_initialised(&self) -> bool {

@@ -47,7 +47,7 @@ use crate::types::SnapshotMeta;
 
 const LOCK: &str = "LOCK";
 pub(crate) const IDENTITY: &str = "identity";
-const BOOT: &str = "boot";
+pub(crate) const BOOT: &str = "boot";
 const FACTS: &str = "facts";
 const LONE: &str = "lone";
 /// File of the log.
@@ -304,7 +304,7 @@ pub(crate) fn lone_file(dir: &Path) -> PathBuf {
     dir.join(LONE)
 }
 
-fn take_lock(path: &Path) -> Result<File, OpenError> {
+pub(crate) fn take_lock(path: &Path) -> Result<File, OpenError> {
     let lock_path = path.join(LOCK);
     let io_error = |e: io::Error| OpenError::from_io(&lock_path, e);
     let mut lock = OpenOptions::new()
@@ -399,7 +399,7 @@ fn check_identity(
     Ok(identity)
 }
 
-fn new_identity(path: &Path, place: Place, options: &DirOptions) -> Result<Identity, OpenError> {
+pub(crate) fn new_identity(path: &Path, place: Place, options: &DirOptions) -> Result<Identity, OpenError> {
     let identity_file = path.join(IDENTITY);
     let found = [LOG, legacy::GROUP, SNAPSHOT]
         .iter()

@@ -28,7 +28,7 @@ use crate::codec::{self, CodecError, OLD_VERSION};
 use crate::error::OpenError;
 use crate::generation::{self, Generation};
 use crate::identity::{COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_place, lone_file};
-use crate::log::{self, OldLog};
+use crate::log::{self, StoredLog};
 use crate::place::Place;
 use crate::sealed::{self, Kind};
 use crate::snapshot;
@@ -93,6 +93,30 @@ pub(crate) fn take_over(dir: &Path, here: &Place, options: &DirOptions) -> Resul
     Ok(())
 }
 
+/// The state in a directory of release 1247ca4, without its own member; `None` for any other directory. Converts nothing.
+///
+/// # Errors
+/// If the directory cannot be read.
+pub fn read_unconverted(dir: &Path) -> Result<Option<State>, OpenError> {
+    let file = dir.join(IDENTITY);
+    if !sealed::is_of_kind(&file, Kind::OldIdentity)? {
+        return Ok(None);
+    }
+    let Some(old) = read_old_value::<OldIdentity>(&file, Kind::OldIdentity)? else {
+        return Ok(None);
+    };
+    let mut state =
+        state(dir, old.node, read_old_value(&dir.join(GROUP), Kind::OldGroup)?)?.unwrap_or_default();
+    state.members.remove(&old.node);
+    Ok(Some(state))
+}
+
+/// Whether a directory was converted from release 1247ca4.
+#[must_use]
+pub fn was_converted(dir: &Path) -> bool {
+    generation::path(dir, OLD_GENERATION).exists()
+}
+
 /// Moves the files of an earlier build out of the way, once the directory is taken over.
 pub(crate) fn set_aside(dir: &Path) -> Result<(), OpenError> {
     let aside = generation::path(dir, OLD_GENERATION);
@@ -129,7 +153,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
         }
         return Ok(None);
     }
-    let OldLog { purged, entries } = log::read_old(&log_file, &dir.join(COMMITTED), node.0)?;
+    let StoredLog { purged, entries } = log::read_old(&log_file, &dir.join(COMMITTED), node.0)?;
     if snapshot.is_none() && entries.is_empty() && purged.is_none() {
         return Ok(None);
     }

@@ -60,14 +60,7 @@ pub(crate) struct Found {
 impl LogStore {
     /// Opens the log at `path`. Blocks on the disk.
     pub(crate) fn open(path: &Path, committed_path: &Path, owner: u64) -> Result<(Self, Found), OpenError> {
-        match fs::metadata(path) {
-            Ok(meta) if meta.len() == 0 => return Err(corrupt(path, "empty")),
-            Ok(_) => {}
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                return Err(corrupt(path, "missing, although this node belongs to a group"));
-            }
-            Err(e) => return Err(OpenError::from_io(path, e)),
-        }
+        check_present(path)?;
         let db = builder().open(path).map_err(|e| redb_error(path, e.into()))?;
         Self::start(path, committed_path, owner, db)
     }
@@ -136,7 +129,7 @@ fn builder() -> Builder {
 }
 
 /// What [`read_old`] found.
-pub(crate) struct OldLog {
+pub(crate) struct StoredLog {
     /// Last entry removed because a snapshot contains it.
     pub(crate) purged: Option<LogId>,
     /// Those that count as committed, in order.
@@ -145,13 +138,24 @@ pub(crate) struct OldLog {
 
 /// The log of an earlier build: entries that count as committed, in order. Those it cannot vouch for count only if nothing
 /// is known about any: then all may be.
-pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result<OldLog, OpenError> {
+pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result<StoredLog, OpenError> {
+    read::<OldEntry>(path, committed_path, owner, OLD_VERSION)
+}
+
+/// Reads the committed entries of a log that no engine has open.
+pub(crate) fn read<E: DeserializeOwned + Into<Entry>>(
+    path: &Path,
+    committed_path: &Path,
+    owner: u64,
+    version: u8,
+) -> Result<StoredLog, OpenError> {
+    check_present(path)?;
     // It is kept as it was, unless it was not closed and has to be repaired.
     let (mut mirror, _) = match builder().open_read_only(path) {
-        Ok(db) => load::<OldEntry>(path, &db, owner, OLD_VERSION)?,
+        Ok(db) => load::<E>(path, &db, owner, version)?,
         Err(DatabaseError::RepairAborted) => {
             let db = builder().open(path).map_err(|e| redb_error(path, e.into()))?;
-            load::<OldEntry>(path, &db, owner, OLD_VERSION)?
+            load::<E>(path, &db, owner, version)?
         }
         Err(why) => return Err(redb_error(path, why.into())),
     };
@@ -161,7 +165,7 @@ pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result
     let upto = mirror.usable_committed().map(|id| id.index);
     let counted = mirror.entries.range(..=upto.unwrap_or(u64::MAX));
     let entries: io::Result<_> = counted.map(|(_, packed)| packed.entry()).collect();
-    Ok(OldLog {
+    Ok(StoredLog {
         purged: mirror.purged,
         entries: entries.map_err(|e| corrupt(path, &e.to_string()))?,
     })
@@ -271,6 +275,17 @@ fn record_crc(key: &[u8], encoded: &[u8]) -> u32 {
     let mut bytes = key.to_vec();
     bytes.extend_from_slice(encoded);
     crc32fast::hash(&bytes)
+}
+
+fn check_present(path: &Path) -> Result<(), OpenError> {
+    match fs::metadata(path) {
+        Ok(meta) if meta.len() == 0 => Err(corrupt(path, "empty")),
+        Ok(_) => Ok(()),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            Err(corrupt(path, "missing, although this node belongs to a group"))
+        }
+        Err(e) => Err(OpenError::from_io(path, e)),
+    }
 }
 
 fn corrupt(path: &Path, reason: &str) -> OpenError {

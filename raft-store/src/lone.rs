@@ -163,6 +163,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
         | Command::ForgetAliases { .. }
         | Command::RecordLineage { .. }
         | Command::Import { .. }
+        | Command::Claim { .. }
         | Command::WatchByAll { .. } => true,
         Command::Admit { node, .. } => *node == me,
         Command::Signed { command, .. } => is_setting(command, me),

@@ -53,6 +53,10 @@ pub(crate) struct Peers {
     contacts: watch::Sender<BTreeMap<u64, Instant>>,
     /// Appends are withheld: see [`crate::observe`].
     quiet: AtomicBool,
+    /// The last entry that each peer acknowledged, as term of the request and index.
+    acknowledged: watch::Sender<BTreeMap<u64, (u64, u64)>>,
+    /// The Raft leader said that this node's log went backwards.
+    pub(crate) is_reverted: AtomicBool,
 }
 
 impl Peers {
@@ -65,6 +69,8 @@ impl Peers {
             append_deadline,
             contacts: watch::Sender::default(),
             quiet: AtomicBool::new(false),
+            acknowledged: watch::Sender::default(),
+            is_reverted: AtomicBool::new(false),
         }
     }
 
@@ -94,7 +100,11 @@ impl Peers {
     /// Asks a peer.
     pub(crate) async fn call(&self, to: u64, body: Request, deadline: Duration) -> Result<Reply, CallError> {
         let envelope = Envelope {
-            gid: self.gid,
+            gid: if self.transport.checks_receiver(NodeId(to)) {
+                self.gid ^ to
+            } else {
+                self.gid
+            },
             from: self.me,
             body,
         };
@@ -179,10 +189,32 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // heartbeats have that limit anyway, around this call.
         let entries = u32::try_from(rpc.entries.len()).unwrap_or(u32::MAX);
         let deadline = self.peers.append_deadline + ENTRY_DEADLINE.saturating_mul(entries);
+        let (term, previous) = (
+            rpc.vote.leader_id.term,
+            crate::types::index_of(rpc.prev_log_id.as_ref()),
+        );
+        let had_previous = self
+            .peers
+            .acknowledged
+            .borrow()
+            .get(&self.target)
+            .is_some_and(|(then, index)| *then == term && *index >= previous);
         match self
             .ask(Request::Append(rpc), RPCTypes::AppendEntries, deadline)
             .await?
         {
+            Reply::Append(AppendEntriesResponse::Conflict) if had_previous => {
+                self.ask(Request::Reverted, RPCTypes::AppendEntries, deadline)
+                    .await?;
+                Err(unexpected())
+            }
+            Reply::Append(AppendEntriesResponse::Success) => {
+                self.peers.acknowledged.send_modify(|all| {
+                    let last = all.entry(self.target).or_default();
+                    *last = (*last).max((term, previous + u64::from(entries)));
+                });
+                Ok(AppendEntriesResponse::Success)
+            }
             Reply::Append(answer) => Ok(answer),
             _ => Err(unexpected()),
         }

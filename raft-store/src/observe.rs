@@ -112,6 +112,7 @@ impl Observer {
             unapplied_voters: tail.after(applied).filter_map(Notable::voters).collect(),
             failed,
             has_majority,
+            is_reverted: self.peers.is_reverted.load(Ordering::Acquire),
         }
     }
 

@@ -138,9 +138,10 @@ impl GroupEngine {
         }
         let names: Vec<String> = status.unreachable.iter().map(ToString::to_string).collect();
         format!(
-            "{} of {total} sentinels do not answer: {}",
+            "{} of {total} sentinels do not answer: {}; {}",
             names.len(),
-            names.join(" ")
+            names.join(" "),
+            sentinel_core::membership::recovery::NO_MAJORITY_REMEDY
         )
     }
 

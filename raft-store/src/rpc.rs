@@ -19,7 +19,8 @@ use crate::types::{SnapshotBytes, SnapshotMeta, TypeConfig, Vote};
 /// A request with its addressing.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Envelope {
-    /// Group of the sender.
+    /// Group of the sender, XOR the receiver's Raft ID. A sentinel that has rejoined keeps its connections, and must not answer
+    /// for its former ID. Release c481cb4 sends and expects the group alone.
     pub(crate) gid: u64,
     /// Raft id of the sender; must be that of the connection's other end.
     pub(crate) from: u64,
@@ -83,6 +84,8 @@ pub(crate) enum Request {
     },
     /// Which of these has the receiver heard a moment ago?
     Hears(BTreeSet<NodeId>),
+    /// The receiver lacks entries that it had acknowledged. The answer is always [`Reply::Refused`].
+    Reverted,
 }
 
 /// The answer to a [`Request`].

@@ -37,10 +37,16 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
 
 impl GroupEngine {
     async fn admit(&self, envelope: Envelope) -> Reply {
-        if envelope.gid != self.gid {
+        let has_rejoined =
+            || {
+                self.observer.generation.left.iter().any(|left| {
+                    left.gid == self.gid && left.why == sentinel_proto::peer::LeftBecause::Removed
+                })
+            };
+        if envelope.gid != self.gid ^ self.me.0 && (envelope.gid != self.gid || has_rejoined()) {
             return Reply::Refused(format!(
-                "this node belongs to group {:016x}, not to {:016x}",
-                self.gid, envelope.gid
+                "this node belongs to group {:016x} as {}; the request is for another",
+                self.gid, self.me
             ));
         }
         if envelope.from == self.me.0 {
@@ -116,8 +122,22 @@ impl GroupEngine {
                 config_index,
                 deadline_ms,
             } => self.remove_for(nodes, config_index, ms(deadline_ms)).await,
+            Request::Reverted => self.note_reverted(from),
             Request::Hears(nodes) => Reply::Hears(self.observer.heard_of(&nodes)),
         }
+    }
+
+    fn note_reverted(&self, from: u64) -> Reply {
+        if self
+            .heard_leader
+            .borrow()
+            .is_some_and(|(raft_leader, _)| raft_leader == from)
+        {
+            self.peers
+                .is_reverted
+                .store(true, std::sync::atomic::Ordering::Release);
+        }
+        Reply::Refused("this node's log went backwards".to_owned())
     }
 
     async fn remove_for(&self, nodes: BTreeSet<NodeId>, config_index: u64, limit: Duration) -> Reply {

@@ -122,6 +122,8 @@ pub struct RaftStatus {
     /// In contact with a majority: the raft_leader by its quorum lease, a follower by hearing from the
     /// raft_leader within the election timeout.
     pub has_majority: bool,
+    /// The Raft leader found that this log lacks entries which it had acknowledged.
+    pub is_reverted: bool,
     /// Voters that do not answer this node. A follower that hears from the raft_leader does not ask the others,
     /// so there it is empty.
     pub unreachable: BTreeSet<NodeId>,
@@ -172,6 +174,7 @@ impl RaftStatus {
             unapplied_voters: Vec::new(),
             failed,
             has_majority: false,
+            is_reverted: false,
             unreachable: BTreeSet::new(),
         }
     }

@@ -57,6 +57,8 @@ fn main() -> ExitCode {
         Invocation::Auto(args) => cli::run_auto(&args),
         Invocation::Pause(args) => cli::run_pause(&args),
         Invocation::AcceptLoss(args) => cli::run_accept_loss(&args),
+        Invocation::Export(args) => cli::run_export(&args),
+        Invocation::Recover(args) => cli::run_recover(&args),
         Invocation::Token(args) => cli::run_token(&args),
         Invocation::Completion(args) => cli::run_completion(&args),
         Invocation::Daemon { .. } if cli::is_control(std::env::args().next().as_deref()) => {

@@ -67,7 +67,7 @@ impl World {
         }
     }
 
-    fn alive(&self, number: u8) -> Option<usize> {
+    pub(crate) fn alive(&self, number: u8) -> Option<usize> {
         let there: Vec<usize> = self.nodes.iter().filter(|n| !n.dead).map(|n| n.number).collect();
         there.get(usize::from(number) % there.len().max(1)).copied()
     }
@@ -94,6 +94,7 @@ impl World {
                     self.net.cut(to, from);
                 }
             }
+            Chaos::Upkeep(step) => self.upkeep(step),
             Chaos::NetOk => self.net.connect_all(),
             Chaos::Servers { cut_off } => self.net.cut_off = cut_off,
             Chaos::ServersOk => self.net.join_servers(),

@@ -58,6 +58,7 @@ impl Coverage {
                 ConfigChange::Promote(_, gone) if gone.is_empty() => "change promote",
                 ConfigChange::Promote(..) => "change replace",
                 ConfigChange::RemoveLearner(_) => "change remove-learner",
+                ConfigChange::Demote(_) => "change demote",
                 ConfigChange::FinishJoint => "change finish-joint",
             },
             Effect::LinesApplied(_) => "effect lines-applied",
@@ -91,6 +92,7 @@ impl Coverage {
             Reason::WaitsForFounder(_) => "reason waits-for-founder",
             Reason::WaitsForExpected(_) => "reason waits-for-expected",
             Reason::Alone { .. } => "reason alone",
+            Reason::Rejoining => "reason rejoining",
             Reason::Founding => "reason founding",
             Reason::HelloRefused(_) => "reason hello-refused",
             Reason::NoServer => "reason no-server",
@@ -126,7 +128,8 @@ fn left(why: LeftBecause) -> &'static str {
 /// What every run of some thousand histories must have in it. Not among them: what only an operator's REMOVE, an upgrade or a
 /// copied directory brings about (`refused removed`, `left removed`, `left upgraded`, `reason copied`), `left refounded`, which
 /// is written by `effect refound` itself, and `refused nothing-in-common`, since nobody asks without a name in common.
-const MUST: [&str; 66] = [
+const MUST: [&str; 67] = [
+    "change demote",
     "effect publish",
     "effect say",
     "effect dial",

@@ -62,12 +62,18 @@ impl Write {
 #[derive(Debug)]
 pub(crate) struct Storage {
     pub(crate) disk: Disk,
+    /// The Raft ID whose log the leader found rolled back.
+    pub(crate) reverted: Option<NodeId>,
     journal: Option<Vec<(Write, Disk)>>,
 }
 
 impl Storage {
     pub(crate) fn new(disk: Disk) -> Self {
-        Self { disk, journal: None }
+        Self {
+            disk,
+            reverted: None,
+            journal: None,
+        }
     }
 
     /// What was changed is durable now.

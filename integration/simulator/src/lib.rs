@@ -30,6 +30,7 @@ mod search;
 mod servers;
 mod shell;
 mod trace;
+pub mod upkeep;
 mod world;
 
 pub use coverage::Coverage;

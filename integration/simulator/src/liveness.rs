@@ -471,7 +471,7 @@ impl World {
     }
 
     /// All nodes, for a failure.
-    fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
             let disk = &node.storage.disk;

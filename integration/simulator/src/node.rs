@@ -213,6 +213,13 @@ impl Node {
         let disk = &self.storage.disk;
         let address = cx.directory.places[self.place].clone();
         let own = Own {
+            file_options: Arc::new(
+                disk.settings
+                    .groups
+                    .values()
+                    .map(|group| (group.name.clone(), group.options.clone()))
+                    .collect(),
+            ),
             key: disk.key,
             myid: disk.myid.clone(),
             watches: Arc::new(names(&cx.directory.names, self.file.watch)),

@@ -541,6 +541,7 @@ impl Raft {
             rank: disk.rank,
             left: disk.left.clone(),
             has_log: !disk.log.is_empty(),
+            is_reverted: storage.reverted == Some(disk.raft_id),
             term: disk.term,
             last: Self::last(storage),
             committed: disk.committed,

@@ -77,6 +77,8 @@ pub(crate) enum Chaos {
         both: bool,
     },
     NetOk,
+    /// Routine work on the sentinels.
+    Upkeep(super::upkeep::Step),
     /// Places that do not reach the servers of each name.
     Servers {
         cut_off: [Bits; NAMES],

@@ -353,7 +353,7 @@ impl Node {
         self.step(Some(input), cx);
     }
 
-    fn exchange(&mut self, effect: Effect, applied: &Arc<State>, cx: &mut Context<'_>) {
+    pub(crate) fn exchange(&mut self, effect: Effect, applied: &Arc<State>, cx: &mut Context<'_>) {
         match effect {
             Effect::Found { base, member, .. } => {
                 let gid = self.rng.next() | 1;
@@ -371,7 +371,11 @@ impl Node {
                 let raft_id = self.fresh_raft_id(cx);
                 self.begin(0, 0, raft_id, None, cx);
             }
-            Effect::Refound { member, others } => self.refound(&member, others, applied, cx),
+            Effect::Refound {
+                member,
+                others,
+                is_recovery,
+            } => self.refound(&member, others, is_recovery, applied, cx),
             _ => {}
         }
     }
@@ -380,6 +384,7 @@ impl Node {
         &mut self,
         member: &Member,
         others: Vec<HostPort>,
+        is_recovery: bool,
         applied: &Arc<State>,
         cx: &mut Context<'_>,
     ) {
@@ -400,8 +405,20 @@ impl Node {
         let (gid, rank) = (self.rng.next() | 1, self.storage.disk.rank);
         self.note_left(LeftBecause::Refounded, others, cx);
         let raft_id = self.fresh_raft_id(cx);
-        let state = refounded(&held, gid, raft_id, member);
-        cx.notes.push(Note::Refounds { old, new: gid, kept });
+        let mut state = refounded(&held, gid, raft_id, member);
+        if is_recovery {
+            let roles = held
+                .groups
+                .values()
+                .map(|group| (group.name.clone(), [(group.address.clone(), None)].into()));
+            sentinel_core::membership::recovery::correct(
+                &mut state,
+                &roles.collect(),
+                sentinel_proto::WallTime(cx.now),
+            );
+        } else {
+            cx.notes.push(Note::Refounds { old, new: gid, kept });
+        }
         self.begin(gid, rank, raft_id, Some(state), cx);
     }
 
@@ -472,10 +489,24 @@ impl Node {
         let Some(memory) = &mut self.memory else { return };
         if self.storage.disk.gid != 0 {
             if memory.raft.is_leader() && memory.exchange.is_none() {
-                let payload = Payload::Command(Command::Reset { masters });
-                memory
-                    .raft
-                    .append(payload, 0, &mut self.storage, t, cx.world_mutant());
+                let forgotten = memory.core.forgotten_by_reset();
+                let is_free =
+                    memory.change.is_none() && memory.raft.leads(&self.storage, t) && !forgotten.is_empty();
+                let used = memory.raft.votes_in_use(&self.storage).filter(|(index, votes)| {
+                    is_free && *index <= self.storage.disk.committed && votes.old.is_none()
+                });
+                let fewer = used.map(|(_, votes)| Votes {
+                    old: Some(votes.new.clone()),
+                    new: &votes.new - &forgotten,
+                    learners: &votes.learners - &forgotten,
+                });
+                for payload in std::iter::once(Payload::Command(Command::Reset { masters }))
+                    .chain(fewer.map(Payload::Votes))
+                {
+                    memory
+                        .raft
+                        .append(payload, 0, &mut self.storage, t, cx.world_mutant());
+                }
             }
         } else if memory.exchange.is_none() {
             let mut settings = State::clone(&self.storage.disk.settings);
@@ -506,6 +537,11 @@ fn changed(votes: &Votes, change: &ConfigChange) -> Votes {
             next.new.retain(|voter| !gone.contains(voter));
             next.new.insert(*node);
             next.learners.remove(node);
+        }
+        ConfigChange::Demote(node) => {
+            next.old = Some(votes.new.clone());
+            next.new.remove(node);
+            next.learners.insert(*node);
         }
         ConfigChange::FinishJoint => {}
     }

@@ -21,6 +21,8 @@ use crate::harness::wait::wait_for_every;
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
 /// A fourth server, which is not part of the group.
 pub(super) const OUTSIDER: usize = 3;
+/// The most sentinels that run at once.
+pub(super) const SLOTS: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How the servers keep their data.
@@ -50,7 +52,10 @@ pub struct Setup {
 /// Where the processes listen. Servers share one port and have an IP each, like containers.
 #[derive(Debug)]
 pub(super) struct Network {
-    pub(super) sentinels: Vec<Port>,
+    pub(super) sentinel_port: Port,
+    pub(super) admin_port: Port,
+    /// The last byte of each sentinel's IP.
+    pub(super) sentinels: [AtomicUsize; SLOTS],
     port: Port,
     rotation: AtomicUsize,
     has_names: bool,
@@ -82,9 +87,21 @@ impl Network {
         Client::connect_to(&self.ip(server), self.port.number(), timeout)
     }
 
+    pub(super) fn sentinel_ip(&self, sentinel: usize) -> String {
+        format!("127.0.1.{}", self.sentinels[sentinel].load(Ordering::SeqCst))
+    }
+
+    pub(super) fn sentinel(&self, sentinel: usize) -> Result<Client> {
+        Client::connect_to(
+            &self.sentinel_ip(sentinel),
+            self.sentinel_port.number(),
+            Duration::from_secs(10),
+        )
+    }
+
     /// Sends `SENTINEL <verb> <master> <rest>`.
     pub(super) fn ask(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<Value> {
-        Client::connect(self.sentinels[sentinel].number(), TIMEOUT)?
+        self.sentinel(sentinel)?
             .command(&[&["SENTINEL", verb, GROUP], rest].concat())
     }
 
@@ -108,21 +125,31 @@ pub(super) struct Deployment {
     /// The address at which an unrelated server answers.
     pub(super) unrelated: Option<usize>,
     servers: [Option<Process>; 4],
-    pub(super) sentinels: [Option<Process>; 3],
-    program: Program,
+    pub(super) sentinels: [Option<Process>; SLOTS],
+    pub(super) program: Program,
+    /// Further lines for the sentinels' files.
+    pub(super) lines: String,
     names: Option<PrivateNames>,
     folder: TempDir,
 }
 
 impl Deployment {
     pub(super) fn start(setup: Setup, program: &Program) -> Result<Self> {
+        let mut this = Self::without_sentinels(setup, program)?;
+        this.start_sentinels()?;
+        Ok(this)
+    }
+
+    pub(super) fn without_sentinels(setup: Setup, program: &Program) -> Result<Self> {
         let is_kept = std::env::var_os("SENTINEL_TEST_KEEP").is_some();
         let folder = tempfile::Builder::new()
             .prefix("sentinel-parity-")
             .disable_cleanup(is_kept)
             .tempdir()?;
         let network = Arc::new(Network {
-            sentinels: ALL.iter().map(|_| Port::reserve()).collect::<Result<_>>()?,
+            sentinel_port: Port::reserve()?,
+            admin_port: Port::reserve()?,
+            sentinels: std::array::from_fn(|slot| AtomicUsize::new(slot + 1)),
             port: Port::reserve()?,
             rotation: AtomicUsize::new(0),
             has_names: setup.has_names,
@@ -136,6 +163,7 @@ impl Deployment {
             servers: Default::default(),
             sentinels: Default::default(),
             program: program.clone(),
+            lines: String::new(),
             names: setup
                 .has_names
                 .then(|| PrivateNames::new(folder.path()))
@@ -147,14 +175,29 @@ impl Deployment {
             this.start_from_template(server, (server > 0).then_some(0))?;
         }
         this.wait("the replicas are attached", || this.all_follow(0))?;
-        for sentinel in ALL {
-            this.write_sentinel_file(sentinel, 0)?;
-            this.start_sentinel(sentinel)?;
-        }
-        this.client = Writer::start(Arc::clone(&this.network));
-        this.settle();
-        ensure!(!this.is_stuck, "the deployment did not form\n{}", this.logs());
         Ok(this)
+    }
+
+    pub(super) fn start_sentinels(&mut self) -> Result<()> {
+        for sentinel in ALL {
+            self.write_sentinel_file(sentinel, 0)?;
+            self.start_sentinel(sentinel)?;
+        }
+        self.client = Writer::start(Arc::clone(&self.network));
+        self.settle();
+        ensure!(!self.is_stuck, "the deployment did not form\n{}", self.logs());
+        Ok(())
+    }
+
+    /// A sentinel's `dir`.
+    pub(super) fn volume(&self, sentinel: usize) -> PathBuf {
+        self.folder.path().join(format!("volume-{sentinel}"))
+    }
+
+    /// The data directory of one of our sentinels.
+    pub(super) fn store(&self, sentinel: usize) -> PathBuf {
+        self.volume(sentinel)
+            .join(format!("raft-{}", self.network.sentinel_port.number()))
     }
 
     /// Gives each server the IP of the next.
@@ -170,11 +213,17 @@ impl Deployment {
         self.folder.path().join(format!("data-{server}"))
     }
 
-    fn file(&self, kind: &str, index: usize, extension: &str) -> PathBuf {
+    pub(super) fn file(&self, kind: &str, index: usize, extension: &str) -> PathBuf {
         self.folder.path().join(format!("{kind}-{index}.{extension}"))
     }
 
-    fn spawn(&self, kind: &str, index: usize, program: &Path, options: &[String]) -> Result<Process> {
+    pub(super) fn spawn(
+        &self,
+        kind: &str,
+        index: usize,
+        program: &Path,
+        options: &[String],
+    ) -> Result<Process> {
         let args = [&[self.file(kind, index, "conf").display().to_string()], options].concat();
         let (program, args) = match &self.names {
             Some(names) => names.wrap(program, &args)?,
@@ -225,7 +274,7 @@ impl Deployment {
 
     pub(super) fn write_sentinel_file(&self, sentinel: usize, master: usize) -> Result<()> {
         let network = &self.network;
-        let mut text = format!("port {}\nbind 127.0.0.1\n", network.sentinels[sentinel].number());
+        let mut text = self.lines.clone();
         if self.setup.has_names {
             text.push_str("sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n");
         }
@@ -243,7 +292,26 @@ impl Deployment {
     }
 
     pub(super) fn start_sentinel(&mut self, sentinel: usize) -> Result<()> {
-        self.sentinels[sentinel] = Some(self.spawn("sentinel", sentinel, &self.program.path()?, &[])?);
+        let (network, volume) = (&self.network, self.volume(sentinel));
+        std::fs::create_dir_all(&volume)?;
+        let ip = network.sentinel_ip(sentinel);
+        let mut options = format!(
+            "--port {} --bind {ip} --bind-source-addr {ip} --protected-mode no",
+            network.sentinel_port.number()
+        );
+        if matches!(self.program, Program::Ours(_)) {
+            options += &format!(
+                " --admin-bind {ip} --admin-port {} --admin-token {}",
+                network.admin_port.number(),
+                crate::harness::cli::TOKEN
+            );
+        }
+        let options: Vec<String> = options
+            .split(' ')
+            .map(str::to_owned)
+            .chain(["--dir".to_owned(), volume.display().to_string()])
+            .collect();
+        self.sentinels[sentinel] = Some(self.spawn("sentinel", sentinel, &self.program.path()?, &options)?);
         Ok(())
     }
 
@@ -311,9 +379,8 @@ impl Deployment {
         Ok(ALL.map(|step| (master + step) % ALL.len()))
     }
 
-    fn running_sentinels(&self) -> impl Iterator<Item = usize> {
-        ALL.into_iter()
-            .filter(|sentinel| self.sentinels[*sentinel].is_some())
+    pub(super) fn running_sentinels(&self) -> impl Iterator<Item = usize> {
+        (0..SLOTS).filter(|sentinel| self.sentinels[*sentinel].is_some())
     }
 
     fn running_servers(&self) -> impl Iterator<Item = usize> {
@@ -351,7 +418,9 @@ impl Deployment {
             let ask = |verb| self.network.ask(sentinel, verb, &[]);
             let master = ask("MASTER")?.pairs()?;
             ensure!(
-                master["flags"] == "master" && master["num-other-sentinels"] == "2",
+                master["flags"] == "master"
+                    && master["num-other-sentinels"].parse::<usize>()? + 1
+                        >= self.running_sentinels().count(),
                 "{master:?}"
             );
             ensure!(ask("CKQUORUM")?.error().is_none(), "no quorum");

@@ -4,6 +4,11 @@ mod client;
 mod deployment;
 mod operations;
 mod scenarios;
+#[cfg(test)]
+mod upgrade_tests;
+mod upkeep;
+#[cfg(test)]
+mod upkeep_tests;
 
 use std::fmt;
 

@@ -387,7 +387,11 @@ pub(super) fn restore_on_master(d: &mut Deployment) -> Result<()> {
     d.kill(master)?;
     d.client.write_off();
     d.start_server(master)?;
-    d.settle();
+    d.wait("the replicas have copied it", || {
+        ALL.into_iter()
+            .filter(|server| *server != master)
+            .try_for_each(|server| d.follows(server, master))
+    })?;
     d.network
         .ask(0, "SET", &["data-grace", "30000", "auto-failover", "yes"])?;
     d.settle();

@@ -2,6 +2,7 @@
 
 use super::deployment::{Persistence as P, Setup};
 use super::operations::{self as op, Operation};
+use super::upkeep;
 
 /// One row of the table.
 #[derive(Debug, Clone, Copy)]
@@ -92,5 +93,14 @@ pub const SCENARIOS: &[Scenario] = &[
     row("unrelated server at the master", op::unrelated_server_at_master, "redis-7.0", P::Rdb).rule(5),
     row("master's disk is full", op::fill_master_disk, "valkey-9", P::Rdb).defaults(),
     row("master over maxmemory hangs", op::hang_full_master, "redis-7.0", P::None),
+    row("sentinels are replaced, new ones first", upkeep::replace_starting_first, "redis-8", P::Rdb),
+    row("sentinels are replaced, with RESET", upkeep::replace_stopping_first, "valkey-9", P::Rdb),
+    row("sentinels move to new IPs", upkeep::move_to_new_ips, "redis-7.0", P::Rdb),
+    row("sentinels swap IPs", upkeep::swap_ips, "redis-6.2", P::Rdb),
+    row("five sentinels become three", upkeep::scale_down, "redis-8", P::Rdb),
+    row("a sentinel is rolled back", upkeep::restore_snapshot, "redis-7.0", P::Rdb),
+    row("a sentinel's volume is damaged", upkeep::damage_volume, "valkey-9", P::Rdb),
+    row("two sentinels are lost for good", upkeep::lose_majority, "redis-8", P::Rdb),
+    row("sentinels are provisioned by a script", upkeep::provision, "redis-7.0", P::Rdb),
     row("replicas are at maxclients", op::crash_at_maxclients, "redis-7.0", P::None),
 ];

@@ -22,7 +22,17 @@ fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
 /// The codes of all findings are these.
 fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
     wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
-        let findings = findings(cluster)?;
+        let mut findings = findings(cluster)?;
+        // A fault that prevents a failover is also reported in the words of `why`.
+        let why = get_json(cluster.node(0)?.admin_port(), "/v1/why")?;
+        findings.retain(|f| {
+            codes.is_empty()
+                || why
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .all(|why| f["remedy"] != why["obstacle"]["remedy"])
+        });
         let found: Vec<&str> = findings.iter().filter_map(|f| f["code"].as_str()).collect();
         ensure!(found == codes, "{findings:?}");
         Ok(findings)

@@ -136,7 +136,8 @@ fn a_newcomer_from_the_future(world: &mut World) -> Result<()> {
         .filter(|line| line.contains(" # ") && line.contains(&format!("{replica}")) && line.contains("epoch"))
         .filter(|line| !line.contains("# +"))
         .collect();
-    ensure!(warnings.len() == 1, "not one warning: {warnings:?}");
+    // It learns that from the replica, from the cluster, or from both at once.
+    ensure!((1..=2).contains(&warnings.len()), "{warnings:?}");
     // The next failover uses an epoch above all that anybody knew.
     let (_, new) = files::fails_over_on_time(world, &nodes)?;
     let epoch = world.nodes[pair[0]].master_number(NAME, "config-epoch")?;

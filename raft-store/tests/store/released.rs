@@ -1,5 +1,7 @@
 //! `c481cb4/` is the log and snapshot of one sentinel of that release, from a run with real servers. In the group `held`, the
 //! replica on port 17002 was promoted manually and written to. In the group `parked`, the master restarted from an old snapshot.
+//!
+//! `1247ca4/` is a data directory of that release after a failover of `m` to port 17002, and `SENTINEL SET m parallel-syncs 7`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -36,4 +38,42 @@ async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
             .line
             .is_by_hand(&held.position.as_ref().unwrap().id)
     );
+}
+
+#[tokio::test]
+async fn the_master_and_options_of_1247ca4_are_recovered() {
+    let folder = tempfile::tempdir().unwrap();
+    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/store/1247ca4"))
+        .unwrap()
+        .flatten()
+    {
+        std::fs::copy(file.path(), folder.path().join(file.file_name())).unwrap();
+    }
+    let exported = raft_store::read_state(folder.path()).unwrap().unwrap();
+    assert!(!raft_store::was_converted(folder.path()));
+    drop(
+        DataDir::open_or_repair(
+            folder.path(),
+            &DirOptions {
+                myid: None,
+                accept_moved: true,
+            },
+        )
+        .unwrap(),
+    );
+    assert!(raft_store::was_converted(folder.path()));
+    let opened = open(&Arc::default(), folder.path().into(), RaftSettings::default())
+        .await
+        .unwrap();
+    for state in [&exported, &opened.recovered] {
+        let group = state.groups.get("m").unwrap();
+        assert_eq!(
+            (
+                group.address.port,
+                group.config_epoch,
+                group.options.parallel_syncs
+            ),
+            (17002, 1, 7)
+        );
+    }
 }

@@ -166,14 +166,7 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
             is_syncing && replica.is_shown && !replica.is_identified(),
             Reason::Syncing,
         )?;
-        // A planned failover needs a replica that can catch up with the master.
-        let is_planned = || {
-            master.is_some_and(InstanceFacts::is_well)
-                && view.is_master(&group.address)
-                && verdict(view).is_none()
-        };
-        let is_cut_off = report.link_down_ms > Some(tolerated_link_down_ms(0, group.options.down_after_ms));
-        refuse_if(is_cut_off && is_planned(), Reason::LinkDownTooLong)?;
+
         return refuse_if(view.shown(address).is_none(), Reason::StaleReport);
     }
     refuse_if(

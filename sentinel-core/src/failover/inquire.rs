@@ -145,10 +145,15 @@ fn lost_a_serving_master(soft: &GroupSoft, scene: &Scene<'_>, replica: &HostPort
         .is_some_and(|m| m.is_reachable(scene.now, 1_000) && !is_unrelated(&scene.view(soft), &m.address));
     let report = soft.instances.get(replica).and_then(|f| f.report.as_ref());
     let tolerated = tolerated_link_down_ms(0, scene.group.options.down_after_ms);
-    serves
-        && report
-            .and_then(|r| r.link_down_ms)
-            .is_some_and(|ms| ms > tolerated)
+    // The link has stayed down since the report.
+    let down_ms = report.and_then(|r| {
+        Some(
+            r.link_down_ms
+                .filter(|ms| *ms > 0)?
+                .saturating_add(scene.now.ms_since(r.last_io_at)),
+        )
+    });
+    serves && down_ms > Some(tolerated)
 }
 
 /// An operator's word goes beyond priorities and ranks, but not into emptiness or to a stranger without being asked again.

@@ -126,6 +126,16 @@ pub struct InstanceFacts {
 }
 
 impl InstanceFacts {
+    /// Whether a process that now reports `role` is a master that was seen as a replica.
+    #[must_use]
+    pub fn was_promoted(&self, role: ReportedRole) -> bool {
+        role == ReportedRole::Master
+            && self
+                .shown
+                .as_ref()
+                .is_some_and(|shown| shown.memory.followed.is_some())
+    }
+
     /// An instance of which nothing is known.
     #[must_use]
     pub fn new(address: HostPort, now: MonoTime) -> Self {

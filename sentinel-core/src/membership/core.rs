@@ -74,6 +74,8 @@ pub struct MembershipCore {
     pub(super) refused_by: BTreeMap<u64, MonoTime>,
     /// When this node last looked as the raft_leader.
     led_at: MonoTime,
+    /// Members that are not connected, and since when.
+    pub(super) absent: BTreeMap<NodeId, MonoTime>,
     pub(super) dissolved_at: Option<MonoTime>,
     pub(super) own_lines_at: Option<MonoTime>,
     /// What the file says was proposed, and applied.
@@ -134,6 +136,7 @@ impl MembershipCore {
             unread_since: BTreeMap::new(),
             refused_by: BTreeMap::new(),
             led_at: MonoTime::default(),
+            absent: BTreeMap::new(),
             dissolved_at: None,
             own_lines_at: None,
             lines_agreed: false,
@@ -195,7 +198,10 @@ impl MembershipCore {
             self.lone(now, effects);
             return;
         }
-        self.word = None;
+        if self.word.take() == Some(Word::Recover) && self.may_recover(now).is_ok() {
+            return self.recover(now, effects);
+        }
+        self.note_absent(now);
         if !self.raft.has_log {
             self.ask_again(now, effects);
         }

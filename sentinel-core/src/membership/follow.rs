@@ -11,6 +11,44 @@ use crate::replicated::{Command, Group};
 use crate::time::{MonoTime, WallTime};
 
 impl MembershipCore {
+    /// A file names a server that has become a replica. Until failover is enabled, its master is taken instead.
+    pub(super) fn follow_replica(
+        &mut self,
+        master: MasterName,
+        expected: HostPort,
+        address: HostPort,
+        now: MonoTime,
+        effects: &mut Vec<Effect>,
+    ) {
+        let raft = &self.raft;
+        let decides = (raft.gid == 0 || raft.leads)
+            && self.exchange.is_none()
+            && !raft.state.membership.settled.contains(&master)
+            && self.hearing.classics(&master).is_empty();
+        if let Some(group) = raft
+            .state
+            .groups
+            .get(&master)
+            .filter(|group| decides && group.address == expected)
+        {
+            let (topic, config_epoch) = (Topic::Follow(master.clone()), group.config_epoch);
+            if !self.is_proposing(&topic) {
+                effects.push(Effect::Log(format!("{master}: the configured master {expected} (config epoch {config_epoch}) is a replica of {address}, which is monitored instead")));
+            }
+            self.propose(
+                topic,
+                vec![Command::Claim {
+                    master,
+                    address,
+                    expected,
+                    config_epoch,
+                }],
+                now,
+                effects,
+            );
+        }
+    }
+
     /// A classic sentinel says that the master is another one, with a higher config epoch.
     ///
     /// Whoever may PUBLISH can say so, too. A master that is there and says that it is one is believed more than that, unless

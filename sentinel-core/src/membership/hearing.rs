@@ -222,6 +222,7 @@ impl MembershipCore {
     /// This node's hellos on a name come back, or complete peer lines stand for that where the servers refuse them.
     pub(super) fn hears_itself(&self, name: &MasterName, now: MonoTime) -> bool {
         self.hearing.keeps_coming_back(name, OWN_MS, now)
+            || (self.own.alone && now.ms_since(self.started) >= OWN_GAP_MS)
             || (self.hearing.refusal(name).is_some() && self.expected_keys().is_some())
     }
 

@@ -71,6 +71,9 @@ impl MembershipCore {
                 self.peer_lines = lines.collect();
             }
             Input::Masters(masters) => self.masters = masters,
+            Input::Replicates(name, replica, master) => {
+                self.follow_replica(name, replica, master, now, effects)
+            }
             Input::Lost(key) => {
                 self.peers.remove(&key);
                 self.closing.remove(&key);

@@ -21,7 +21,7 @@ impl MembershipCore {
     }
 
     /// Where the other members of this group are.
-    fn others(&self) -> Vec<HostPort> {
+    pub(super) fn others(&self) -> Vec<HostPort> {
         let members = self
             .raft
             .state
@@ -60,8 +60,8 @@ impl MembershipCore {
                 told = Some(LeftBecause::Dissolved);
             }
         }
-        // An operator's word reached the log while this node was away.
-        if self.raft.state.membership.removed.contains(&self.own.key) {
+        // An operator's word reached the log while this node was away, or (R16) this node may have forgotten a vote.
+        if self.raft.is_reverted || self.raft.state.membership.removed.contains(&self.own.key) {
             told = Some(LeftBecause::Removed);
         }
         if let Some(why) = told {
@@ -136,7 +136,15 @@ impl MembershipCore {
                 let others = vec![at];
                 // What the file says is in the new state if it is in the old log.
                 self.founding = self.are_lines_applied();
-                self.exchange(Effect::Refound { member, others }, now, effects);
+                self.exchange(
+                    Effect::Refound {
+                        member,
+                        others,
+                        is_recovery: false,
+                    },
+                    now,
+                    effects,
+                );
                 true
             }
         }

@@ -7,8 +7,10 @@ use super::core::MembershipCore;
 use super::mutants::Mutant;
 use super::types::{Effect, LineIs, Topic};
 use crate::replicated::apply_import::is_news;
+use crate::replicated::options::{GroupOptions, OPTIONS, OptionChange};
 use crate::replicated::{Command, Expected, Group};
 use crate::time::{MonoTime, WallTime};
+use sentinel_proto::peer::LeftBecause;
 
 impl MembershipCore {
     pub(super) fn propose_own(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
@@ -46,7 +48,16 @@ impl MembershipCore {
         if self.is_proposing(&Topic::Lines) {
             return;
         }
-        let commands = self.line_commands();
+        let mut commands = self.line_commands();
+        if !self.lines_agreed {
+            commands.extend(
+                self.own
+                    .settings
+                    .groups
+                    .values()
+                    .filter_map(|lone| self.merge_options(lone, effects)),
+            );
+        }
         if self.lines_agreed || commands.is_empty() {
             self.warn_of_epochs(effects);
             self.own.lines_gid = self.raft.gid;
@@ -111,6 +122,31 @@ impl MembershipCore {
         self.claim(group, lone).into_iter().collect()
     }
 
+    /// Brings along the options that were set before this sentinel first joined. If the cluster changed one too, its value wins.
+    fn merge_options(&self, lone: &Group, effects: &mut Vec<Effect>) -> Option<Command> {
+        let is_first = self
+            .raft
+            .left
+            .iter()
+            .all(|left| matches!(left.why, LeftBecause::Dissolved | LeftBecause::HalfMade));
+        let group = self.raft.state.groups.get(&lone.name).filter(|_| is_first)?;
+        // No cluster has quorum 0, so two MONITOR commands that differ in it are a conflict.
+        let defaults = GroupOptions::with_quorum(0);
+        let base = self.own.file_options.get(&lone.name).unwrap_or(&defaults);
+        let mut changes = Vec::new();
+        for (option, [base, own, theirs]) in three_ways([base, &lone.options, &group.options]) {
+            if own != base && theirs == base {
+                changes.push(own);
+            } else if own != base && own != theirs {
+                effects.push(Effect::Log(format!("{}: {option} was set on this sentinel before it joined, but the cluster's value stays. Use SENTINEL SET to change it", lone.name)));
+            }
+        }
+        (!changes.is_empty()).then(|| Command::SetOptions {
+            master: lone.name.clone(),
+            changes,
+        })
+    }
+
     /// The same epoch, other addresses, and only ours says that it is a master.
     fn claim(&self, group: &Group, lone: &Group) -> Option<Command> {
         let masters = self.masters.get(&group.name)?;
@@ -162,4 +198,27 @@ impl MembershipCore {
         let settings = self.own.settings.groups.keys();
         settings.filter(|name| !self.raft.state.groups.contains_key(name))
     }
+}
+
+/// Each option by name, with its value in three versions.
+fn three_ways(versions: [&GroupOptions; 3]) -> Vec<(&'static str, [OptionChange; 3])> {
+    let mut all: Vec<_> = OPTIONS
+        .iter()
+        .map(|row| (row.name, versions.map(|options| row.of(options))))
+        .collect();
+    let renamed = |old: &String| {
+        versions.map(|options| {
+            OptionChange::RenameCommand(
+                old.clone(),
+                options.rename_commands.get(old).unwrap_or(old).clone(),
+            )
+        })
+    };
+    all.extend(
+        versions[1]
+            .rename_commands
+            .keys()
+            .map(|old| ("rename-command", renamed(old))),
+    );
+    all
 }

@@ -9,6 +9,7 @@ use super::mutants::Mutant;
 use super::types::{Effect, FoundedBy, Word};
 use super::{ASK_MS, MET_MS, OWN_GAP_MS, SILENCE_MS};
 use crate::time::MonoTime;
+use sentinel_proto::peer::{Left, LeftBecause};
 
 impl MembershipCore {
     pub(super) fn lone(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
@@ -35,7 +36,8 @@ impl MembershipCore {
         if self.word == Some(Word::Found) {
             return Some(FoundedBy::Word);
         }
-        if self.hears_of_a_group(now) && !self.mutant(Mutant::FoundBesideGroup) {
+        if only_joins(&self.raft.left) || self.hears_of_a_group(now) && !self.mutant(Mutant::FoundBesideGroup)
+        {
             return None;
         }
         // After the group: else a line that is wrong founds and dissolves for ever.
@@ -44,7 +46,9 @@ impl MembershipCore {
         }
         let (met, since) = &self.met;
         if !met.is_empty() {
-            let mut others = self.lones(now);
+            let mut others = self
+                .lones(now)
+                .filter(|(_, peer)| !only_joins(&peer.statement.left));
             // The key decides between copied files with one myid.
             if !others.all(|(key, peer)| (&peer.statement.myid, key) > (&self.own.myid, self.own.key)) {
                 return None;
@@ -109,4 +113,9 @@ impl MembershipCore {
         self.asked_at = Some(now);
         effects.push(Effect::AskJoin(key, gid));
     }
+}
+
+/// R16: a sentinel that lost its place in a cluster never starts a second one by itself.
+pub(super) fn only_joins(left: &[Left]) -> bool {
+    left.last().is_some_and(|left| left.why == LeftBecause::Removed)
 }

@@ -11,6 +11,7 @@
 //!   R9  a wiped node takes the place of its former self      R10 of two voters one is gone: the other goes on alone
 //!   R11 counting: members that watch the name                R12 a newcomer brings epochs, and an address only before Settle
 //!   R13 nobody waits who knows whom to expect                R14 each state in which nothing acts has a reason and a remedy
+//!   R15 absent members are demoted and forgotten             R16 a damaged member rejoins     R17 recovery from one survivor
 //! ```
 //!
 //! * A lone node founds nothing while it hears of a group, and gives no order to any server.
@@ -41,7 +42,9 @@ mod mutants;
 mod pace;
 mod placement;
 mod reasons;
+pub mod recovery;
 mod removal;
+mod retirement;
 mod settle;
 mod shown;
 mod statement;

@@ -76,8 +76,10 @@ impl MembershipCore {
             .max(by_names_ms)
             .clamp(TICK_MS, longest_ms);
         // Else something may happen by time alone.
-        let is_whole =
-            raft.raft_leader.is_some() && raft.config.learners.is_empty() && self.reasons.is_empty();
+        let is_whole = raft.raft_leader.is_some()
+            && raft.config.learners.is_empty()
+            && self.surplus_voter().is_none()
+            && self.reasons.is_empty();
         let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_settled && is_whole {
             true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(stirred_ms),
             false => stirred_ms,
@@ -102,6 +104,7 @@ fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
         raft.gid,
         raft.raft_leader,
         raft.leads,
+        raft.is_reverted,
         &raft.config,
         &state.members,
         names,

@@ -16,7 +16,7 @@ use crate::time::MonoTime;
 /// A voter that was not heard for so long, while a newcomer answers at its address, has lost its place to it.
 const AWAY_MS: u64 = 2_000;
 /// Who lacks no more entries than this has the log: with hundreds of names there are always some on their way at a start.
-const ON_THEIR_WAY: u64 = 64;
+pub(super) const ON_THEIR_WAY: u64 = 64;
 
 impl MembershipCore {
     pub(super) fn place(&mut self, reports: &Reports, now: MonoTime, effects: &mut Vec<Effect>) {
@@ -34,6 +34,8 @@ impl MembershipCore {
             if now.ms_since(self.config_at.1) >= VOTER_MS {
                 self.change(ConfigChange::FinishJoint, now, effects);
             }
+        } else if let Some(change) = self.demotion(now) {
+            self.change(change, now, effects);
         } else if let Some((node, member)) = self.newcomer(now) {
             self.admit(node, member, now, effects);
         } else if let Some(change) = self.next_change(now) {
@@ -105,7 +107,7 @@ impl MembershipCore {
             // Nobody knows where it is. If it is there it is given an entry, else it may come anew.
             return Some(ConfigChange::RemoveLearner(learner));
         };
-        if self.gone(learner, member, now).is_some() {
+        if self.gone(learner, member, now).is_some() || self.is_to_forget(learner, now) {
             return Some(ConfigChange::RemoveLearner(learner));
         }
         let peer = self.peers.get(&member.key)?;
@@ -120,6 +122,10 @@ impl MembershipCore {
             return None;
         }
         let (replaced, waits) = self.replaced_by(learner, member, now);
+        // After a promotion the number would be odd, and the absent voter would stay.
+        if let Some(absent) = self.surplus_voter().filter(|_| replaced.is_empty()) {
+            return Some(ConfigChange::Demote(absent));
+        }
         let room = raft.config.new.len() < MAX_VOTERS || !replaced.is_empty();
         (room && !waits).then_some(ConfigChange::Promote(learner, replaced))
     }
@@ -148,8 +154,8 @@ impl MembershipCore {
             }
             let silent_ms = now.ms_since(self.last_heard(member.key.fingerprint(), now));
             let answered_for = self.lines.get(&member.address) == Some(&LineIs::Key(newcomer.key));
-            let gone = self.gone(*node, member, now).is_some() || (!same_key && silent_ms >= GONE_MS);
-            if gone || (!same_key && answered_for && silent_ms >= AWAY_MS) {
+            let gone = self.gone(*node, member, now).is_some() || silent_ms >= GONE_MS;
+            if gone || same_key || (answered_for && silent_ms >= AWAY_MS) {
                 replaced.insert(*node);
             } else {
                 waits = true;

@@ -7,6 +7,7 @@ use sentinel_proto::peer::JoinRefusal;
 use sentinel_proto::types::{HostPort, MasterName};
 
 use super::core::MembershipCore;
+use super::recovery::NO_MAJORITY_REMEDY;
 use super::{GONE_MS, NO_LEADER_MS};
 use crate::standstill::BY_OPERATOR;
 use crate::time::MonoTime;
@@ -53,6 +54,8 @@ pub enum Reason {
         /// `quorum` argument.
         odown_quorum: u32,
     },
+    /// Lone: it lost its place, and waits for its cluster.
+    Rejoining,
     /// Lone: about to found.
     Founding,
     /// The servers of the name refuse this node's hellos.
@@ -204,6 +207,7 @@ impl fmt::Display for Reason {
                 f,
                 "no other sentinel was met, and the quorum is {odown_quorum}: start the others with the same 'sentinel monitor' line; if this is the only one, say 'sentinel alone yes' in its file, or SENTINEL RAFT FOUND"
             ),
+            Self::Rejoining => f.write_str("waiting to rejoin the cluster: start the other sentinels. If none has its data, run 'sentinel-node found' here"),
             Self::Founding => f.write_str("about to found the group"),
             Self::HelloRefused(why) => write!(
                 f,
@@ -242,7 +246,7 @@ impl fmt::Display for Reason {
             Self::NoRaftLeader(away) if away.is_empty() => f.write_str("no raft_leader at the moment"),
             Self::NoRaftLeader(away) => write!(
                 f,
-                "no majority: not connected are {}. Start them; a host that is lost is replaced by a new sentinel at its address",
+                "no majority: not connected are {}; {NO_MAJORITY_REMEDY}",
                 list(away)
             ),
             Self::NoLog => f.write_str("joined, waiting for the log of the group"),
@@ -306,6 +310,9 @@ impl MembershipCore {
             };
             let (at, gid) = (speaker.address.clone(), speaker.gid);
             return Some(Reason::GroupNotReached { at, gid, why });
+        }
+        if super::lone::only_joins(&self.raft.left) {
+            return Some(Reason::Rejoining);
         }
         let founder = self
             .lones(now)

@@ -22,7 +22,10 @@ pub enum RemoveRefusal {
     #[error("this sentinel is in no group")]
     Lone,
     /// Nobody can do it now.
-    #[error("there is no raft_leader at the moment: try again in a moment")]
+    #[error(
+        "there is no raft_leader at the moment. If this lasts, {}",
+        super::recovery::NO_MAJORITY_REMEDY
+    )]
     NoLeader,
     /// A change of the members is on its way.
     #[error("another change of the members is under way: try again in a moment")]

@@ -56,7 +56,15 @@ impl MembershipCore {
         let raft = &self.raft;
         let group = raft.state.groups.get(name);
         let odown_quorum = group.map_or(1, |group| group.options.odown_quorum);
-        let watchers: BTreeSet<NodeId> = raft.state.watchers(name).collect();
+        // Replaced sentinels remain as learners for a while, and must not keep an established cluster from adding a master.
+        let is_retired = |node: &NodeId| {
+            raft.settle_in_log && !raft.config.is_voter(*node) && self.absent.contains_key(node)
+        };
+        let watchers: BTreeSet<NodeId> = raft
+            .state
+            .watchers(name)
+            .filter(|node| !is_retired(node))
+            .collect();
         let connected: BTreeSet<NodeId> = watchers.intersection(&reports.connected).copied().collect();
         let hears =
             |node: &NodeId| about.hear_themselves.contains(node) || self.mutant(Mutant::SettleUnheard);

@@ -90,6 +90,10 @@ pub struct MembersShown {
     pub names: Vec<NameShown>,
     /// Voters that may fail while a majority is left, those that are away counted as failed.
     pub failures_tolerated: u64,
+    /// A sentinel connected or joined within the last few seconds.
+    pub is_forming: bool,
+    /// This voter should finish a pending membership change before it stops.
+    pub is_needed: bool,
     /// Why nothing acts at all; `None` = see the names.
     pub reason: Option<String>,
 }
@@ -135,6 +139,10 @@ impl MembershipCore {
             members,
             names: self.shown_names(general.as_deref()),
             failures_tolerated: self.failures_tolerated(&BTreeSet::new()),
+            is_forming: self
+                .trusted(now)
+                .any(|(_, peer)| now.ms_since(peer.since) < super::HEARD_MS),
+            is_needed: self.is_needed_for_change(now),
             reason: general,
         }
     }
@@ -180,7 +188,8 @@ impl MembershipCore {
     /// How many more connected voters may fail, once those in `without` are no voters any more.
     #[must_use]
     pub fn failures_tolerated(&self, without: &BTreeSet<NodeId>) -> u64 {
-        let connected = self.connected_members();
+        let mut connected = self.connected_members();
+        connected.retain(|node| self.is_caught_up(*node));
         let tolerated = |voters: &BTreeSet<NodeId>| {
             let voters: BTreeSet<NodeId> = voters.difference(without).copied().collect();
             let alive = voters.intersection(&connected).count();
@@ -193,6 +202,22 @@ impl MembershipCore {
         let config = &self.raft.config;
         let old = config.old.as_ref().map_or(u64::MAX, tolerated);
         tolerated(&config.new).min(old)
+    }
+
+    /// Only the Raft leader knows how far the logs are. Other members know whether each follows a leader.
+    fn is_caught_up(&self, node: NodeId) -> bool {
+        let raft = &self.raft;
+        let peer = raft
+            .state
+            .members
+            .get(&node)
+            .and_then(|member| self.peers.get(&member.key));
+        let said = peer.and_then(|peer| peer.statement.group.as_ref());
+        said.is_none_or(|said| said.last == (0, 0))
+            && raft
+                .matched
+                .get(&node)
+                .is_none_or(|at| at.saturating_add(super::placement::ON_THEIR_WAY) >= raft.committed)
     }
 
     fn watched_by(&self, node: NodeId) -> Arc<BTreeSet<MasterName>> {
@@ -298,7 +323,11 @@ impl MembershipCore {
                     settled,
                     suspended_for: membership.suspended.get(name).copied(),
                     classic: u32::try_from(self.hearing.classics(name).len()).unwrap_or(u32::MAX),
-                    reason: own.or_else(|| general.filter(|_| !settled).map(str::to_owned)),
+                    reason: own.or_else(|| {
+                        general
+                            .filter(|_| !settled || self.raft.raft_leader.is_none())
+                            .map(str::to_owned)
+                    }),
                 }
             })
             .collect()

@@ -51,6 +51,7 @@ struct Node {
 impl Node {
     fn of(raft: RaftFacts, enough: bool) -> Self {
         let own = Own {
+            file_options: Arc::default(),
             key: key(5),
             myid: id(5),
             watches: BTreeSet::from([name()]).into(),

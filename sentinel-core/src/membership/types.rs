@@ -29,6 +29,8 @@ pub struct Own {
     pub settings: Arc<State>,
     /// The group of whose log this node last said what its file holds; 0 = none.
     pub lines_gid: u64,
+    /// The options in the file, to tell which of `settings` were changed at run time.
+    pub file_options: Arc<BTreeMap<MasterName, crate::replicated::GroupOptions>>,
 }
 
 /// A membership as Raft uses it.
@@ -87,6 +89,8 @@ pub struct RaftFacts {
     pub left: Vec<Left>,
     /// An entry, or a snapshot, of the group is here; false for a lone node.
     pub has_log: bool,
+    /// The Raft leader found that this log lacks entries which it had acknowledged.
+    pub is_reverted: bool,
     /// raft_term.
     pub term: u64,
     /// Term and index of the last entry.
@@ -142,6 +146,8 @@ pub struct Met {
 pub enum Word {
     /// `SENTINEL RAFT FOUND`.
     Found,
+    /// `sentinel-node recover`.
+    Recover,
 }
 
 /// What became of a PUBLISH.
@@ -168,6 +174,8 @@ pub enum Input {
     Names(Arc<Names>),
     /// Servers that say that they are masters, by the names they were watched for.
     Masters(BTreeMap<MasterName, Vec<HostPort>>),
+    /// The supposed master of a name (the first address) streams from another server (the second).
+    Replicates(MasterName, HostPort, HostPort),
     /// A connection.
     Met(Box<Met>),
     /// The other side says something new of itself.
@@ -241,6 +249,8 @@ pub enum ConfigChange {
     Promote(NodeId, BTreeSet<NodeId>),
     /// Removes a learner that is gone.
     RemoveLearner(NodeId),
+    /// Makes an absent voter a learner.
+    Demote(NodeId),
     /// Ends a joint configuration.
     FinishJoint,
 }
@@ -294,8 +304,10 @@ pub enum Effect {
     Refound {
         /// This node.
         member: Box<Member>,
-        /// Where the other member was.
+        /// Where the other members were.
         others: Vec<HostPort>,
+        /// An operator asked for it, and the state may be out of date: see [`super::recovery::correct`].
+        is_recovery: bool,
     },
     /// Propose; answer with [`Input::Proposed`]. Several are proposed in order, none after one that failed.
     Propose(Topic, Vec<Command>),

@@ -91,21 +91,22 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
              FAILOVER {master}"
         ),
         Hold::NoGoodReplica => {
-            format!("each replica has its reason: remove it, or name one: SENTINEL FAILOVER {master} TO host port")
+            format!(
+                "each replica has its reason: remove it, or name one: SENTINEL FAILOVER {master} TO host port"
+            )
         }
         Hold::Reports | Hold::ServesAgain => "nothing: this takes a moment".to_owned(),
         Hold::Backoff => "nothing: it is tried again; the log of the raft_leader says what failed".to_owned(),
-        Hold::NoMajority => {
-            "start the sentinels that are away, or repair the network between them: SENTINEL RAFT MEMBERS shows them"
-                .to_owned()
-        }
+        Hold::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
         Hold::NotSettled(why) => remedy_of_standstill(*why, master),
         Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
             "start one of them; or name a server: SENTINEL FAILOVER {master} TO host port; or go on now: SENTINEL SET \
              {master} data-grace 0"
         ),
         Hold::ByHand => {
-            format!("replace it when you want: SENTINEL FAILOVER {master}; or SENTINEL SET {master} auto-failover yes")
+            format!(
+                "replace it when you want: SENTINEL FAILOVER {master}; or SENTINEL SET {master} auto-failover yes"
+            )
         }
         Hold::MasterRests => {
             format!("nothing, if the work is still going on; to replace it now: SENTINEL FAILOVER {master}")
@@ -121,7 +122,7 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
 
 fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
     match why {
-        Standstill::Lone => "start the other sentinels; if there are none: SENTINEL RAFT FOUND".to_owned(),
+        Standstill::Lone => "start the other sentinels; if there are none: SENTINEL RAFT FOUND. If they run, 'sentinel-node members' says why this one has not joined".to_owned(),
         Standstill::Dissolved(_) => "nothing: its members join the other group by themselves".to_owned(),
         Standstill::NotSettled => {
             "start the sentinels that are waited for: SENTINEL RAFT MEMBERS names them".to_owned()

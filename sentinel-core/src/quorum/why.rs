@@ -100,6 +100,18 @@ pub struct Explanation {
     pub remarks: Vec<Remark>,
 }
 
+impl Obstacle {
+    /// What the committed state alone puts in the way of a failover.
+    #[must_use]
+    pub fn committed(state: &crate::replicated::State, group: &Group, wall: WallTime) -> Option<Self> {
+        standstill(state, &group.name)
+            .map(Hold::NotSettled)
+            .or((!group.options.auto_failover).then_some(Hold::ByHand))
+            .or(group.downtime(&group.address, wall).map(|_| Hold::MasterRests))
+            .map(Self::Held)
+    }
+}
+
 impl Explanation {
     /// Whether the group would get a new master if this one died now, without anybody's help.
     #[must_use]
@@ -170,16 +182,8 @@ impl GroupsCore {
         wall: WallTime,
     ) -> Option<Obstacle> {
         let name = &group.name;
-        if let Some(why) = standstill(&self.state, name) {
-            return Some(Obstacle::Held(Hold::NotSettled(why)));
-        }
-        if !group.options.auto_failover {
-            return Some(Obstacle::Held(Hold::ByHand));
-        }
-        if group.downtime(&group.address, wall).is_some() {
-            return Some(Obstacle::Held(Hold::MasterRests));
-        }
-        if let Some(obstacle) = self.cannot_commit() {
+        if let Some(obstacle) = Obstacle::committed(&self.state, group, wall).or_else(|| self.cannot_commit())
+        {
             return Some(obstacle);
         }
         let odown_quorum = group.options.odown_quorum;

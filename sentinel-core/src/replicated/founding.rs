@@ -43,3 +43,19 @@ pub fn refounded(held: &State, gid: u64, node: NodeId, member: &Member) -> State
     admit(&mut state, node, member);
     state
 }
+
+/// A sentinel's own settings, with the changes that a cluster acknowledged before it gave way to another.
+#[must_use]
+pub fn carried_over(mut settings: State, left: &State) -> State {
+    for group in left.groups.values() {
+        if let Some(own) = settings.groups.get_mut(&group.name) {
+            Arc::make_mut(own).options = group.options.clone();
+        } else if left.membership.watched_by_all.contains(&group.name) {
+            settings.groups.insert(group.name.clone(), Arc::clone(group));
+            Arc::make_mut(&mut settings.membership)
+                .watched_by_all
+                .insert(group.name.clone());
+        }
+    }
+    settings
+}

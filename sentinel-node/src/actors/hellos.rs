@@ -15,6 +15,8 @@ pub(super) struct Place {
     pub(super) says_replica: bool,
     /// A master: its replicas had the time to be found and connected, or it has none.
     pub(super) is_known: bool,
+    /// It is a master without replicas, so a sentinel whose file names it hears hellos nowhere else.
+    pub(super) is_isolated: bool,
     pub(super) hearing: Hearing,
 }
 
@@ -58,6 +60,7 @@ mod tests {
             connected: true,
             says_replica: port != 1,
             is_known: true,
+            is_isolated: false,
             hearing,
         };
         (1..).zip(hearing).map(place).collect()

@@ -59,7 +59,7 @@ pub struct Monitor {
     flag: Option<Reconf>,
     listed: Option<Box<Listing>>,
     unsent: bool,
-    /// A hello that waits until the server confirms that it is a replica. On a manually promoted one it would count as a write.
+    /// A hello that waits until the server confirms its role. On a manually promoted one it would count as a write.
     hello: Option<Arc<str>>,
     /// The snapshot does not show what the core knows.
     unshown: bool,
@@ -121,7 +121,10 @@ impl Monitor {
             .report
             .as_ref()
             .filter(|report| report.at == now)
-            && let Some(hello) = self.hello.take().filter(|_| report.role == ReportedRole::Replica)
+            && let Some(hello) = self
+                .hello
+                .take()
+                .filter(|_| !self.core.facts().was_promoted(report.role))
         {
             self.probe.request(ProbeRequest::Publish(hello));
         }

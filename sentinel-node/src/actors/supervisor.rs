@@ -273,7 +273,15 @@ impl Supervisor {
     fn publish(&mut self, group: &Group, payload: &Arc<str>, allow_master: bool, everywhere: bool) {
         let everywhere = everywhere && self.conditions.says_hellos_everywhere();
         let places = self.places(group);
-        let all: Vec<&Place> = publishes_on(&places, allow_master).collect();
+        let mut all: Vec<&Place> = publishes_on(&places, allow_master).collect();
+        for place in places
+            .iter()
+            .filter(|place| everywhere && allow_master && place.connected && place.is_isolated)
+        {
+            if all.iter().all(|other| other.address != place.address) {
+                all.push(place);
+            }
+        }
         let turn = self.turns.entry(group.name.clone()).or_default();
         *turn = turn.wrapping_add(1);
         let one = turn.checked_rem(all.len()).unwrap_or(0);
@@ -319,6 +327,8 @@ impl Supervisor {
                 is_known: view.info_text.as_ref().is_some_and(|info| {
                     now.ms_since(view.role_since) >= patience_ms || info.has_no_replicas()
                 }),
+                is_isolated: view.role == ReportedRole::Master
+                    && view.info_text.as_ref().is_some_and(|info| info.has_no_replicas()),
                 hearing: child.link.hearing(),
             })
         };

@@ -27,6 +27,7 @@ const SEND_IT: &str = "send a token as 'Authorization: Bearer <token>'";
 pub struct Access {
     tokens: Vec<AdminToken>,
     reads_are_open: bool,
+    pub(super) metrics_are_open: bool,
 }
 
 impl Access {
@@ -37,7 +38,17 @@ impl Access {
         let plain = plain.map(|token| AdminToken::of("admin-token", Role::Admin, token));
         Self {
             tokens: plain.chain(config.tokens.iter().cloned()).collect(),
+            metrics_are_open: false,
             reads_are_open: config.bind.is_loopback(),
+        }
+    }
+
+    /// Lets anybody read `/metrics`.
+    #[must_use]
+    pub fn with_open_metrics(self, metrics_are_open: bool) -> Self {
+        Self {
+            metrics_are_open,
+            ..self
         }
     }
 

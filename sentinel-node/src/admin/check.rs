@@ -113,6 +113,20 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
             sentinels: reached.get(node).cloned(),
         });
         let observers: Vec<Observer> = observers.collect();
+        let explained = (admin.why)(Some(group.name.clone())).await.unwrap_or_default();
+        findings.extend(
+            explained
+                .iter()
+                .filter_map(|explained| explained.obstacle.as_ref())
+                .map(|obstacle| Finding {
+                    master: group.name.to_string(),
+                    code: obstacle.name().to_owned(),
+                    about: group.name.to_string(),
+                    what: obstacle.text(),
+                    why: "the master would not be replaced if it failed now".to_owned(),
+                    remedy: obstacle.remedy(&group.name),
+                }),
+        );
         let found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
         findings.extend(found.into_iter().map(|finding| Finding {
             master: group.name.to_string(),

@@ -14,7 +14,10 @@ pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
     // A lone node has no majority to be in touch with.
     if shown.gid != 0 {
         if !reader.has_majority() {
-            reasons.push("no contact to a Raft majority of the sentinels".to_owned());
+            reasons.push(format!(
+                "no contact to a Raft majority of the sentinels: {}",
+                sentinel_core::membership::recovery::NO_MAJORITY_REMEDY
+            ));
         }
         if !reader.state.members.contains_key(&reader.me) {
             reasons.push(

@@ -40,6 +40,8 @@ fn this(role: Role) -> MemberShown {
 
 fn acting() -> MembersShown {
     MembersShown {
+        is_forming: false,
+        is_needed: false,
         gid: 255,
         members: vec![this(Role::Voter)],
         names: vec![of_name("m"), of_name("n")],
@@ -155,6 +157,8 @@ fn a_node_is_ready_unless_nothing_acts() {
 fn a_lone_node_says_each_reason_once_and_not_without_end() {
     let general = "no other sentinel was met: start the others";
     let mut lone = MembersShown {
+        is_forming: false,
+        is_needed: false,
         gid: 0,
         members: vec![this(Role::Lone)],
         names: vec![of_name("m")],

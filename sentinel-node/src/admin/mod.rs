@@ -39,6 +39,7 @@ pub mod model;
 mod openapi;
 mod orders;
 mod plan;
+pub(crate) mod recovery;
 mod roles;
 mod rollback;
 mod routes;

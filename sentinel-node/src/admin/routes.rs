@@ -16,6 +16,7 @@ use sentinel_core::replicated::{Author, Command, Signature};
 use sentinel_proto::{MasterName, SentinelId};
 use serde::Deserialize;
 
+use super::recovery;
 use crate::actors::why::WhyPort;
 use crate::clients::Context;
 use crate::file::Role;
@@ -287,6 +288,21 @@ pub(super) const ROUTES: &[Route] = &[
         &[DRY_RUN],
         one::<Removal>,
     ),
+    change(
+        ADMIN,
+        "/v1/members/recover",
+        || post(recovery::recover),
+        "Rebuilds the cluster from this sentinel after the majority is lost",
+        &[DRY_RUN],
+        one::<recovery::Recovery>,
+    ),
+    read(
+        "/v1/export",
+        || get(recovery::export),
+        "The state as a sentinel.conf. Passwords need the admin role",
+        &[],
+        one::<recovery::Export>,
+    ),
     read(
         "/primary/{master}/{server}",
         || get(roles::primary),
@@ -353,7 +369,8 @@ pub(super) fn router(admin: Admin) -> Router {
 /// Lets reads pass that may be answered, and writes down who changed what.
 async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> Response {
     if request.method().is_safe() {
-        if let Err(failure) = admin.access.may_read(request.headers()) {
+        let is_open = admin.access.metrics_are_open && request.uri().path() == "/metrics";
+        if !is_open && let Err(failure) = admin.access.may_read(request.headers()) {
             return failure.into_response();
         }
         return next.run(request).await;
@@ -610,7 +627,7 @@ pub(super) fn refused(error: &ControlError) -> Failure {
         ),
         ControlError::NoMajority(_) => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "bring back a majority of the sentinels: GET /v1/members shows who is missing",
+            "bring back a majority of the sentinels: GET /v1/members shows who is missing. If they are lost for good, run 'sentinel-node recover'",
         ),
         ControlError::Unknown(_) => (
             StatusCode::GATEWAY_TIMEOUT,

@@ -50,6 +50,10 @@ pub enum Invocation {
     Remove(RemoveArgs),
     /// `resume`.
     Resume(ResumeArgs),
+    /// `export`.
+    Export(super::ExportArgs),
+    /// `recover`.
+    Recover(super::RecoverArgs),
     /// `token`.
     Token(TokenArgs),
     /// `completion`.
@@ -378,6 +382,8 @@ Usage: sentinel-node /path/to/sentinel.conf [--name value ...] [-]
        sentinel-node found [--token token] [--admin host:port]
        sentinel-node remove <myid> [--dry-run] [--token token] [--admin host:port]
        sentinel-node resume <master> [--token token] [--admin host:port]
+       sentinel-node export [--dir directory | --admin host:port] [--token token]
+       sentinel-node recover [--dry-run] [--yes] [--token token] [--admin host:port]
        sentinel-node token <reader|operator|admin> <name>
        sentinel-node completion <bash|zsh|fish>
        sentinel-node -v | --version
@@ -388,7 +394,7 @@ All that take --admin also take --tls (admin-tls yes) and --cacert file: whom to
 Options after the file are further lines of it, the last one wins:
        sentinel-node /etc/sentinel.conf --port 26380 --loglevel verbose
 A single - reads more lines from standard input.
-failover, switchover, drain, downtime, accept-loss, pause, auto, set, rollback, apply, found, remove and resume need a token of the sentinel: --token, or SENTINEL_ADMIN_TOKEN in the environment. So does looking at
+failover, switchover, drain, downtime, accept-loss, pause, auto, set, rollback, apply, found, recover, remove and resume need a token of the sentinel: --token, or SENTINEL_ADMIN_TOKEN in the environment. So does looking at
 one whose admin port is open to other machines.
 ";
 
@@ -404,7 +410,13 @@ pub fn version(program: Option<&str>) -> String {
             "Redis server v={theirs} sha=00000000:0 malloc=libc bits={bits} build=sentinel-on-raft-{ours}"
         )
     } else {
-        format!("Sentinel on Raft v={ours} (Redis Sentinel {theirs} compatible) bits={bits}")
+        format!(
+            "Sentinel on Raft v={ours} (Redis Sentinel {theirs} compatible) bits={bits} commit={} layout={} log={} peer={}",
+            env!("SENTINEL_COMMIT"),
+            raft_store::codec::CODEC_VERSION,
+            sentinel_proto::peer::LOG_VERSION,
+            sentinel_proto::peer::PEER_VERSION
+        )
     }
 }
 

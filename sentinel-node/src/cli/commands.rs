@@ -153,6 +153,16 @@ pub(super) const COMMANDS: &[Command] = &[
         shape: RemoveArgs::command,
     },
     Command {
+        name: "export",
+        parse: |args| subcommand(args, Invocation::Export),
+        shape: super::ExportArgs::command,
+    },
+    Command {
+        name: "recover",
+        parse: |args| subcommand(args, Invocation::Recover),
+        shape: super::RecoverArgs::command,
+    },
+    Command {
         name: "token",
         parse: |args| subcommand(args, Invocation::Token),
         shape: TokenArgs::command,

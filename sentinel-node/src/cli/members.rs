@@ -9,18 +9,19 @@ use super::progress::meanwhile;
 use super::status::{encoded, print};
 use super::{http, members_page};
 
-/// Prints the group. The exit status is 0 when it acts on all names, 2 when it does not, 1 when the sentinel cannot be asked.
+/// Prints the group. The exit status is 0 when every master can fail over, 2 when one cannot, 1 when the sentinel cannot be asked.
 #[must_use]
 pub fn members(args: &MembersArgs) -> ExitCode {
     let path = "/v1/members";
     let asked = http::get::<serde_json::Value>(&args.admin, path).and_then(|value| {
         let members: Members = serde_json::from_value(value.clone())
             .map_err(|error| format!("{path}: not the expected JSON: {error}"))?;
+        let obstacles = super::why::obstacles(&args.admin).unwrap_or_else(|error| error + "\n");
         let text = match args.json {
             true => format!("{value:#}\n"),
-            false => members_page::page(&members),
+            false => members_page::page(&members) + &obstacles,
         };
-        Ok((text, members_page::acts(&members)))
+        Ok((text, members_page::acts(&members) && obstacles.is_empty()))
     });
     match asked {
         Ok((text, acts)) => {

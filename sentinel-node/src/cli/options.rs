@@ -78,7 +78,16 @@ pub fn set(args: &SetArgs) -> ExitCode {
         token.as_ref().map(super::Token::secret),
         &pairs.join("&"),
     );
-    said(done.map(|_| format!("Done for {}.\n", args.master)))
+    said(done.map(|_| {
+        let why = super::members::look(
+            &args.change,
+            &format!("/v1/masters/{}/why", encoded(args.master.as_str())),
+        );
+        if let Some(obstacle) = why.ok().as_ref().and_then(super::why::obstacle) {
+            eprint!("Warning: {obstacle}");
+        }
+        format!("Done for {}.\n", args.master)
+    }))
 }
 
 /// Switches automatic failovers of a master on or off.

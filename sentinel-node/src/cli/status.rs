@@ -17,8 +17,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 const REDRAW: &str = "\x1b[H\x1b[J";
 const CLEAR: &str = "\x1b[2J";
 
-/// Prints once, or each second until interrupted. The exit status is 0 when the node is ready, 2 when it has
-/// no majority, 1 when it cannot be asked.
+/// Prints once, or each second until interrupted. The exit status is 0 when every master can fail over, 2 when one
+/// cannot, 1 when it cannot be asked.
 #[must_use]
 pub fn run(args: &StatusArgs) -> ExitCode {
     if !args.watch {
@@ -49,11 +49,12 @@ pub(super) fn print(text: &str) -> bool {
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
 }
 
-/// The text, and whether the node has a majority.
+/// The text, and whether every master can fail over.
 fn page(args: &StatusArgs) -> Result<(String, bool), String> {
+    let obstacles = || super::why::obstacles(&args.admin).unwrap_or_else(|error| error + "\n");
     if args.json {
         let value: serde_json::Value = http::get(&args.admin, "/v1/status")?;
-        let healthy = value["node"]["has_majority"] == true;
+        let healthy = value["node"]["has_majority"] == true && obstacles().is_empty();
         return Ok((format!("{value:#}\n"), healthy));
     }
     let status: Status = http::get(&args.admin, "/v1/status")?;
@@ -70,8 +71,9 @@ fn page(args: &StatusArgs) -> Result<(String, bool), String> {
             masters.push(master);
         }
     }
-    let healthy = status.node.has_majority;
-    Ok((render::page(&status, &masters), healthy))
+    let obstacles = obstacles();
+    let healthy = status.node.has_majority && obstacles.is_empty();
+    Ok((render::page(&status, &masters) + &obstacles, healthy))
 }
 
 /// What `--json` prints.

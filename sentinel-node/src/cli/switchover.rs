@@ -155,7 +155,7 @@ fn the_only_one(args: &ChangeArgs) -> Result<MasterName, String> {
 }
 
 /// A line from whoever looks on.
-fn answer() -> Result<String, String> {
+pub(super) fn answer() -> Result<String, String> {
     let mut line = String::new();
     match std::io::stdin().lock().read_line(&mut line) {
         Ok(0) | Err(_) => Err("nobody answers, so nothing was changed: --yes asks nothing".to_owned()),

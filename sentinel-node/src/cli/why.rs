@@ -43,6 +43,22 @@ pub fn run(args: &WhyArgs) -> ExitCode {
     }
 }
 
+/// What `why` says of each master that cannot fail over; empty if all can.
+pub(super) fn obstacles(admin: &str) -> Result<String, String> {
+    Ok(http::get::<Vec<Why>>(admin, "/v1/why")?
+        .iter()
+        .filter_map(obstacle)
+        .collect())
+}
+
+pub(super) fn obstacle(why: &Why) -> Option<String> {
+    Some(format!(
+        "{}\n  what to do: {}\n",
+        why.summary,
+        why.obstacle.as_ref()?.remedy
+    ))
+}
+
 /// Trouble first.
 fn page(all: &[Why]) -> String {
     if all.is_empty() {

@@ -13,6 +13,7 @@ use sentinel_proto::reply::{ErrorReply, members};
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
+use super::forming;
 use crate::write::control::{ControlError, MembersWrite, Write};
 
 use super::accept_loss;
@@ -40,6 +41,8 @@ pub(super) enum Deferred {
     Downtime(HostPort, u64, String),
     /// It is to be stopped.
     Drain(HostPort),
+    /// `CKQUORUM` while the cluster forms.
+    CkQuorum(MasterName),
     /// With `true`: DRYRUN.
     RemoveSentinel(SentinelId, bool),
     /// Write the file; `force` overwrites an operator's edit, too.
@@ -62,7 +65,17 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
     let by = context.signature(author);
     let control = &context.control;
     let mut done = Frame::OK;
+    match &operation {
+        Deferred::CkQuorum(name) | Deferred::Write(Write::Failover(name, _)) => {
+            forming::wait(&context.view, Some(name)).await
+        }
+        Deferred::Write(Write::Commit(_)) => forming::wait(&context.view, None).await,
+        _ => {}
+    }
     let result = match operation {
+        Deferred::CkQuorum(name) => {
+            return super::sentinel::ck_quorum(context, name.as_str()).unwrap_or_else(Frame::from);
+        }
         Deferred::Monitor(name, address, odown_quorum) => {
             let Some(address) = resolved(context, &name, address).await else {
                 return ErrorReply::invalid_host().into();

@@ -27,6 +27,7 @@ mod deferred;
 mod dispatch;
 mod downtime;
 mod drain;
+mod forming;
 mod hands_off;
 pub(crate) mod info;
 mod listen;

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use sentinel_core::boot::{BootRole, Starting};
 use sentinel_core::replicated::{Command, Group};
 use sentinel_core::scripts::{ScriptJob, ScriptPhase};
-use sentinel_core::standstill::{Standstill, standstill};
 use sentinel_proto::command::{
     FailoverKind, MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply,
 };
@@ -71,10 +70,7 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
         }
         R::MyId => replies::myid(&context.view.myid),
         R::IsMasterDown { address, .. } => is_master_down(&reader(context), &address),
-        R::CkQuorum(name) => {
-            let reader = reader(context);
-            ck_quorum(&reader, known(&reader, &name)?)
-        }
+        R::CkQuorum(name) => return ck_quorum_once_formed(context, &name),
         R::InfoCache(names) => info_cache(&reader(context), &names),
         R::PendingScripts => pending_scripts(context),
         R::FlushConfig => return Ok(Action::Control(Deferred::Save { force: true })),
@@ -145,16 +141,28 @@ fn told_role(
     })
 }
 
+fn ck_quorum_once_formed(context: &Context, name: &str) -> Result<Action, ErrorReply> {
+    let master = known(&reader(context), name)?.name.clone();
+    match super::forming::is_pending(&context.view, Some(&master)) {
+        true => Ok(Action::Control(Deferred::CkQuorum(master))),
+        false => ck_quorum(context, name).map(Action::Reply),
+    }
+}
+
 /// Whether a failover could be authorized: the sentinels that watch the master, and whether they may act on it.
-fn ck_quorum(reader: &Reader<'_>, group: &Group) -> Frame {
+pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorReply> {
+    let reader = reader(context);
+    let group = known(&reader, name)?;
     let (usable, odown_quorum) = (reader.usable_sentinels(group), group.options.odown_quorum);
     let enough = usize::try_from(odown_quorum).is_ok_and(|needed| usable >= needed);
-    match standstill(&reader.state, &group.name) {
-        Some(why) if enough && (reader.has_majority() || why == Standstill::Lone) => {
-            ErrorReply::noquorum(format!("{usable} usable Sentinels. {why}")).into()
-        }
-        _ => replies::ckquorum(usable, odown_quorum, reader.has_majority()),
-    }
+    Ok(
+        match sentinel_core::quorum::Obstacle::committed(&reader.state, group, context.clock.wall()) {
+            Some(why) if enough && (reader.has_majority() || reader.state.is_lone()) => {
+                ErrorReply::noquorum(format!("{usable} usable Sentinels. {}", why.text())).into()
+            }
+            _ => replies::ckquorum(usable, odown_quorum, reader.has_majority()),
+        },
+    )
 }
 
 /// Whether the master knows the command FAILOVER: since Redis 6.2 its INFO tells how far one is.

@@ -26,6 +26,7 @@ pub use reading::load::{REDIS_VERSION, load, report};
 pub(crate) use reading::load::{is_executable, os_text, present_text};
 pub use reading::parse::parse;
 pub use rewriting::compose::{Rewritten, rewritten, was_edited};
+pub use rewriting::export::export;
 pub use rewriting::replace::check_writable;
 pub(crate) use rewriting::replace::replace;
 pub(crate) use rewriting::successor;

@@ -9,6 +9,8 @@ use sentinel_core::replicated::State;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::read::view::NodeView;
+use crate::read::view::ReportedRole;
+use sentinel_core::membership::{Input, recovery::Roles};
 
 /// `None` = the engine was exchanged between one look and the next: look again.
 pub(super) fn raft_facts(
@@ -32,6 +34,7 @@ pub(super) fn raft_facts(
         rank: generation.rank,
         left: generation.left.clone(),
         has_log: has_log && of_group,
+        is_reverted: status.is_reverted,
         term: status.raft_term,
         last: status.last_log_id(),
         committed: status.committed,
@@ -65,11 +68,50 @@ pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
     for ((name, address), cell) in view.instances.load().iter() {
         let instance = cell.load();
         let known = instance.connected && instance.info_at.is_some();
-        if known && matches!(instance.role, crate::read::view::ReportedRole::Master) {
+        if known && matches!(instance.role, ReportedRole::Master) {
             let of = masters.entry(name.clone()).or_default();
             of.reserve_exact(1);
             of.push(address.clone());
         }
     }
     masters
+}
+
+/// The roles of all reachable servers.
+pub(super) fn roles(view: &NodeView) -> BTreeMap<MasterName, Roles> {
+    let mut roles: BTreeMap<MasterName, Roles> = BTreeMap::new();
+    for ((name, address), cell) in view.instances.load().iter() {
+        let instance = cell.load();
+        if instance.connected && instance.is_shown {
+            let follows = instance
+                .follows
+                .clone()
+                .filter(|_| instance.role == ReportedRole::Replica);
+            roles
+                .entry(name.clone())
+                .or_default()
+                .insert(address.clone(), follows);
+        }
+    }
+    roles
+}
+
+/// Supposed masters that stream from another server, while failover is not enabled for them.
+pub(super) fn replicating(view: &NodeView) -> Vec<Input> {
+    let state = view.state.load();
+    let unsettled = state
+        .groups
+        .values()
+        .filter(|group| !state.membership.settled.contains(&group.name));
+    let replicating = unsettled.filter_map(|group| {
+        let seen = view
+            .instance(&group.name, &group.address)
+            .filter(|seen| seen.connected && seen.role == ReportedRole::Replica && seen.master_link_up)?;
+        Some(Input::Replicates(
+            group.name.clone(),
+            group.address.clone(),
+            seen.follows.clone()?,
+        ))
+    });
+    replicating.collect()
 }

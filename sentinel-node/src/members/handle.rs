@@ -11,28 +11,60 @@ use sentinel_proto::peer::SIGNATURES_SINCE;
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, News};
+use crate::read::view::NodeView;
 use crate::write::control::{ControlError, MembersWrite, signed};
 use crate::write::proposals::MembersPort;
+use sentinel_core::membership::recovery::{self, RecoverRefusal};
+use sentinel_core::time::MonoTime;
+use sentinel_proto::NodeId;
+use std::collections::BTreeSet;
 
 /// A founding, or a change of the members, is awaited so long.
 const WITHIN: Duration = Duration::from_millis(1_800);
 /// Until a group that was just founded takes signatures.
 const NOTE_WITHIN: Duration = Duration::from_millis(500);
 
+/// A sentinel knows within this time that its majority is gone.
+const NOTICED_WITHIN: Duration = Duration::from_millis(2_500);
+/// The longest delay of a shutdown.
+const LINGER: Duration = Duration::from_secs(6);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
 /// A question to the task.
 #[derive(Debug)]
 pub(super) enum Ask {
-    /// `SENTINEL RAFT FOUND`.
-    Found,
+    /// `SENTINEL RAFT FOUND` or `recover`.
+    Word(Word),
+    /// The members that `SENTINEL RESET` forgets, and the index of the membership.
+    Absent(oneshot::Sender<(BTreeSet<NodeId>, u64)>),
+    /// Whether a pending change needs this voter.
+    IsNeeded(oneshot::Sender<bool>),
+    /// What `recover` would do.
+    Recovery(oneshot::Sender<Result<String, RecoverRefusal>>),
     /// `SENTINEL RAFT REMOVE`: what it would do, and the membership it is judged by.
     Removal(SentinelId, oneshot::Sender<Result<(Removal, u64), String>>),
 }
 
 impl Ask {
     /// Runs in the task. Returns what the core is to be told because of it.
-    pub(super) fn put_to(self, core: &MembershipCore) -> Option<Input> {
+    pub(super) fn put_to(self, core: &MembershipCore, view: &NodeView, now: MonoTime) -> Option<Input> {
         match self {
-            Self::Found => Some(Input::Word(Word::Found)),
+            Self::Word(word) => Some(Input::Word(word)),
+            Self::IsNeeded(answer) => {
+                let _ = answer.send(core.shown(now).is_needed);
+                None
+            }
+            Self::Absent(answer) => {
+                let _ = answer.send((core.forgotten_by_reset(), core.raft().config.index));
+                None
+            }
+            Self::Recovery(answer) => {
+                let _ = answer.send(
+                    core.may_recover(now)
+                        .map(|()| recovery::forecast(&core.raft().state, &super::facts::roles(view))),
+                );
+                None
+            }
             Self::Removal(myid, answer) => {
                 let judged = core
                     .removal(&myid)
@@ -66,17 +98,75 @@ impl MembersHandle {
     async fn write(self, by: Signature, write: MembersWrite) -> Result<String, ControlError> {
         match write {
             MembersWrite::Found => self.founded(by).await.map(|()| String::new()),
+            MembersWrite::ForgetAbsent => retried(WITHIN / 2, || self.forget_absent())
+                .await
+                .map(|()| String::new()),
+            MembersWrite::Recover { dry_run } => self.recover(by, dry_run).await,
             MembersWrite::Remove { myid, dry_run } => self.remove(by, myid, dry_run).await,
         }
+    }
+
+    /// In a rolling replacement, keeps a stopping sentinel voting until the cluster no longer depends on it.
+    pub async fn finish_change(&self) {
+        let finished = async {
+            while self.ask(Ask::IsNeeded).await == Ok(true) {
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
+        };
+        let _ = tokio::time::timeout(LINGER, finished).await;
+    }
+
+    async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Ask) -> Result<T, ControlError> {
+        let (answer, answered) = oneshot::channel();
+        self.inputs.tell(News::Ask(question(answer)));
+        let answered = tokio::time::timeout(WITHIN, answered)
+            .await
+            .ok()
+            .and_then(Result::ok);
+        answered.ok_or_else(|| ControlError::Unknown("no answer in time".to_owned()))
+    }
+
+    async fn forget_absent(&self) -> Result<(), ControlError> {
+        let (absent, index) = self.ask(Ask::Absent).await?;
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let refused = |error: raft_store::ChangeError| ControlError::Refused(error.to_string());
+        let heard = self
+            .raft
+            .heard_by_leader(absent.clone(), WITHIN)
+            .await
+            .map_err(refused)?;
+        self.raft
+            .remove(&absent - &heard, index, WITHIN)
+            .await
+            .map_err(refused)
+    }
+
+    async fn recover(self, by: Signature, dry_run: bool) -> Result<String, ControlError> {
+        let judge = || async {
+            self.ask(Ask::Recovery)
+                .await?
+                .map_err(|why| ControlError::Refused(why.to_string()))
+        };
+        let forecast = retried(NOTICED_WITHIN, judge).await?;
+        if !dry_run {
+            let old = self.raft.gid();
+            self.inputs.tell(News::Ask(Ask::Word(Word::Recover)));
+            let done = tokio::time::timeout(2 * WITHIN, self.until(|| self.raft.gid() != old)).await;
+            done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
+            self.note_founder(by).await;
+        }
+        Ok(forecast)
     }
 
     async fn founded(self, by: Signature) -> Result<(), ControlError> {
         if self.raft.identity().gid != 0 {
             return Err(ControlError::Refused(
-                "this sentinel is in a group already: SENTINEL RAFT MEMBERS shows it".to_owned(),
+                "this sentinel is in a group already: SENTINEL RAFT MEMBERS shows it. If its majority is lost for good, run 'sentinel-node recover'".to_owned(),
             ));
         }
-        self.inputs.tell(News::Ask(Ask::Found));
+        self.inputs.tell(News::Ask(Ask::Word(Word::Found)));
         let founded = self.until(|| self.raft.identity().gid != 0);
         let in_time = tokio::time::timeout(WITHIN, founded).await;
         in_time.map_err(|_| ControlError::Unknown("the group is not founded yet".to_owned()))?;
@@ -113,11 +203,7 @@ impl MembersHandle {
     }
 
     async fn remove(self, by: Signature, myid: SentinelId, dry_run: bool) -> Result<String, ControlError> {
-        let (answer, judged) = oneshot::channel();
-        self.inputs.tell(News::Ask(Ask::Removal(myid, answer)));
-        let judged = tokio::time::timeout(WITHIN, judged).await;
-        let gone = || ControlError::Unknown("no answer in time".to_owned());
-        let judged = judged.map_err(|_| gone())?.map_err(|_| gone())?;
+        let judged = self.ask(|answer| Ask::Removal(myid, answer)).await?;
         let (removal, config_index) = judged.map_err(ControlError::Refused)?;
         if let Removal::Member { nodes, .. } = &removal {
             let heard = self.raft.heard_by_leader(nodes.clone(), WITHIN).await;
@@ -165,6 +251,20 @@ impl MembersHandle {
             Proposal::No(rejection) => Err(ControlError::Rejected(rejection)),
             Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),
             Proposal::Unknown(why) => Err(ControlError::Unknown(why)),
+        }
+    }
+}
+
+/// Repeats a failing attempt until about `patience` has passed.
+async fn retried<T, F: Future<Output = Result<T, ControlError>>>(
+    patience: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, ControlError> {
+    let mut over = std::pin::pin!(tokio::time::sleep(patience));
+    loop {
+        let result = attempt().await;
+        if result.is_ok() || tokio::time::timeout(RETRY_AFTER, &mut over).await.is_ok() {
+            return result;
         }
     }
 }

@@ -238,7 +238,8 @@ impl Task {
                 }
             }
             News::Ask(ask) => {
-                if let Some(input) = ask.put_to(&self.core) {
+                self.look_at_raft();
+                if let Some(input) = ask.put_to(&self.core, &self.parts.view, self.parts.clock.mono()) {
                     self.step(input);
                 }
             }
@@ -270,6 +271,9 @@ impl Task {
         }
         self.step(Input::Masters(facts::masters(&self.parts.view)));
         self.look_at_raft();
+        for input in facts::replicating(&self.parts.view) {
+            self.step(input);
+        }
         self.step(Input::Tick);
         self.show();
         self.say_reasons();
@@ -365,7 +369,11 @@ impl Task {
                 self.exchange(async move { raft.enter(gid, rank).await });
             }
             Effect::Leave { why, others } => self.leave(why, others),
-            Effect::Refound { member, others } => self.refound(*member, others),
+            Effect::Refound {
+                member,
+                others,
+                is_recovery,
+            } => self.refound(*member, others, is_recovery),
             Effect::Propose(topic, commands) => self.propose(topic, commands),
             Effect::Change(change, index) => self.change(change, index),
             Effect::LinesApplied(gid) => self.remember_lines(gid),
@@ -413,6 +421,9 @@ impl Task {
             LeftBecause::Dissolved => "it was dissolved in favour of another one",
             LeftBecause::HalfMade => "it was never settled, and cannot go on",
             LeftBecause::Refounded | LeftBecause::SuccessorMet => "it was made anew without this node",
+            LeftBecause::Removed if self.core.raft().is_reverted => {
+                "this sentinel's log went backwards, so it keeps the old files and rejoins"
+            }
             LeftBecause::Removed => "an operator removed this node",
             LeftBecause::Upgraded => "its files were taken over",
         };
@@ -421,18 +432,28 @@ impl Task {
         self.exchange(async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await });
     }
 
-    fn refound(&self, member: Member, others: Vec<HostPort>) {
-        let (old, gid) = (self.core.raft().gid, random_gid());
+    fn refound(&self, member: Member, others: Vec<HostPort>, is_recovery: bool) {
+        let old = self.core.raft().gid;
+        // The smaller ID goes first, should the old cluster ever act beside the new one.
+        let gid = old.saturating_sub(u64::from(rand::random::<u32>()) + 1).max(1);
+        let (roles, at) = (
+            is_recovery.then(|| facts::roles(&self.parts.view)),
+            self.parts.clock.wall(),
+        );
         let lost: Vec<String> = others.iter().map(ToString::to_string).collect();
         tracing::warn!(
-            "making the group of sentinels {old:016x} anew as {gid:016x}: the sentinel at {} lost its data",
+            "making the group of sentinels {old:016x} anew as {gid:016x}, without the sentinels at {}",
             lost.join(", ")
         );
         let (raft, voters) = (self.parts.raft.clone(), self.core.raft().config.voters());
         self.exchange(async move {
             let begin = move |raft_id: NodeId, held: Held| {
                 if held.config.voters() == voters {
-                    Ok(refounded(&held.state, gid, raft_id, &member))
+                    let mut state = refounded(&held.state, gid, raft_id, &member);
+                    if let Some(roles) = &roles {
+                        sentinel_core::membership::recovery::correct(&mut state, roles, at);
+                    }
+                    Ok(state)
                 } else {
                     Err("the members have changed meanwhile".to_owned())
                 }
@@ -461,6 +482,7 @@ impl Task {
                     let removed = raft.remove(BTreeSet::from([node]), index, CHANGE_WITHIN).await;
                     removed.map(|()| raft.status().config)
                 }
+                ConfigChange::Demote(node) => raft.demote(node, index, CHANGE_WITHIN).await,
                 ConfigChange::FinishJoint => raft.finish_joint(index, CHANGE_WITHIN).await,
             };
             match &changed {

@@ -76,7 +76,7 @@ impl Default for Resolver {
 }
 
 /// The system's resolver: `/etc/hosts`, DNS, and whatever else is configured.
-fn system() -> LookUp {
+pub(crate) fn system() -> LookUp {
     Arc::new(|host| Ok((host, 0).to_socket_addrs()?.map(|found| found.ip()).collect()))
 }
 

@@ -16,6 +16,7 @@ use super::link::{self, Via};
 use super::ports::LineIs;
 use super::roster::Note;
 use super::service::Shared;
+use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;
 
 /// Longest reply to `SENTINEL PEER`.
@@ -65,7 +66,16 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
     let mut wait = timing.retry_first;
     while !stopped.load(Ordering::Relaxed) {
         let started = shared.clock.mono();
-        let ended = match connect(&shared, &address).await {
+        let gid = shared.said.borrow().as_ref().map_or(0, |said| said.statement.gid);
+        let request = upgrade_request(gid, &shared.live.load().secret);
+        let ended = match connect(
+            &shared.settings.outgoing,
+            &address,
+            &request,
+            timing.connect_timeout,
+        )
+        .await
+        {
             Ok((stream, unread)) => {
                 let secret = shared.settings.tls_proves && stream.is_tls();
                 let via = Via::Dialed(address.clone());
@@ -133,26 +143,39 @@ async fn wait_while_duplicate(shared: &Shared, key: &PublicKey, stopped: &Atomic
     }
 }
 
+/// Why the sentinel at an address refuses a request, if it does.
+pub(crate) async fn refusal(
+    outgoing: &Outgoing,
+    address: &HostPort,
+    request: &[u8],
+    patience: Duration,
+) -> Option<String> {
+    match connect(outgoing, address, request, patience).await {
+        Err(Ended::Refused(why)) => Some(why),
+        _ => None,
+    }
+}
+
 /// Connects and upgrades; returns the stream and what came after the reply.
-async fn connect(shared: &Shared, address: &HostPort) -> Result<(Stream, BytesMut), Ended> {
-    let patience = shared.settings.timing.connect_timeout;
+async fn connect(
+    outgoing: &Outgoing,
+    address: &HostPort,
+    request: &[u8],
+    patience: Duration,
+) -> Result<(Stream, BytesMut), Ended> {
     let failed = |e: std::io::Error| Ended::Failed(e.to_string());
     let late = |what: &str| Ended::Failed(format!("{what} took longer than {} ms", patience.as_millis()));
-    let stream = timeout(
-        patience,
-        shared.settings.outgoing.tcp(&address.host, address.port),
-    )
-    .await
-    .map_err(|_| late("connecting"))?
-    .map_err(failed)?;
+    let stream = timeout(patience, outgoing.tcp(&address.host, address.port))
+        .await
+        .map_err(|_| late("connecting"))?
+        .map_err(failed)?;
     let _ = stream.set_nodelay(true);
-    let mut stream = timeout(patience, shared.settings.outgoing.secure(stream))
+    let mut stream = timeout(patience, outgoing.secure(stream))
         .await
         .map_err(|_| refused_late(patience))?
         .map_err(handshake_failed)?;
-    let request = upgrade_request(shared);
     timeout(patience, async {
-        stream.write_all(&request).await?;
+        stream.write_all(request).await?;
         stream.flush().await
     })
     .await
@@ -185,15 +208,14 @@ fn handshake_failed(error: std::io::Error) -> Ended {
 }
 
 /// `SENTINEL PEER <version> <gid or -> [<user>] [<pass>]` as a RESP array.
-fn upgrade_request(shared: &Shared) -> Vec<u8> {
-    let gid = shared.said.borrow().as_ref().map_or(0, |said| said.statement.gid);
+pub(crate) fn upgrade_request(gid: u64, secret: &super::PeerSecret) -> Vec<u8> {
     let mut words = vec![
         "SENTINEL".to_owned(),
         "PEER".to_owned(),
         PEER_VERSION.to_string(),
         gid_text(gid),
     ];
-    words.extend(shared.live.load().secret.outgoing());
+    words.extend(secret.outgoing());
     let mut out = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {
         out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());

@@ -44,6 +44,7 @@ mod sight;
 mod transport;
 
 pub use accept::PeerAcceptor;
+pub(crate) use dial::{refusal, upgrade_request};
 pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};

@@ -45,6 +45,14 @@ fn preferred(own: &OwnAddress) -> Option<IpAddr> {
         .copied()
 }
 
+/// Whether this sentinel listens, or else connects, only from other IPs. A connection over loopback says nothing about those.
+fn has_left(own: &OwnAddress, ip: IpAddr) -> bool {
+    if !own.bound.is_empty() {
+        return !own.bound.contains(&ip);
+    }
+    !own.local_ips.contains(&ip) && preferred(own).is_some_and(|new| ip.is_loopback() || !new.is_loopback())
+}
+
 /// What the committed address is to be changed to, after an edit of the file or of the network; `None` = it is right.
 #[must_use]
 pub fn own_address_change(own: &OwnAddress, committed: &HostPort) -> Option<HostPort> {
@@ -52,12 +60,9 @@ pub fn own_address_change(own: &OwnAddress, committed: &HostPort) -> Option<Host
     let port_moved = committed.port != own.announce_port;
     let host_moved = match &own.announce_host {
         Some(_) => address.host != committed.host,
-        // Only what others really dialed proves that the committed host is not ours any more.
-        None => {
-            committed.ip().is_some()
-                && !own.dialed_as.is_empty()
-                && own.dialed_as.iter().all(|dialed| dialed.host != committed.host)
-        }
+        None if own.dialed_as.is_empty() => committed.ip().is_some_and(|ip| has_left(own, ip)),
+        // Behind NAT, only what others really dialed proves that the committed host is not ours any more.
+        None => committed.ip().is_some() && own.dialed_as.iter().all(|dialed| dialed.host != committed.host),
     };
     match (host_moved, port_moved) {
         (true, _) => Some(address),
@@ -117,10 +122,15 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_dialed_proves_that_a_host_is_not_ours_any_more() {
+    fn a_new_ip_is_announced_unless_the_old_one_still_leads_here() {
         let mut own = own();
+        own.local_ips.insert(IpAddr::from([127, 0, 0, 2]));
+        assert_eq!(own_address_change(&own, &HostPort::new("10.0.0.1", 101)), None);
         own.local_ips.insert(IpAddr::from([10, 0, 0, 7]));
-        assert_eq!(own_address_change(&own, &at(101)), None);
+        assert_eq!(
+            own_address_change(&own, &at(101)),
+            Some(HostPort::new("10.0.0.7", 101))
+        );
         own.dialed_as.insert(HostPort::new("10.0.0.7", 101));
         assert_eq!(
             own_address_change(&own, &at(101)),

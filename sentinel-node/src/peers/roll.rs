@@ -55,7 +55,11 @@ impl Book {
         let mut book = Self::default();
         let members = roll.members.iter().map(|(node, entry)| (entry.key, *node));
         let extra = roll.extra.iter().map(|(key, node)| (*key, *node));
-        for (key, node) in members.chain(extra) {
+        // While a sentinel rejoins, two members have its key. The one that it says it is goes first.
+        let present = members
+            .clone()
+            .filter(|(key, node)| roll.extra.get(key) == Some(node));
+        for (key, node) in present.chain(members).chain(extra) {
             let taken = roll.members.get(&node).is_some_and(|member| member.key != key);
             if key.is_none() || key == own || node == roll.me || taken {
                 continue;

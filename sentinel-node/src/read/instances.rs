@@ -51,16 +51,22 @@ pub(crate) fn master_address(
 ) -> Option<HostPort> {
     let state = view.state.load();
     let group = state.groups.get(name)?;
-    let may_name = view.freshness.is_fresh()
-        || state.is_lone()
-        || stale_reads.may_name(
-            view.instance(&group.name, &group.address)
-                .as_deref()
-                .map(sighting),
-            group.options.down_after_ms,
-            now,
-        );
-    may_name.then(|| view.names.shown(&group.address))
+    may_name(view, &state, group, stale_reads, now).then(|| view.names.shown(&group.address))
+}
+
+fn may_name(view: &NodeView, state: &State, group: &Group, stale_reads: StaleReads, now: MonoTime) -> bool {
+    let seen = || {
+        view.instance(&group.name, &group.address)
+            .as_deref()
+            .map(sighting)
+    };
+    // Until failover is enabled, the address comes from a file that may be out of date.
+    let is_outdated = !state.membership.settled.contains(&group.name)
+        && seen().is_some_and(|seen| seen.role == Some(ReportedRole::Replica));
+    !is_outdated
+        && (view.freshness.is_fresh()
+            || state.is_lone()
+            || stale_reads.may_name(seen(), group.options.down_after_ms, now))
 }
 
 fn sighting(view: &InstanceView) -> Sighting {
@@ -130,14 +136,7 @@ impl<'a> Reader<'a> {
 
     /// Whether this node may name the group's master, see [`StaleReads::may_name`].
     pub(crate) fn may_name(&self, group: &Group) -> bool {
-        // The usual case without a look at the monitor.
-        self.has_majority
-            || self.state.is_lone()
-            || self.stale_reads.may_name(
-                self.instance(group, &group.address).as_deref().map(sighting),
-                group.options.down_after_ms,
-                self.now,
-            )
+        may_name(self.view, &self.state, group, self.stale_reads, self.now)
     }
 
     /// An address as clients are told it.

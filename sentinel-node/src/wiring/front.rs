@@ -100,12 +100,28 @@ impl Listeners {
         clients::serve(context, self.clients);
         let admin = admin::Admin {
             context: Arc::clone(context),
-            access: Arc::new(admin::Access::new(&config.admin)),
+            access: Arc::new(
+                admin::Access::new(&config.admin).with_open_metrics(super::upgrade::has_open_metrics(config)),
+            ),
             recorded,
             why,
             sight,
             surveyor: Arc::new(admin::Surveyor::new(outgoing)),
         };
+        // The default admin port of release 1247ca4.
+        let is_default = config.admin.port.is_none() && config.admin_port().is_some();
+        if let Some(port) = config.main_port().checked_add(20_000).filter(|_| is_default) {
+            let (address, rules, admin) = (
+                SocketAddr::new(config.admin.bind, port),
+                self.rules.clone(),
+                admin.clone(),
+            );
+            self.admin_runtime.spawn(async move {
+                if let Ok(listener) = admin::bind(address).await {
+                    admin::serve(listener, rules, admin).await;
+                }
+            });
+        }
         match self.admin {
             AdminPort::Off => {}
             AdminPort::Open(listener) => drop(

@@ -11,5 +11,6 @@ mod front;
 mod ports;
 mod run;
 mod start;
+mod upgrade;
 
 pub use run::run;

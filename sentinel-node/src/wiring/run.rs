@@ -72,7 +72,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let stop = CancellationToken::new();
     stop_on_signals(&stop)?;
     let (tls, listeners) = open_listeners(&config, &clock, runtimes).await?;
-    let dir = open_dir(&config).await?;
+    let outgoing = outgoing(&config, tls.as_ref(), &stop)?;
+    let dir = open_dir(&config, &outgoing, &clock).await?;
     let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
     tracing::info!("Sentinel ID is {}", dir.myid());
 
@@ -81,7 +82,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let names = view.names.clone();
     let hub = Hub::start(Arc::clone(&clock));
     let scripts = start_scripts(&config, &view, &hub, &clock)?;
-    let outgoing = outgoing(&config, tls.as_ref(), &stop)?.with_names(names.clone());
+    let outgoing = outgoing.with_names(names.clone());
     let (bridge, news) = PeerBridge::new();
     let members = Members::new();
     let settings_of_peers = peer_settings(&config, &dir, outgoing.clone())?;
@@ -115,9 +116,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let actors = Actors::start(parts).await?;
     peers.serve_raft(Arc::new(raft.clone()));
     let group = (own, raft.clone(), peers.clone());
-    let parts = members_parts(&config, group, &view, &clock, &actors, &facts);
-    let membership = members.start(parts);
-    let control = proposals(&actors, membership.handle.port(), &view, &raft, &clock);
+    let membership = members.start(members_parts(&config, group, &view, &clock, &actors, &facts));
+    let control = proposals(&actors, membership.handle.clone().port(), &view, &raft, &clock);
 
     let (clients, _) = runtimes;
     let pulse = ClientThread::pulse(clients, actors.pulse());
@@ -131,8 +131,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let lines = source(config, &raft, context, facts);
     let seeding = tokio::spawn(seed(lines, requests, for_seeding, clock)).abort_handle();
     let [failure, fresh] = watch_log(&raft, view);
-
     stop.cancelled().await;
+    membership.handle.finish_change().await;
     let tasks = [seeding, failure, fresh, membership.task];
     end(&tasks, actors, &peers, &raft, pidfile).await;
     Ok(ExitCode::SUCCESS)
@@ -269,13 +269,14 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     Ok(Arc::new(view))
 }
 
-async fn open_dir(config: &Config) -> anyhow::Result<DataDir> {
+async fn open_dir(config: &Config, outgoing: &Outgoing, clock: &SharedClock) -> anyhow::Result<DataDir> {
+    super::upgrade::refuse_beside_first_release(config, outgoing, clock).await?;
     let path = config.data_dir();
     let options = DirOptions {
         myid: config.sentinel.myid.clone(),
         accept_moved: config.sentinel.accept_moved_data,
     };
-    let open = move || DataDir::open(Path::new(&path), &options);
+    let open = move || DataDir::open_or_repair(Path::new(&path), &options);
     tokio::task::spawn_blocking(open)
         .await?
         .map_err(anyhow::Error::from)
@@ -289,13 +290,18 @@ fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> any
     Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)))
 }
 
-fn peer_settings(config: &Config, dir: &DataDir, outgoing: Outgoing) -> anyhow::Result<PeerSettings> {
+pub(super) fn peer_secret(config: &Config) -> PeerSecret {
     let sentinel = &config.sentinel;
-    let secret = PeerSecret::new(
+    PeerSecret::new(
         sentinel.sentinel_user.clone(),
         sentinel.sentinel_pass.clone(),
         config.requirepass.clone(),
-    );
+    )
+}
+
+fn peer_settings(config: &Config, dir: &DataDir, outgoing: Outgoing) -> anyhow::Result<PeerSettings> {
+    let sentinel = &config.sentinel;
+    let secret = peer_secret(config);
     Ok(PeerSettings {
         key: KeyPair::from_seed(dir.secret_key())?,
         // Not the counter of starts: a copied directory has that, too.
@@ -327,6 +333,12 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own
         alone: config.sentinel.alone,
         settings: Arc::new(dir.lone_settings(base)?),
         lines_gid: lines,
+        file_options: Arc::new(
+            base.groups
+                .values()
+                .map(|group| (group.name.clone(), group.options.clone()))
+                .collect(),
+        ),
     })
 }
 

@@ -73,6 +73,13 @@ impl From<Command> for Write {
 pub enum MembersWrite {
     /// `SENTINEL RAFT FOUND`: a group with this node alone.
     Found,
+    /// `SENTINEL RESET`: forgets members that are not connected.
+    ForgetAbsent,
+    /// `recover`; answered with what becomes of each master.
+    Recover {
+        /// Only that answer.
+        dry_run: bool,
+    },
     /// `SENTINEL RAFT REMOVE`; answered with what is the case afterwards.
     Remove {
         /// Whom.

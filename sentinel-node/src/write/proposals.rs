@@ -87,7 +87,7 @@ pub fn propose_port(raft: RaftHandle, backing: Backing) -> ProposePort {
     Arc::new(move |command| {
         let (raft, backing, asked) = (raft.clone(), backing.clone(), Moment::now());
         Box::pin(async move {
-            let index = ask(&raft, command).await.ok()?;
+            let index = answer(raft.propose(command, PROPOSE_WITHIN).await).ok()?;
             backing.heard(asked);
             Some(index)
         })
@@ -104,7 +104,13 @@ async fn within<T>(
 
 /// The index at which it was applied.
 async fn ask(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
-    match answer(raft.propose(command, PROPOSE_WITHIN).await) {
+    let gid = raft.gid();
+    let mut proposal = raft.propose(command.clone(), PROPOSE_WITHIN).await;
+    if matches!(proposal, Proposal::NoMajority(_)) && raft.gid_after_exchange().await != gid {
+        // It arrived while this sentinel was joining or leaving a cluster.
+        proposal = raft.propose(command, PROPOSE_WITHIN).await;
+    }
+    match answer(proposal) {
         Err(ControlError::NoMajority(missing)) => {
             Err(ControlError::NoMajority(with_addresses(missing, &raft.state())))
         }
@@ -148,7 +154,17 @@ impl Proposals {
     async fn carry_out(mut self, by: Signature, write: Write) -> Result<String, ControlError> {
         let mut words = String::new();
         match write {
-            Write::Commit(command) => self.commit(by, *command).await?,
+            Write::Commit(command) => {
+                let is_reset = matches!(&*command, Command::Reset { masters } if !masters.is_empty());
+                self.commit(by.clone(), *command).await?;
+                if is_reset
+                    && self.raft.state().members.len() > 1
+                    && let Err(why) = (self.members)(by, MembersWrite::ForgetAbsent).await
+                {
+                    tracing::warn!("SENTINEL RESET did not forget the absent sentinels: {why}");
+                }
+            }
+            Write::Members(write @ MembersWrite::Recover { .. }) => words = (self.members)(by, write).await?,
             Write::Monitor(master, address, options) => {
                 let monitor = Command::Monitor {
                     master: master.clone(),

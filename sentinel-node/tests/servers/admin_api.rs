@@ -541,10 +541,11 @@ async fn operators_see_the_group() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     let (status, page, _) = binary(address, &["members"], None).await;
-    assert_eq!(status, Some(0), "{page}");
+    assert_eq!(status, Some(2), "{page}");
+    assert!(page.contains("would not be replaced: it has no replica"));
     assert!(page.starts_with("group 00000000000000ff, 3 voters, 1 failure is tolerated\n"));
     let (status, page, _) = binary(address, &["members", "--json"], None).await;
-    assert_eq!(status, Some(0));
+    assert_eq!(status, Some(2));
     assert_eq!(
         serde_json::from_str::<Value>(&page).unwrap()["failures_tolerated"],
         1
@@ -557,7 +558,7 @@ async fn operators_see_the_group() {
     let (status, page, _) = binary(address, &["members"], None).await;
     assert_eq!(status, Some(2));
     assert!(
-        page.ends_with("\n\nm: 1 voter(s): newcomers are being taken in\n"),
+        page.contains("\n\nm: 1 voter(s): newcomers are being taken in\n"),
         "{page}"
     );
     let (_, page, _) = binary(address, &["status"], None).await;
@@ -633,8 +634,9 @@ async fn status_prints_a_page_for_people() {
     };
     let output = tokio::task::spawn_blocking(status).await.unwrap().unwrap();
     let page = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{page}");
+    assert_eq!(output.status.code(), Some(2), "{page}");
     for expected in [
+        "would not be replaced: it has no replica",
         "raft leader, term 7",
         "majority reached",
         "01010101  127.0.0.1:26379  this node",

@@ -104,6 +104,8 @@ pub fn members() -> MembersShown {
         version: Some(2),
     };
     MembersShown {
+        is_forming: false,
+        is_needed: false,
         gid: 255,
         members: (1..=3).map(member).collect(),
         names: vec![NameShown {
@@ -268,6 +270,9 @@ impl Control for Recorder {
             Write::Failover(master, FailoverKind::Coordinated) => format!("failover {master} coordinated"),
             Write::Failover(master, FailoverKind::To { target, accept_loss }) => {
                 format!("failover {master} to {target} {accept_loss}")
+            }
+            Write::Members(other @ (MembersWrite::ForgetAbsent | MembersWrite::Recover { .. })) => {
+                format!("{other:?}")
             }
             Write::Members(MembersWrite::Found) => "found".to_owned(),
             Write::Members(MembersWrite::Remove { myid, dry_run }) => {

@@ -35,11 +35,14 @@ pub const PEER_VERSION: u32 = 2;
 /// | 4 | [`PeerBody::Look`]; the log is as before |
 /// | 5 | [`PeerBody::Digest`]; the log is as before |
 /// | 6 | the positions of many groups in one entry |
-/// | 7 | protected servers |
+/// | 7 | protected servers; Raft requests that name their receiver |
 pub const LOG_VERSION: u32 = 7;
 
 /// The first [`LOG_VERSION`] that can protect a server.
 pub const PROTECTION_SINCE: u32 = 7;
+
+/// The first [`LOG_VERSION`] whose Raft requests name their receiver.
+pub const RECEIVER_SINCE: u32 = 7;
 
 /// The [`LOG_VERSION`] with which an entry for the positions of many groups came.
 pub const POSITIONS_SINCE: u32 = 6;

@@ -33,7 +33,7 @@ pub enum LeftBecause {
     Refounded,
     /// The group was made anew by another member, without this node.
     SuccessorMet,
-    /// An operator removed this node from the group.
+    /// An operator removed this node, or its store was damaged or rolled back.
     Removed,
     /// The files of an earlier build were taken over.
     Upgraded,
@@ -197,7 +197,9 @@ pub enum JoinRefusal {
     #[error("its group is being dissolved")]
     Dissolving,
     /// Nobody leads the group now.
-    #[error("its group has no raft_leader at the moment")]
+    #[error(
+        "its group has no raft_leader at the moment. If the majority is lost for good, run 'sentinel-node recover' there"
+    )]
     NoRaftLeader,
     /// No name in common.
     #[error("no name is watched by both")]

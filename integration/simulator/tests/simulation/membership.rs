@@ -51,3 +51,12 @@ fn a_seed_is_one_history() {
         );
     }
 }
+
+#[test]
+fn routine_work_on_the_sentinels_ends_with_three_voters() {
+    for seed in 1..=60 {
+        if let Some(what) = simulator::upkeep::run(seed) {
+            panic!("seed {seed}: {what}");
+        }
+    }
+}

@@ -12,6 +12,7 @@ const WELL = { rank: 0, kind: "good", sign: "✓", text: "healthy" };
 export function judge(master, why) {
   const bad = (rank, text) => ({ rank, kind: "bad", sign: "✕", text });
   const warn = (rank, text) => ({ rank, kind: "warn", sign: "!", text });
+  if (why?.obstacle?.reason === "no-majority") return bad(7, "no majority");
   if (master.downtimes.some((downtime) => downtime.server === master.address)) return warn(1, "downtime");
   if (why?.state === "down" || master.status === "odown") return bad(6, "down");
   if (why?.state === "failing-over") return bad(5, "failing over");

@@ -67,6 +67,7 @@ pub(in crate::file) fn apply(config: &mut Config, line: &Line) -> Result<bool, C
             })?;
         }
         "admin-port" => config.admin.port = Some(port(line)?),
+        "admin-open-metrics" => config.open_metrics = Some(is_yes(line)?),
         "admin-tls" => config.tls.admin = is_yes(line)?,
         "admin-bind" => config.admin.bind = admin_bind(line)?,
         "admin-token" => {

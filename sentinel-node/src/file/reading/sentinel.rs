@@ -67,6 +67,7 @@ fn is_global(sub: &str) -> bool {
             | "admin-port"
             | "admin-bind"
             | "admin-tls"
+            | "admin-open-metrics"
             | "admin-token"
             | "admin-access"
     )

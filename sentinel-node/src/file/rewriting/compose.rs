@@ -31,6 +31,7 @@ impl std::fmt::Debug for Rewritten {
 /// # Errors
 /// Why the result would not load at the next start: nothing must be written then.
 pub fn rewritten(config: &Config, present: &str, own: &Own<'_>, state: &State) -> Result<Rewritten, String> {
+    let present = &crate::file::values::lines::uncommented(present);
     let name = config.path.display().to_string();
     // What cannot be read any more becomes a comment; an included file that is gone has nothing to say.
     let all = read_lines(&name, present, &mut FileIncludes::default()).unwrap_or_default();

@@ -128,7 +128,9 @@ pub(in crate::file) fn content(
     before_masters(own, &mut lines);
     for group in in_file_order(&present, state) {
         if !lines.content.foreign_masters.contains(group.name.as_str()) {
-            master(group, state, own, &mut lines);
+            for line in master(group, state, own.node, own.scripts) {
+                lines.sentinel(line);
+            }
         }
     }
     after_masters(own, state, &mut lines);
@@ -259,48 +261,51 @@ fn after_masters(own: &Own<'_>, state: &State, lines: &mut Lines<'_>) {
     }
 }
 
-fn master(group: &Group, state: &State, own: &Own<'_>, lines: &mut Lines<'_>) {
+/// The lines of one master, without the leading `sentinel`.
+pub(super) fn master(group: &Group, state: &State, me: NodeId, scripts: &ScriptPaths) -> Vec<String> {
+    let mut lines = Vec::new();
     let name = word(group.name.as_str());
     let (address, options) = (&group.address, &group.options);
-    lines.sentinel(format!(
+    lines.push(format!(
         "monitor {name} {} {} {}",
         word(&address.host),
         address.port,
         options.odown_quorum
     ));
-    for (option, value) in given(group, state, own, false) {
-        lines.sentinel(format!("{option} {name} {}", word(&value)));
+    for (option, value) in given(group, state, scripts, false) {
+        lines.push(format!("{option} {name} {}", word(&value)));
     }
-    lines.sentinel(format!("config-epoch {name} {}", group.config_epoch));
-    lines.sentinel(format!("leader-epoch {name} {}", leader_epoch(group)));
+    lines.push(format!("config-epoch {name} {}", group.config_epoch));
+    lines.push(format!("leader-epoch {name} {}", leader_epoch(group)));
     for replica in group.replicas.keys() {
-        lines.sentinel(format!(
+        lines.push(format!(
             "known-replica {name} {} {}",
             word(&replica.host),
             replica.port
         ));
     }
     for (node, member) in &state.members {
-        if *node != own.node {
+        if *node != me {
             let (host, port) = (word(&member.address.host), member.address.port);
-            lines.sentinel(format!("known-sentinel {name} {host} {port} {}", member.myid));
+            lines.push(format!("known-sentinel {name} {host} {port} {}", member.myid));
         }
     }
     for (old, new) in &options.rename_commands {
-        lines.sentinel(format!("rename-command {name} {} {}", word(old), word(new)));
+        lines.push(format!("rename-command {name} {} {}", word(old), word(new)));
     }
-    for (option, value) in given(group, state, own, true) {
-        lines.sentinel(format!("{option} {name} {}", word(&value)));
+    for (option, value) in given(group, state, scripts, true) {
+        lines.push(format!("{option} {name} {}", word(&value)));
     }
+    lines
 }
 
 /// Options that are not at their default, in Sentinel's order: those of ours, or those that it knows.
-fn given(group: &Group, state: &State, own: &Own<'_>, ours: bool) -> Vec<(&'static str, String)> {
+fn given(group: &Group, state: &State, scripts: &ScriptPaths, ours: bool) -> Vec<(&'static str, String)> {
     let usual = GroupOptions::with_quorum(group.options.odown_quorum);
     let rows = OPTIONS.iter().filter(|row| row.is_ours == ours);
     let given = rows.filter_map(|row| {
         let change = row.of(&group.options);
-        let script = |kind| own.scripts.path(kind, &group.name, state);
+        let script = |kind| scripts.path(kind, &group.name, state);
         let value = match change {
             // Which one is run here is for this node to say.
             OptionChange::NotificationScript(_) => script(ScriptKind::Notification),

@@ -92,6 +92,16 @@ impl Line {
     }
 }
 
+/// Starts a line that is a comment to Redis Sentinel and a directive to us.
+pub(in crate::file) const OURS_ONLY: &str = "#sentinel-node: ";
+
+/// The text without [`OURS_ONLY`] prefixes.
+pub(in crate::file) fn uncommented(text: &str) -> String {
+    text.split_inclusive('\n')
+        .map(|line| line.strip_prefix(OURS_ONLY).unwrap_or(line))
+        .collect()
+}
+
 /// All directives of `text`, those of included files in their place.
 pub(in crate::file) fn read_lines(
     file: &str,
@@ -110,7 +120,7 @@ fn collect(
     depth: usize,
     lines: &mut Vec<Line>,
 ) -> Result<(), ConfigError> {
-    let tokenized = tokenize(text).map_err(|error| ConfigError {
+    let tokenized = tokenize(uncommented(text)).map_err(|error| ConfigError {
         file: file.to_owned(),
         line: error.number,
         raw: error.raw.clone(),

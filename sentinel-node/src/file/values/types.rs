@@ -273,6 +273,8 @@ pub struct Config {
     pub sentinel: SentinelConfig,
     /// `admin-*` lines.
     pub admin: AdminConfig,
+    /// `admin-open-metrics`.
+    pub open_metrics: Option<bool>,
     /// Monitored masters in file order.
     pub masters: Vec<MasterConfig>,
     /// What was accepted but has no effect; one line each, to be logged at start.
@@ -315,6 +317,7 @@ impl Config {
                 deny_scripts_reconfig: true,
                 ..SentinelConfig::default()
             },
+            open_metrics: None,
             admin: AdminConfig {
                 port: None,
                 bind: IpAddr::from([127, 0, 0, 1]),

@@ -1,0 +1,177 @@
+//! Routine work on the sentinels, one operation at a time. Each must end with three voters in one cluster; nothing excuses less.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sentinel_core::membership::{Effect, Input, Word};
+use sentinel_proto::peer::LeftBecause;
+
+use super::node::Node;
+use super::rng::Rng;
+use super::schedule::{Chaos, File, Files, Kind, NAMES, NodePlan, PLACES, Schedule};
+use super::world::{Event, World};
+
+/// One step of an operation. Nodes are numbered among those that are alive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Add,
+    Damage(u8),
+    RollBack(u8),
+    Recover,
+    /// The running nodes are the voters, and there are at most so many learners.
+    Verify(usize),
+}
+
+/// The events of an operation, each with the milliseconds that follow it.
+fn operation(rng: &mut Rng) -> Vec<(Chaos, u64)> {
+    let (node, gap) = (rng.pick(&[0, 1, 2]), rng.range(8_000, 12_000));
+    let step = |step| (Chaos::Upkeep(step), gap);
+    let die = || (Chaos::Die { node }, gap);
+    let moved = |node| {
+        (
+            Chaos::Move {
+                node,
+                newcomer: false,
+                down_ms: 500,
+            },
+            1,
+        )
+    };
+    let crash = |node| {
+        (
+            Chaos::Crash {
+                node,
+                down_ms: 3 * gap,
+            },
+            gap / 2,
+        )
+    };
+    let reset = |node| (Chaos::Reset { node }, gap);
+    match rng.range(0, 8) {
+        0 => vec![step(Step::Add), die()],
+        1 => vec![die(), step(Step::Add)],
+        2 => vec![moved(0), moved(1), moved(2)],
+        3 => vec![step(Step::Damage(node))],
+        4 => vec![step(Step::RollBack(node))],
+        5 => vec![
+            step(Step::Add),
+            step(Step::Add),
+            die(),
+            die(),
+            reset(0),
+            reset(1),
+            reset(2),
+            step(Step::Verify(0)),
+        ],
+        6 => vec![
+            step(Step::Add),
+            (Chaos::Die { node }, 3_700_000),
+            step(Step::Verify(0)),
+        ],
+        _ => vec![crash(1), crash(2), (Chaos::Upkeep(Step::Recover), 3 * gap)],
+    }
+}
+
+/// Runs three random operations, and returns what went wrong.
+#[must_use]
+pub fn run(seed: u64) -> Option<String> {
+    let (mut rng, mut events, mut at) = (Rng::new(seed), Vec::new(), 20_000);
+    for _ in 0..3 {
+        for (event, pause) in operation(&mut rng) {
+            events.push((at, event));
+            at += pause;
+        }
+        events.push((at + 20_000, Chaos::Upkeep(Step::Verify(PLACES))));
+        at += 21_000;
+    }
+    let file = File {
+        watch: 1,
+        replicas: true,
+        ..File::default()
+    };
+    let plan = |id| NodePlan {
+        starts_at: id,
+        rate: 1_000,
+        id,
+        file: file.clone(),
+    };
+    let schedule = Schedule {
+        kind: Kind::Chaos,
+        names: 1,
+        odown_quorum: [2; NAMES],
+        domains: false,
+        files: Files::None,
+        nodes: (1..=3).map(plan).collect(),
+        loss: 0,
+        slow: 0,
+        crash: 0,
+        refused: 0,
+        classic: [0; NAMES],
+        forged: false,
+        late_servers: 0,
+        sluggish: false,
+        rivals: 0,
+        events,
+        heals_at: at,
+        ..Schedule::draw(seed)
+    };
+    let mut world = World::new(schedule, None, false);
+    world.run();
+    world.broken
+}
+
+impl World {
+    pub(crate) fn upkeep(&mut self, step: Step) {
+        let number = if let Step::Damage(node) | Step::RollBack(node) = step {
+            node
+        } else {
+            0
+        };
+        let Some(i) = self.alive(number) else { return };
+        match step {
+            Step::Add => {
+                let free = (0..PLACES).find(|place| self.nodes.iter().all(|node| node.place != *place));
+                let (number, id) = (self.nodes.len(), self.rng.next() >> 20);
+                self.add_node(free.unwrap_or_default(), self.nodes[i].file.clone(), 1_000, id);
+                self.start(number);
+            }
+            Step::Damage(_) => {
+                let set_aside = Effect::Leave {
+                    why: LeftBecause::Removed,
+                    others: Vec::new(),
+                };
+                self.with(i, |node, cx| node.exchange(set_aside, &Arc::default(), cx));
+                self.kill(i);
+                self.push(self.now + 500, Event::Start(i));
+            }
+            Step::RollBack(_) => {
+                self.kill(i);
+                self.nodes[i].storage.reverted = Some(self.nodes[i].storage.disk.raft_id);
+                self.push(self.now + 500, Event::Start(i));
+            }
+            Step::Recover => self.with(i, |node, cx| node.step([Input::Word(Word::Recover)], cx)),
+            Step::Verify(learners) => self.verify(learners),
+        }
+    }
+
+    fn verify(&mut self, learners: usize) {
+        let running = || self.nodes.iter().filter(|node| node.is_up());
+        let ids: BTreeSet<_> = running().map(|node| node.storage.disk.raft_id).collect();
+        let is_sound = |node: &Node| {
+            let used = node
+                .memory
+                .as_ref()
+                .and_then(|memory| memory.raft.votes_in_use(&node.storage));
+            node.storage.reverted != Some(node.storage.disk.raft_id)
+                && used.is_some_and(|(_, votes)| votes.voters() == ids && votes.learners.len() <= learners)
+        };
+        if ids.len() != 3 || !running().all(is_sound) {
+            self.fail(format!(
+                "not three voters at {} ms of {:?}{}",
+                self.now,
+                self.schedule.events,
+                self.describe()
+            ));
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Upgrades from the released commits. `make upgrade-test` builds them.
+
+use std::io::{Read, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use super::deployment::{ALL, Deployment};
+use super::upkeep_tests::{fail_over, has_syncs, with_servers};
+use crate::harness::sentinel::Program;
+
+fn release(commit: &str) -> Program {
+    Program::Ours(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/releases/{commit}")))
+}
+
+fn restart_as(d: &mut Deployment, sentinel: usize, program: &Program) -> Result<()> {
+    d.stop_sentinel(sentinel)?;
+    d.program = program.clone();
+    d.start_sentinel(sentinel)
+}
+
+/// The HTTP status of a request without a token, by a host name.
+fn status_by_name(d: &Deployment, port: u16, path: &str) -> Result<String> {
+    let mut stream = std::net::TcpStream::connect((d.network.sentinel_ip(0), port))?;
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nHost: sentinel.test\r\nConnection: close\r\n\r\n"
+    )?;
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply)?;
+    Ok(reply.split(' ').nth(1).context("no status")?.to_owned())
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn c481cb4_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
+    with_servers(|d| {
+        let (old, new) = (release("c481cb4"), d.program.clone());
+        d.program = old.clone();
+        d.start_sentinels()?;
+        for (stage, (sentinel, program)) in (2..).zip([(0, &new), (1, &new), (1, &old), (1, &new), (2, &new)])
+        {
+            d.await_voters()?;
+            restart_as(d, sentinel, program)?;
+            fail_over(d)?;
+            d.order(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
+            has_syncs(d, &format!("{stage}"))?;
+        }
+        ensure!(status_by_name(d, d.network.admin_port.number(), "/metrics")? == "403");
+        d.await_voters()
+    })
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
+    with_servers(|d| {
+        let (old, new) = (release("1247ca4"), d.program.clone());
+        d.program = old.clone();
+        d.lines = ALL
+            .map(|peer| {
+                format!(
+                    "sentinel peer {} {}\n",
+                    d.network.sentinel_ip(peer),
+                    d.network.sentinel_port.number()
+                )
+            })
+            .concat();
+        d.start_sentinels()?;
+        fail_over(d)?;
+        restart_as(d, 0, &new)?;
+        ensure!(
+            !d.sentinels[0]
+                .take()
+                .context("not started")?
+                .wait_exit(Duration::from_secs(30))?
+                .success()
+        );
+        ensure!(
+            std::fs::read_to_string(d.file("sentinel", 0, "log"))?
+                .contains("stop every sentinel, then start the new version")
+        );
+        d.program = old;
+        d.start_sentinel(0)?;
+        d.settle();
+        d.order(1, "SET", &["parallel-syncs", "7"])?;
+        has_syncs(d, "7")?;
+        let master = d.master()?;
+        ALL.into_iter()
+            .try_for_each(|sentinel| d.stop_sentinel(sentinel))?;
+        d.program = new;
+        ALL.into_iter()
+            .try_for_each(|sentinel| d.start_sentinel(sentinel))?;
+        d.await_voters()?;
+        ensure!(d.master()? == master);
+        let port = d.network.admin_port.number();
+        ensure!(
+            status_by_name(d, port, "/metrics")? == "200" && status_by_name(d, port, "/v1/status")? == "403"
+        );
+        fail_over(d)?;
+        has_syncs(d, "7")
+    })
+}
+
+#[test]
+fn the_first_default_admin_port_answers_and_metrics_can_be_opened() -> Result<()> {
+    with_servers(|d| {
+        // No other test connects from this IP, so the port is free there.
+        d.network.sentinels[0].store(250, std::sync::atomic::Ordering::SeqCst);
+        let (ip, port, file) = (
+            d.network.sentinel_ip(0),
+            d.network.sentinel_port.number(),
+            d.file("sentinel", 0, "conf"),
+        );
+        std::fs::write(
+            &file,
+            format!("port {port}\nbind {ip}\nadmin-bind {ip}\nadmin-open-metrics yes\n"),
+        )?;
+        d.sentinels[0] = Some(d.spawn("sentinel", 0, &d.program.path()?, &[])?);
+        d.wait("it answers", || {
+            ensure!(
+                status_by_name(d, port + 20_000, "/metrics")? == "200"
+                    && status_by_name(d, port + 20_000, "/v1/status")? == "403"
+            );
+            Ok(())
+        })
+    })
+}

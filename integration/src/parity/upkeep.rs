@@ -1,0 +1,267 @@
+//! What people and their tools do to the sentinels themselves.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use anyhow::{Context, Result, ensure};
+
+use super::deployment::{ALL, Deployment, SLOTS};
+use super::operations::crash_master;
+use crate::harness::sentinel::GROUP;
+use crate::harness::sentinel::Program;
+
+impl Deployment {
+    fn give_new_ip(&self, sentinel: usize) {
+        let places = &self.network.sentinels;
+        let highest = places.iter().map(|place| place.load(Ordering::SeqCst)).max();
+        places[sentinel].store(highest.unwrap_or(0) + 1, Ordering::SeqCst);
+    }
+
+    /// Starts a sentinel with an empty volume at a new IP. Its file names `master`.
+    pub(super) fn start_fresh(&mut self, sentinel: usize, master: usize) -> Result<()> {
+        if self.volume(sentinel).exists() {
+            std::fs::remove_dir_all(self.volume(sentinel))?;
+        }
+        self.give_new_ip(sentinel);
+        self.write_sentinel_file(sentinel, master)?;
+        self.start_sentinel(sentinel)
+    }
+
+    /// Adds a sentinel, and waits for the usual readiness probe.
+    pub(super) fn add_sentinel(&mut self, master: usize) -> Result<()> {
+        let slot = (0..SLOTS)
+            .find(|slot| self.sentinels[*slot].is_none())
+            .context("no free slot")?;
+        self.start_fresh(slot, master)?;
+        self.wait("the new sentinel is ready", || self.order(slot, "CKQUORUM", &[]))
+    }
+
+    pub(super) fn stop_sentinel(&mut self, sentinel: usize) -> Result<()> {
+        self.sentinels[sentinel]
+            .take()
+            .context("it is not running")?
+            .terminate()
+            .map(drop)
+    }
+
+    /// Sends a command that must succeed.
+    pub(super) fn order(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<()> {
+        let reply = self.network.ask(sentinel, verb, rest)?;
+        ensure!(reply.error().is_none(), "{verb} on sentinel {sentinel}: {reply}");
+        Ok(())
+    }
+
+    pub(super) fn reset_all(&self) -> Result<()> {
+        self.running_sentinels()
+            .try_for_each(|sentinel| self.order(sentinel, "RESET", &[]))
+    }
+
+    /// Waits until the running sentinels, and no others, are voters of one cluster.
+    pub(super) fn await_voters(&self) -> Result<()> {
+        if !matches!(self.program, Program::Ours(_)) {
+            return Ok(());
+        }
+        self.wait("the running sentinels are the voters", || {
+            let status = |sentinel| {
+                self.network
+                    .sentinel(sentinel)?
+                    .command(&["SENTINEL", "RAFT", "STATUS"])?
+                    .pairs()
+            };
+            let all = self.running_sentinels().map(status).collect::<Result<Vec<_>>>()?;
+            for one in &all {
+                let votes = ["leader", "follower"].contains(&one["role"].as_str());
+                let agrees = ["gid", "applied"]
+                    .iter()
+                    .all(|field| one[*field] == all[0][*field]);
+                ensure!(
+                    votes && agrees && one["voters"].split(',').count() == all.len(),
+                    "{one:?}"
+                );
+            }
+            Ok(())
+        })
+    }
+
+    /// Replaces each sentinel in turn.
+    pub(super) fn replace_sentinels(
+        &mut self,
+        master: usize,
+        starts_first: bool,
+        resets: bool,
+    ) -> Result<()> {
+        for old in self.running_sentinels().collect::<Vec<_>>() {
+            if starts_first {
+                self.add_sentinel(master)?;
+            }
+            self.stop_sentinel(old)?;
+            if !starts_first {
+                self.add_sentinel(master)?;
+            }
+            if resets {
+                self.reset_all()?;
+            }
+        }
+        self.await_voters()
+    }
+
+    /// Runs a subcommand against a sentinel, checks its exit status, and returns what it printed.
+    pub(super) fn cli(&self, sentinel: usize, args: &[&str], status: i32) -> Result<String> {
+        let admin = format!(
+            "{}:{}",
+            self.network.sentinel_ip(sentinel),
+            self.network.admin_port.number()
+        );
+        let output = std::process::Command::new(self.program.path()?)
+            .args(args)
+            .args(["--admin", &admin])
+            .env("SENTINEL_ADMIN_TOKEN", crate::harness::cli::TOKEN)
+            .output()?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(
+            output.status.code() == Some(status),
+            "{args:?}: {}: {text}",
+            output.status
+        );
+        Ok(text)
+    }
+
+    /// A sentinel that is not the Raft leader.
+    pub(super) fn follower(&self) -> Result<usize> {
+        let role = |sentinel| {
+            self.network
+                .sentinel(sentinel)?
+                .command(&["SENTINEL", "RAFT", "STATUS"])?
+                .pairs()
+        };
+        self.running_sentinels()
+            .find(|sentinel| !role(*sentinel).is_ok_and(|status| status["role"] == "leader"))
+            .context("no follower")
+    }
+}
+
+pub(super) fn replace_starting_first(d: &mut Deployment) -> Result<()> {
+    d.replace_sentinels(0, true, false)
+}
+
+pub(super) fn replace_stopping_first(d: &mut Deployment) -> Result<()> {
+    d.replace_sentinels(0, false, true)
+}
+
+pub(super) fn move_to_new_ips(d: &mut Deployment) -> Result<()> {
+    d.sentinels = Default::default();
+    ALL.into_iter().for_each(|sentinel| d.give_new_ip(sentinel));
+    ALL.into_iter()
+        .try_for_each(|sentinel| d.start_sentinel(sentinel))
+}
+
+pub(super) fn swap_ips(d: &mut Deployment) -> Result<()> {
+    d.sentinels = Default::default();
+    let places = &d.network.sentinels[..ALL.len()];
+    let mut previous = places[2].load(Ordering::SeqCst);
+    for place in places {
+        previous = place.swap(previous, Ordering::SeqCst);
+    }
+    ALL.into_iter()
+        .try_for_each(|sentinel| d.start_sentinel(sentinel))
+}
+
+/// Five sentinels become three, and then one more is lost.
+pub(super) fn scale_down(d: &mut Deployment) -> Result<()> {
+    d.add_sentinel(0)?;
+    d.add_sentinel(0)?;
+    d.await_voters()?;
+    d.stop_sentinel(0)?;
+    d.stop_sentinel(1)?;
+    d.reset_all()?;
+    d.await_voters()?;
+    d.settle();
+    d.sentinels[2] = None;
+    Ok(())
+}
+
+/// Overwrites files in place, as restoring a snapshot of the machine does.
+pub(super) fn copy_over(from: &Path, to: &Path) -> Result<()> {
+    if from.is_file() {
+        return Ok(std::fs::write(to, std::fs::read(from)?)?);
+    }
+    std::fs::create_dir_all(to)?;
+    for entry in std::fs::read_dir(from)? {
+        let name = entry?.file_name();
+        copy_over(&from.join(&name), &to.join(&name))?;
+    }
+    Ok(())
+}
+
+/// A sentinel returns to its state before a failover, and then another one is lost.
+pub(super) fn restore_snapshot(d: &mut Deployment) -> Result<()> {
+    let sentinel = d.follower()?;
+    let paths = [d.volume(sentinel), d.file("sentinel", sentinel, "conf")];
+    d.stop_sentinel(sentinel)?;
+    paths
+        .iter()
+        .try_for_each(|path| copy_over(path, &path.with_extension("saved")))?;
+    d.start_sentinel(sentinel)?;
+    d.settle();
+    crash_master(d)?;
+    d.settle();
+    d.stop_sentinel(sentinel)?;
+    paths
+        .iter()
+        .try_for_each(|path| copy_over(&path.with_extension("saved"), path))?;
+    d.start_sentinel(sentinel)?;
+    d.await_voters()?;
+    d.sentinels[(sentinel + 1) % ALL.len()] = None;
+    Ok(())
+}
+
+/// Every file on one sentinel's volume is emptied, and then another sentinel is lost.
+pub(super) fn damage_volume(d: &mut Deployment) -> Result<()> {
+    d.sentinels[0] = None;
+    for entry in std::fs::read_dir(d.store(0).join("gen-1")).into_iter().flatten() {
+        std::fs::write(entry?.path(), "")?;
+    }
+    d.start_sentinel(0)?;
+    d.await_voters()?;
+    d.sentinels[1] = None;
+    Ok(())
+}
+
+/// Two sentinels are lost for good, and replaced. Each program gets its own remedy: `recover`, or `RESET`.
+pub(super) fn lose_majority(d: &mut Deployment) -> Result<()> {
+    (d.sentinels[1], d.sentinels[2]) = (None, None);
+    d.start_fresh(1, 0)?;
+    d.start_fresh(2, 0)?;
+    match d.program {
+        Program::Ours(_) => drop(d.cli(0, &["recover", "--yes"], 0)?),
+        Program::Stock => d.order(0, "RESET", &[])?,
+    }
+    d.await_voters()
+}
+
+/// A script sets up five sentinels with commands alone.
+pub(super) fn provision(d: &mut Deployment) -> Result<()> {
+    d.sentinels = Default::default();
+    let (host, port) = (d.network.host(0), d.network.port());
+    for sentinel in 0..SLOTS {
+        if d.volume(sentinel).exists() {
+            std::fs::remove_dir_all(d.volume(sentinel))?;
+        }
+        std::fs::write(d.file("sentinel", sentinel, "conf"), "")?;
+        d.start_sentinel(sentinel)?;
+        d.wait("it monitors", || {
+            d.order(sentinel, "MONITOR", &[&host, &port, "2"])
+        })?;
+    }
+    for sentinel in 0..SLOTS {
+        d.wait("it lists four others", || {
+            ensure!(
+                d.network.ask(sentinel, "SENTINELS", &[])?.array()?.len() == 4,
+                "{GROUP} has fewer"
+            );
+            Ok(())
+        })?;
+    }
+    (0..SLOTS).try_for_each(|sentinel| d.order(sentinel, "SET", &["down-after-milliseconds", "2000"]))?;
+    (0..SLOTS).try_for_each(|sentinel| d.order(sentinel, "CKQUORUM", &[]))
+}

@@ -1,0 +1,121 @@
+//! Reading and repairing a data directory while no engine runs. All functions block on the disk.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use sentinel_core::replicated::State;
+use sentinel_proto::NodeId;
+use sentinel_proto::peer::{Left, LeftBecause};
+
+use crate::codec::CODEC_VERSION;
+use crate::generation::{self, Generation};
+use crate::identity::{
+    BOOT, COMMITTED, IDENTITY, Identity, LOG, SNAPSHOT, lone_file, new_identity, take_lock,
+};
+use crate::sealed::{self, Kind};
+use crate::snapshot::SnapshotStore;
+use crate::types::{Entry, index_of};
+use crate::{DataDir, DirOptions, OpenError, exchange, layout, legacy, log, place};
+
+/// The last committed state of a stopped sentinel; `None` if the directory holds none.
+///
+/// # Errors
+/// If a file is damaged or in use.
+pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
+    if let Some(state) = legacy::read_unconverted(dir)? {
+        return Ok(Some(state));
+    }
+    let lone = layout::read(&lone_file(dir), Kind::Lone)?;
+    let Some(current) = generation::read(dir)?.filter(|current| !current.is_lone()) else {
+        return Ok(lone);
+    };
+    let path = current.path(dir);
+    let file = path.join(SNAPSHOT);
+    let log = log::read::<Entry>(
+        &path.join(LOG),
+        &path.join(COMMITTED),
+        current.raft_id.0,
+        CODEC_VERSION,
+    )?;
+    let (reached, mut state) = match SnapshotStore::open(file.clone())?.1 {
+        Some(snapshot) => (
+            index_of(snapshot.meta.last_log_id.as_ref()),
+            layout::decode(&snapshot.snapshot).map_err(|e| OpenError::undecodable(&file, &e))?,
+        ),
+        None => (0, State::default()),
+    };
+    let first = log.entries.first().map_or(0, |entry| entry.log_id.index);
+    if index_of(log.purged.as_ref()).max(first.saturating_sub(1)) > reached {
+        return Err(OpenError::Corrupt {
+            path: file,
+            reason: "missing, or older than the start of the log".to_owned(),
+        });
+    }
+    log.entries
+        .iter()
+        .filter(|entry| entry.log_id.index > reached)
+        .for_each(|entry| exchange::replay(&mut state, entry));
+    Ok(if state.is_lone() { lone } else { Some(state) })
+}
+
+impl DataDir {
+    /// Opens a directory. A damaged store is moved aside, and the sentinel rejoins under a new Raft ID.
+    ///
+    /// # Errors
+    /// As [`DataDir::open`]. A damaged directory of release 1247ca4 is not repaired.
+    pub fn open_or_repair(dir: &Path, options: &DirOptions) -> Result<Self, OpenError> {
+        match Self::open(dir, options).and_then(|opened| read_state(dir).map(|_| opened)) {
+            Err(OpenError::Corrupt { path, reason }) if !dir.join(LOG).exists() => {
+                let aside = set_aside(dir, options)?;
+                tracing::warn!(
+                    "{} is damaged: {reason}. The store is kept in {}, and this sentinel rejoins its cluster",
+                    path.display(),
+                    aside.display()
+                );
+                Self::open(dir, options)
+            }
+            opened => opened,
+        }
+    }
+}
+
+/// Keeps the identity if it is intact, so that the cluster recognises the sentinel.
+fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
+    let lock = take_lock(dir)?;
+    let aside = (1..u32::MAX)
+        .map(|n| dir.join(format!("damaged-{n}")))
+        .find(|path| !path.exists())
+        .unwrap_or_default();
+    sealed::create_dir(&aside)?;
+    let old = generation::read(dir).ok().flatten();
+    let (raft_id, gid, mut left) =
+        old.map_or((NodeId(0), 0, Vec::new()), |old| (old.raft_id, old.gid, old.left));
+    left.push(Left {
+        raft_id,
+        gid,
+        why: LeftBecause::Removed,
+        others: Vec::new(),
+    });
+    let has_identity = matches!(
+        sealed::read_value::<Identity>(&dir.join(IDENTITY), Kind::Identity),
+        Ok(Some(_))
+    );
+    let mut files: Vec<PathBuf> = generation::listed(dir)?
+        .into_iter()
+        .filter(|n| *n > 0)
+        .map(|n| generation::path(dir, n))
+        .collect();
+    files.extend([lone_file(dir), dir.join(BOOT), generation::current_file(dir)]);
+    files.extend((!has_identity).then(|| dir.join(IDENTITY)));
+    for file in files.iter().filter(|file| file.exists()) {
+        let to = aside.join(file.file_name().unwrap_or_default());
+        fs::rename(file, &to)
+            .and_then(|()| sealed::sync_parent(&to))
+            .map_err(|e| OpenError::from_io(file, e))?;
+    }
+    if !has_identity {
+        new_identity(dir, place::of(dir, dir, &lock)?, options)?;
+    }
+    generation::write(dir, &Generation::first(left))?;
+    Ok(aside)
+}

@@ -1,0 +1,213 @@
+//! R17: `recover` starts a new cluster from one survivor's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sentinel_proto::{HostPort, MasterName, WallTime};
+
+use super::{Effect, MembershipCore};
+use crate::history::Lineage;
+use crate::replicated::{BY_OPERATOR, Group, KnownReplica, State};
+use crate::time::MonoTime;
+
+/// The remedy that every message about a missing majority gives.
+pub const NO_MAJORITY_REMEDY: &str = "start the missing sentinels, or repair the network between them. If they are lost for good, run 'sentinel-node recover' on one survivor";
+
+/// Epochs jump past any that the lost majority can have used.
+const EPOCH_JUMP: u64 = 1_000_000;
+/// A sentinel that has just started needs this long to reach the others and the servers.
+const CONNECT_MS: u64 = 2_000;
+
+/// The reachable servers of a group, each with the server that it replicates from.
+pub type Roles = BTreeMap<HostPort, Option<HostPort>>;
+
+/// Why `recover` is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecoverRefusal {
+    /// There is no state to recover.
+    #[error(
+        "this sentinel has no cluster state: run 'sentinel-node recover' on a survivor, or 'sentinel-node found' if there is none"
+    )]
+    NoState,
+    /// The cluster works.
+    #[error("a majority of the sentinels is reachable, so there is nothing to recover")]
+    HasMajority,
+    /// The others may not have connected yet.
+    #[error("this sentinel has only just started: try again in a few seconds")]
+    TooEarly,
+    /// Another survivor has a longer log.
+    #[error("the sentinel at {0} has newer state: run 'sentinel-node recover' there")]
+    Behind(HostPort),
+}
+
+impl MembershipCore {
+    /// Whether this sentinel may rebuild the cluster.
+    ///
+    /// # Errors
+    /// [`RecoverRefusal`].
+    pub fn may_recover(&self, now: MonoTime) -> Result<(), RecoverRefusal> {
+        let raft = &self.raft;
+        let mut fellows = self
+            .trusted(now)
+            .map(|(_, peer)| peer)
+            .filter(|peer| peer.statement.gid == raft.gid);
+        if !raft.has_log {
+            Err(RecoverRefusal::NoState)
+        } else if raft.raft_leader.is_some() || raft.config.is_majority(&self.connected_members()) {
+            Err(RecoverRefusal::HasMajority)
+        } else if now.ms_since(self.started) < CONNECT_MS {
+            Err(RecoverRefusal::TooEarly)
+        } else {
+            fellows.try_for_each(|peer| match &peer.statement.group {
+                Some(said) if said.raft_leader.is_some() => Err(RecoverRefusal::HasMajority),
+                Some(said) if said.last > raft.last => Err(RecoverRefusal::Behind(peer.address.clone())),
+                _ => Ok(()),
+            })
+        }
+    }
+
+    pub(super) fn recover(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
+        self.founding = self.are_lines_applied();
+        let (member, others) = (Box::new(self.member()), self.others());
+        self.exchange(
+            Effect::Refound {
+                member,
+                others,
+                is_recovery: true,
+            },
+            now,
+            effects,
+        );
+    }
+}
+
+/// The master according to the servers; `None` if they do not show one clearly.
+#[must_use]
+pub fn real_master<'a>(group: &'a Group, roles: &'a Roles) -> Option<&'a HostPort> {
+    let is_master = |server: &HostPort| roles.get(server) == Some(&None);
+    let is_head = |server: &&HostPort| is_master(server) || !roles.contains_key(*server);
+    let mut heads: BTreeSet<&HostPort> = roles.values().flatten().filter(is_head).collect();
+    if heads.is_empty() {
+        // Without replicas to confirm it, only the recorded master is trusted.
+        let is_sole = roles
+            .keys()
+            .filter(|server| is_master(server))
+            .eq([&group.address]);
+        return is_sole.then_some(&group.address);
+    }
+    if heads.len() > 1 {
+        heads.retain(|server| is_master(server));
+    }
+    heads.first().copied().filter(|_| heads.len() == 1)
+}
+
+/// What [`correct`] will do, one line for each master.
+#[must_use]
+pub fn forecast(state: &State, roles: &BTreeMap<MasterName, Roles>) -> String {
+    let line = |group: &Arc<Group>| {
+        let (name, recorded) = (&group.name, &group.address);
+        match roles.get(name).and_then(|roles| real_master(group, roles)) {
+            Some(master) if master == recorded => format!("{name}: the master stays {master}\n"),
+            Some(master) => {
+                format!("{name}: the master is {master}; this sentinel had recorded {recorded}\n")
+            }
+            None => format!(
+                "{name}: paused, because the servers show no clear master. Attach all servers to the right one with REPLICAOF, then run 'sentinel-node resume {name}'\n"
+            ),
+        }
+    };
+    state.groups.values().map(line).collect()
+}
+
+/// Corrects a survivor's state, which may have missed failovers. A master that the servers do not confirm is paused.
+pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallTime) {
+    state.current_epoch = state.current_epoch.saturating_add(EPOCH_JUMP);
+    let membership = Arc::make_mut(&mut state.membership);
+    membership.expected = Arc::default();
+    for group in state.groups.values_mut().map(Arc::make_mut) {
+        (group.plan, group.config_epoch) = (None, state.current_epoch);
+        match roles
+            .get(&group.name)
+            .and_then(|roles| real_master(group, roles))
+            .cloned()
+        {
+            None => {
+                membership.suspended.insert(group.name.clone(), BY_OPERATOR);
+            }
+            Some(master) if master != group.address => {
+                let mut protected = group.lineage.protected.clone();
+                protected.remove(&master);
+                group.lineage = Arc::new(Lineage {
+                    protected,
+                    ..Lineage::default()
+                });
+                group.replicas.remove(&master);
+                group.replicas.insert(
+                    std::mem::replace(&mut group.address, master),
+                    KnownReplica { since: at },
+                );
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replicated::{Command, GroupOptions, apply};
+
+    /// The master's port after a recovery that recorded port 1; `None` if it is paused. Port 0 stands for no master.
+    fn recovered(servers: &[(u16, u16)]) -> Option<u16> {
+        let (at, name, mut state) = (
+            |port| HostPort::new("10.0.0.1", port),
+            MasterName::new("m").unwrap(),
+            State::default(),
+        );
+        apply(
+            &mut state,
+            1,
+            &Command::Monitor {
+                master: name.clone(),
+                address: at(1),
+                options: GroupOptions::with_quorum(2),
+                at: WallTime(0),
+            },
+        );
+        let roles = servers
+            .iter()
+            .map(|&(port, master)| (at(port), (master > 0).then(|| at(master))));
+        correct(&mut state, &[(name.clone(), roles.collect())].into(), WallTime(1));
+        let group = state.groups.get(&name).unwrap();
+        assert!(group.has_server(&at(1)) && group.config_epoch >= EPOCH_JUMP);
+        state
+            .membership
+            .suspended
+            .is_empty()
+            .then_some(group.address.port)
+    }
+
+    #[test]
+    fn the_replicas_decide_which_server_is_the_master() {
+        assert_eq!(recovered(&[(1, 0), (2, 1), (3, 2)]), Some(1));
+        assert_eq!(recovered(&[(1, 0)]), Some(1));
+        assert_eq!(recovered(&[(2, 1), (3, 1)]), Some(1), "it is down");
+        assert_eq!(
+            recovered(&[(1, 0), (2, 0), (3, 2)]),
+            Some(2),
+            "the old master returned"
+        );
+        assert_eq!(
+            recovered(&[(2, 0), (3, 2), (4, 1)]),
+            Some(2),
+            "a failover was half done"
+        );
+    }
+
+    #[test]
+    fn an_unclear_master_is_paused() {
+        assert_eq!(recovered(&[]), None);
+        assert_eq!(recovered(&[(1, 0), (2, 0)]), None);
+        assert_eq!(recovered(&[(1, 0), (2, 0), (3, 1), (4, 2)]), None);
+    }
+}

@@ -1,0 +1,70 @@
+//! `GET /v1/export` and `POST /v1/members/recover`. Both work without a majority.
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use sentinel_core::replicated::Signature;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::failure::Failure;
+use super::routes::{Admin, DryRun, refused};
+use crate::file::{self, Role};
+use crate::write::control::{MembersWrite, Write};
+
+/// The state as a configuration file.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Export {
+    /// The file.
+    pub(crate) text: String,
+    /// Passwords were left out, because the request lacked the admin role.
+    pub(crate) lacks_passwords: bool,
+}
+
+/// The result of a recovery, or of a dry run.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Recovery {
+    /// False after a dry run.
+    pub(crate) recovered: bool,
+    /// One line for each master.
+    pub(crate) prediction: String,
+}
+
+pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Json<Export> {
+    let is_admin = admin.access.may_change(&headers, Role::Admin).is_ok();
+    let (state, parameters) = (
+        admin.context.view.state.load(),
+        admin.context.parameters.load().shown(crate::log::level()),
+    );
+    let text = file::export(&state, &parameters, is_admin);
+    Json(Export {
+        lacks_passwords: text != file::export(&state, &parameters, true),
+        text,
+    })
+}
+
+pub(super) async fn recover(
+    State(admin): State<Admin>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<DryRun>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Json<Recovery>, Failure> {
+    admin.access.may_change(&headers, Role::Admin)?;
+    let Query(DryRun { dry_run }) = query.map_err(|_| {
+        Failure::new(
+            StatusCode::BAD_REQUEST,
+            "the query is not dry_run=true or dry_run=false",
+            "send no other parameter",
+        )
+    })?;
+    let written = admin
+        .context
+        .control
+        .write(by, Write::Members(MembersWrite::Recover { dry_run }))
+        .await;
+    Ok(Json(Recovery {
+        recovered: !dry_run,
+        prediction: written.map_err(|error| refused(&error))?,
+    }))
+}

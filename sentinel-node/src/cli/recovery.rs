@@ -1,0 +1,110 @@
+//! `sentinel-node export` and `sentinel-node recover`.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use super::args::ChangeArgs;
+use super::members::{change, failed, look, said};
+use super::status::print;
+use crate::admin::recovery::{Export, Recovery};
+
+/// Arguments of `export`.
+#[derive(Debug, Clone, PartialEq, Eq, Parser)]
+#[command(
+    name = "sentinel-node export",
+    about = "Prints the current state as a sentinel.conf, which Redis Sentinel also loads"
+)]
+pub struct ExportArgs {
+    /// Read the data directory of a stopped sentinel instead
+    #[arg(long, conflicts_with = "admin")]
+    dir: Option<PathBuf>,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// Arguments of `recover`.
+#[derive(Debug, Clone, PartialEq, Eq, Parser)]
+#[command(
+    name = "sentinel-node recover",
+    about = "Rebuilds the cluster from this sentinel after the majority is lost for good"
+)]
+pub struct RecoverArgs {
+    /// Only show what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+/// Prints the file, and warns if passwords are left out.
+#[must_use]
+pub fn export(args: &ExportArgs) -> ExitCode {
+    let text = match &args.dir {
+        Some(dir) => stored(dir),
+        None => look::<Export>(&args.change, "/v1/export").map(|export| {
+            if export.lacks_passwords {
+                eprintln!(
+                    "Passwords are left out. To include them, set SENTINEL_ADMIN_TOKEN to an admin token."
+                );
+            }
+            export.text
+        }),
+    };
+    match text {
+        Ok(text) if print(&text) => ExitCode::SUCCESS,
+        Ok(_) => failed("the export could not be written: check the destination and its free space"),
+        Err(why) => failed(&why),
+    }
+}
+
+/// `dir` is a `raft-<port>` directory, or contains exactly one.
+fn stored(dir: &Path) -> Result<String, String> {
+    let entries =
+        std::fs::read_dir(dir).map_err(|error| format!("cannot read {}: {error}", dir.display()))?;
+    let inner: Vec<PathBuf> = entries
+        .flatten()
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("raft-"))
+        .map(|entry| entry.path())
+        .collect();
+    match raft_store::read_state(if let [only] = &inner[..] { only } else { dir }) {
+        Ok(Some(state)) => Ok(crate::file::export(&state, &[], true)),
+        Ok(None) => Err(format!(
+            "{} holds no state: give --dir one sentinel's raft-<port> directory",
+            dir.display()
+        )),
+        Err(raft_store::OpenError::InUse { .. }) => {
+            Err("the sentinel is running: use --admin host:port, or stop it".to_owned())
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Shows what a recovery would do, asks for confirmation, and does it.
+#[must_use]
+pub fn recover(args: &RecoverArgs) -> ExitCode {
+    let post =
+        |dry_run: bool| change::<Recovery>(&args.change, &format!("/v1/members/recover?dry_run={dry_run}"));
+    said(post(true).and_then(|before| {
+        print(&format!(
+            "This sentinel becomes the only voter of a new cluster. The lost sentinels must be stopped.\n{}",
+            before.prediction
+        ));
+        if args.dry_run {
+            return Ok("Nothing was changed.\n".to_owned());
+        }
+        if !args.yes {
+            print("Recover? [y/N] ");
+            if !["y", "yes"].contains(&super::switchover::answer()?.to_lowercase().as_str()) {
+                return Err("Nothing was changed.".to_owned());
+            }
+        }
+        let changed = Some(post(false)?.prediction).filter(|done| *done != before.prediction);
+        Ok(changed.unwrap_or_default()
+            + "Recovered. Start new sentinels with the usual file; they join by themselves.\n")
+    }))
+}
