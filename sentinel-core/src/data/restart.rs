@@ -155,8 +155,10 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
         (Some(lacked), _) => lacked.bytes > 0,
         (None, _) if !view.has_restarted(master) => part.is_some() && view.line.knows(&shown.id),
         (None, Some(Start::Empty)) => true,
-        // Failing over to a replica that saw the master's end loses nothing, so weaker evidence is enough.
-        (None, Some(Start::PossiblyEmpty)) => view.stayed_in_sync(server),
+        // Redis 6 does not say whether it loaded a snapshot, so the key count breaks the tie.
+        (None, Some(Start::PossiblyEmpty)) => {
+            view.stayed_in_sync(server) && (shown.has_aof || own.keys > shown.keys)
+        }
         (None, _) => part.is_some() && has_foreign_data(view, master),
     }
 }
