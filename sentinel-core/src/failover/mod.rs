@@ -20,7 +20,7 @@
 //! The caretaker is the raft_leader; where it does not watch the name, another watcher ([`crate::watching`]).
 //!
 //! Invariants: nothing is done about a name that may not be acted on ([`crate::standstill`]), or that this node does not watch;
-//! a state-changing operation carries a [`Guard`] that the shell checks against the *applied* state and a
+//! a state-changing operation carries a `Guard` that the shell checks against the *applied* state and a
 //! fresh authority before sending; `Promote` is only ever asked for the replica of an applied phase `Chosen`;
 //! at most one operation per instance is on its way; a result counts once, and only while its guard holds; a plan is not
 //! closed while a promotion is unresolved.

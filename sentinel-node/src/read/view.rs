@@ -66,7 +66,7 @@ pub struct NodeView {
     /// Trusted lone nodes that this one has met while it is lone, by the names that both watch.
     pub lone_met: ArcSwap<LoneMet>,
     /// Until when [`NodeView::state`] is what a majority stands behind (see `sentinel stale-reads`). Of a lone node never: see
-    /// [`NodeView::may_answer`].
+    /// `StaleReads::may_name`.
     pub freshness: Freshness,
     /// When TILT was entered, in [`MonoTime`] milliseconds; 0 = not in TILT.
     pub tilt_since: AtomicU64,
