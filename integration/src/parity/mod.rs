@@ -107,7 +107,8 @@ fn measure(
     deployment.settle();
     let needs_operator = deployment.is_stuck;
     let ledger = deployment.client.finish()?;
-    let master = deployment.master()?;
+    // Sentinels that still disagree are a result, which `needs_operator` records.
+    let master = deployment.master().or_else(|_| deployment.network.master_at(0))?;
     let masters = deployment.writable_masters();
     let lost = ledger.missing_on(&mut deployment.connect(master)?)?;
     deployment.kill(master)?;
