@@ -1,6 +1,5 @@
 //! The binary: arguments, configuration, log, then [`sentinel_node::wiring::run`].
 
-use std::io::Read as _;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -15,14 +14,14 @@ use sentinel_node::{log, tls, wiring};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    match cli::parse(&args) {
+    let args: Result<Vec<String>, _> = std::env::args_os().map(std::ffi::OsString::into_string).collect();
+    let Ok([program, args @ ..]) = args.as_deref() else {
+        eprintln!("an argument is not valid UTF-8: rename the file, or correct the value");
+        return ExitCode::FAILURE;
+    };
+    match cli::parse(program, args) {
         Invocation::Version => {
-            println!("{}", cli::version(std::env::args().next().as_deref()));
-            ExitCode::SUCCESS
-        }
-        Invocation::Help => {
-            print!("{}", cli::USAGE);
+            println!("{}", cli::version(Some(program)));
             ExitCode::SUCCESS
         }
         Invocation::Message(text, false) => {
@@ -33,38 +32,7 @@ fn main() -> ExitCode {
             eprint!("{text}");
             ExitCode::FAILURE
         }
-        Invocation::Status(args) => cli::run_status(&args),
-        Invocation::Members(args) => cli::run_members(&args),
-        Invocation::Found(args) => cli::run_found(&args),
-        Invocation::Remove(args) => cli::run_remove(&args),
-        Invocation::Resume(args) => cli::run_resume(&args),
-        Invocation::Why(args) => cli::run_why(&args),
-        Invocation::Failover(args) => cli::run_failover(&args),
-        Invocation::Audit(args) => cli::run_audit(&args),
-        Invocation::Rollback(args) => cli::run_rollback(&args),
-        Invocation::Downtime(args) => cli::run_downtime(&args),
-        Invocation::Events(args) => cli::run_events(&args),
-        Invocation::History(args) => cli::run_history(&args),
-        Invocation::Timeline(args) => cli::run_timeline(&args),
-        Invocation::Top(args) => cli::run_top(&args),
-        Invocation::Topology(args) => cli::run_topology(&args),
-        Invocation::Switchover(args) => cli::run_switchover(&args),
-        Invocation::Check(args) => cli::run_check(&args),
-        Invocation::Drain(args) => cli::run_drain(&args),
-        Invocation::BootRole(args) => cli::run_boot_role(&args),
-        Invocation::Set(args) => cli::run_set(&args),
-        Invocation::Apply(args) => cli::run_apply(&args),
-        Invocation::Auto(args) => cli::run_auto(&args),
-        Invocation::Pause(args) => cli::run_pause(&args),
-        Invocation::AcceptLoss(args) => cli::run_accept_loss(&args),
-        Invocation::Export(args) => cli::run_export(&args),
-        Invocation::Recover(args) => cli::run_recover(&args),
-        Invocation::Token(args) => cli::run_token(&args),
-        Invocation::Completion(args) => cli::run_completion(&args),
-        Invocation::Daemon { .. } if cli::is_control(std::env::args().next().as_deref()) => {
-            eprint!("{}", cli::USAGE);
-            ExitCode::FAILURE
-        }
+        Invocation::Command(command) => command.run(),
         Invocation::Daemon { file, extra, stdin } => daemon(file.as_deref(), extra, stdin),
     }
 }
@@ -130,6 +98,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
         Ok(status) => status,
         Err(error) => {
             tracing::warn!("{error:#}");
+            background::report(&format!("{error:#}"));
             ExitCode::FAILURE
         }
     };
@@ -138,12 +107,11 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
 }
 
 /// More lines, if `-` asked for them.
-fn read_stdin(wanted: bool) -> std::io::Result<String> {
-    let mut text = String::new();
-    if wanted {
-        std::io::stdin().read_to_string(&mut text)?;
+fn read_stdin(wanted: bool) -> Result<String, String> {
+    if !wanted {
+        return Ok(String::new());
     }
-    Ok(text)
+    file::decode(file::read_limited(std::io::stdin(), file::MAX_FILE_BYTES)?)
 }
 
 fn refuse(config: &Config, clock: SystemClock, reason: &str) -> ExitCode {

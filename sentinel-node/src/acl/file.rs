@@ -1,6 +1,5 @@
 //! The ACL file on disk. Blocking.
 
-use std::fs;
 use std::path::Path;
 
 use sentinel_core::acl::{Policy, Users, load};
@@ -17,9 +16,13 @@ const MODE: u32 = 0o600;
 /// Redis's text: the file cannot be read, or everything that is wrong in it.
 pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
     let shown = path.display().to_string();
-    let text = fs::read(path)
-        .map_err(|error| format!("Error loading ACLs, opening file '{shown}': {}", os_text(&error)))?;
-    load(&shown, &text, policy)
+    let text = crate::file::read_file(path, crate::file::MAX_FILE_BYTES)
+        .map_err(|error| format!("Error loading ACLs, opening file '{shown}': {error}"))?;
+    load(
+        &shown,
+        text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text),
+        policy,
+    )
 }
 
 /// Replaces the file in one step.
@@ -56,12 +59,12 @@ mod tests {
         let rules = ["on", ">p", "+@all", "-sentinel", "(&a +publish)"];
         users.set(b"a", &rules, &policy(false)).unwrap();
         write(&path, &users.lines()).unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE);
-        fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE);
+        std::fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
         write(&path, &users.lines()).unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
         assert_eq!(read(&path, &policy(false)).unwrap().lines(), users.lines());
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
         let error = write(&dir.path().join("none/users.acl"), &[]).unwrap_err();
         assert_eq!(
             error,

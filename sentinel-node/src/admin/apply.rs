@@ -1,7 +1,7 @@
 //! `POST /v1/apply`: the masters are to be as a text says, see [`crate::file::declared`].
 
 use axum::Extension;
-use axum::extract::rejection::{QueryRejection, StringRejection};
+use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
@@ -21,16 +21,25 @@ use super::routes::{Admin, DryRun, refused};
 /// What the text is called in errors.
 const TEXT: &str = "the request";
 
+#[utoipa::path(
+    post, path = "/v1/apply", operation_id = "apply",
+    summary = "Apply the sentinel.conf lines in the body",
+    description = "Needs a token with the role admin.",
+    params(DryRun),
+    request_body(content = Option<String>, content_type = "text/plain"),
+    responses((status = 200, body = Applied))
+)]
 pub(super) async fn apply(
     State(admin): State<Admin>,
     query: Result<Query<DryRun>, QueryRejection>,
     Extension(by): Extension<Signature>,
     headers: HeaderMap,
-    text: Result<String, StringRejection>,
+    text: Result<bytes::Bytes, BytesRejection>,
 ) -> Response {
     let asked = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
         let Query(DryRun { dry_run }) = query.map_err(|rejected| bad_query(&rejected))?;
         let text = text.map_err(|rejected| bad(rejected.body_text()))?;
+        let text = crate::file::decode(text.to_vec()).map_err(bad)?;
         Ok((masters(&admin, &text)?, dry_run))
     });
     let (declared, dry_run) = match asked {
@@ -93,7 +102,13 @@ fn bad(error: impl Into<String>) -> Failure {
 
 /// The masters that the text declares, with scripts only as far as this sentinel lets clients set them.
 fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
-    let config = parse(TEXT, text, &mut NoIncludes).map_err(|error| bad(error.to_string()))?;
+    let config = parse(TEXT, text, &mut NoIncludes).map_err(|error| {
+        let cause = crate::file::likely_cause(&error.raw).map(|cause| format!(" Likely cause: {cause}"));
+        bad(format!("{error}{}", cause.unwrap_or_default()))
+    })?;
+    if let Some(misread) = config.misread_numbers.first() {
+        return Err(bad(misread));
+    }
     let masters = config.masters;
     if masters.is_empty() {
         return Err(bad("there is no 'sentinel monitor' line in the text"));

@@ -55,10 +55,13 @@ pub struct AlteredOption {
 }
 
 /// Where to begin, and how many.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
+    /// The most entries to return.
     limit: Option<usize>,
+    /// Return entries with a higher index only.
     after: Option<u64>,
 }
 
@@ -121,6 +124,12 @@ fn read(admin: &Admin, wanted: &Wanted, is_meant: impl Fn(&Entry) -> bool) -> Ve
     }
 }
 
+#[utoipa::path(
+    get, path = "/v1/audit", operation_id = "audit_list",
+    summary = "The audit log, oldest first",
+    params(Wanted),
+    responses((status = 200, body = Vec<Audited>))
+)]
 pub(super) async fn list(
     State(admin): State<Admin>,
     query: Result<Query<Wanted>, QueryRejection>,
@@ -132,6 +141,12 @@ pub(super) async fn list(
 }
 
 /// Also of a master that is not monitored any more, as long as there are entries.
+#[utoipa::path(
+    get, path = "/v1/masters/{name}/history", operation_id = "audit_history",
+    summary = "Audited changes of a master's options",
+    params(("name" = String, Path), Wanted),
+    responses((status = 200, body = Vec<Audited>))
+)]
 pub(super) async fn history(
     State(admin): State<Admin>,
     Path(name): Path<String>,

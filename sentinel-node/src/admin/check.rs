@@ -71,12 +71,23 @@ pub struct Finding {
     pub remedy: String,
 }
 
+#[utoipa::path(
+    get, path = "/v1/check", operation_id = "check_all",
+    summary = "Settings and permissions that would break a failover",
+    responses((status = 200, body = Vec<Finding>))
+)]
 pub(super) async fn all(State(admin): State<Admin>) -> Response {
     let state = admin.context.view.state.load_full();
     let groups: Vec<Arc<Group>> = state.groups.values().cloned().collect();
     check(&admin, &groups).await
 }
 
+#[utoipa::path(
+    get, path = "/v1/masters/{name}/check", operation_id = "check_one",
+    summary = "The findings for one master",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Vec<Finding>))
+)]
 pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
     let group = admin.context.view.state.load().groups.get(name.as_str()).cloned();
     match group {

@@ -28,10 +28,13 @@ const DEFAULT_EVENTS: usize = 100;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Where to begin, and how many.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
+    /// The most entries to return.
     limit: Option<usize>,
+    /// Return entries with a higher index only.
     after: Option<u64>,
 }
 
@@ -71,6 +74,12 @@ fn bad_query() -> Response {
     .into_response()
 }
 
+#[utoipa::path(
+    get, path = "/v1/events", operation_id = "events_list",
+    summary = "Recent events, oldest first",
+    params(Wanted),
+    responses((status = 200, body = Vec<Event>))
+)]
 pub(super) async fn list(
     State(admin): State<Admin>,
     query: Result<Query<Wanted>, QueryRejection>,

@@ -16,22 +16,25 @@ use crate::clients::{self, accept_loss};
 use crate::write::control::{ControlError, Write};
 
 use super::failure::Failure;
+use super::model::Health;
 use super::model::Prediction;
 use super::routes::{Admin, allowed, changed, refused};
 
 /// Parameters of a failover. A misspelt `dry_run` must not begin one.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
-    /// Only says what would happen.
+    /// Only report what would happen.
     #[serde(default)]
     dry_run: bool,
-    /// The replica to promote, host:port.
+    /// The replica to promote.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
     to: Option<String>,
-    /// That replica, even if it lacks data.
+    /// Promote it even if it lacks data that other servers have.
     #[serde(default)]
     accept_loss: bool,
-    /// The master hands over by itself.
+    /// Use Redis's FAILOVER command.
     #[serde(default)]
     coordinated: bool,
 }
@@ -76,6 +79,13 @@ pub(super) fn bad_query(rejected: &QueryRejection) -> Failure {
     )
 }
 
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/failover", operation_id = "orders_failover",
+    summary = "Start a failover, or predict it with dry_run",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Wanted),
+    responses((status = 200, body = FailoverAnswer))
+)]
 pub(super) async fn failover(
     State(admin): State<Admin>,
     Path(name): Path<String>,
@@ -136,12 +146,22 @@ async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<
 }
 
 /// Whose data counts; without it, the master's.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Truth {
+    /// The Redis server.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: Option<String>,
 }
 
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/accept-loss", operation_id = "orders_give_up",
+    summary = "Keep one server's data and discard conflicting writes",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Truth),
+    responses((status = 200, body = Health))
+)]
 pub(super) async fn give_up(
     State(admin): State<Admin>,
     Path(name): Path<String>,
@@ -160,6 +180,13 @@ pub(super) async fn give_up(
 }
 
 /// Its end is `.../resume`, as that of a suspension.
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/pause", operation_id = "orders_pause",
+    summary = "Stop failovers and repairs",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Health))
+)]
 pub(super) async fn pause(
     State(admin): State<Admin>,
     Path(name): Path<String>,
@@ -173,6 +200,13 @@ pub(super) async fn pause(
 }
 
 /// The parameters are options and their values, as in `SENTINEL SET`: all are changed, or none.
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/options", operation_id = "orders_set",
+    summary = "Set the options in the query or a URL-encoded body, atomically",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), ("quorum" = Option<u32>, Query, description = "Any option of SENTINEL SET can be a parameter")),
+    responses((status = 200, body = Health))
+)]
 pub(super) async fn set(
     State(admin): State<Admin>,
     Path(name): Path<String>,
@@ -218,4 +252,65 @@ pub(super) async fn set(
         ),
         Err(failure) => failure.into_response(),
     }
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/reset", operation_id = "orders_reset",
+    summary = "Forget unreachable replicas and sentinels",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn reset(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    headers: HeaderMap,
+) -> Response {
+    let name = match allowed(&admin, &name, &headers) {
+        Ok(name) => name,
+        Err(failure) => return failure.into_response(),
+    };
+    changed(
+        admin
+            .context
+            .control
+            .change(by, Command::Reset { masters: vec![name] }.into())
+            .await,
+    )
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/resume", operation_id = "orders_resume",
+    summary = "End a pause or a suspension",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn resume(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    headers: HeaderMap,
+) -> Response {
+    let name = match allowed(&admin, &name, &headers) {
+        Ok(name) => name,
+        Err(failure) => return failure.into_response(),
+    };
+    changed(
+        admin
+            .context
+            .control
+            .change(by, Command::Resume { master: name }.into())
+            .await,
+    )
+}
+
+/// A dry run answers with a prediction.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum FailoverAnswer {
+    Started(Health),
+    Predicted(Prediction),
 }

@@ -31,6 +31,11 @@ pub(crate) struct Recovery {
     pub(crate) prediction: String,
 }
 
+#[utoipa::path(
+    get, path = "/v1/export", operation_id = "recovery_export",
+    summary = "The state as a sentinel.conf. Passwords need an admin token",
+    responses((status = 200, body = Export))
+)]
 pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Json<Export> {
     let is_admin = admin.access.may_change(&headers, Role::Admin).is_ok();
     let (state, parameters) = (
@@ -44,6 +49,13 @@ pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Js
     })
 }
 
+#[utoipa::path(
+    post, path = "/v1/members/recover", operation_id = "recovery_recover",
+    summary = "Rebuild the cluster after the majority is lost",
+    description = "Needs a token with the role admin.",
+    params(DryRun),
+    responses((status = 200, body = Recovery))
+)]
 pub(super) async fn recover(
     State(admin): State<Admin>,
     Extension(by): Extension<Signature>,

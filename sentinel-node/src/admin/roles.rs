@@ -21,6 +21,7 @@ use serde::Deserialize;
 use crate::read::instances::Reader;
 
 use super::failure::Failure;
+use super::model::Health;
 use super::routes::Admin;
 use super::{health, snapshot};
 
@@ -112,9 +113,11 @@ fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known>
 }
 
 /// A misspelt `lag` must not let everybody pass.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Most {
+    /// The largest acceptable lag, in bytes.
     lag: Option<u64>,
 }
 
@@ -159,6 +162,12 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
     (status, header, Json(health::answer(reasons))).into_response()
 }
 
+#[utoipa::path(
+    get, path = "/primary/{master}/{server}", operation_id = "roles_primary",
+    summary = "200 if the server is the master",
+    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$")),
+    responses((status = 200, body = Health), (status = 503, body = Health))
+)]
 pub(super) async fn primary(
     admin: State<Admin>,
     path: Path<(String, String)>,
@@ -167,6 +176,12 @@ pub(super) async fn primary(
     answer(Question::Primary, (admin, path, query))
 }
 
+#[utoipa::path(
+    get, path = "/replica/{master}/{server}", operation_id = "roles_replica",
+    summary = "200 if the server is a connected replica",
+    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$"), Most),
+    responses((status = 200, body = Health), (status = 503, body = Health))
+)]
 pub(super) async fn replica(
     admin: State<Admin>,
     path: Path<(String, String)>,
@@ -175,6 +190,12 @@ pub(super) async fn replica(
     answer(Question::Replica, (admin, path, query))
 }
 
+#[utoipa::path(
+    get, path = "/read-only/{master}/{server}", operation_id = "roles_read_only",
+    summary = "200 if the server is the master or a connected replica",
+    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$"), Most),
+    responses((status = 200, body = Health), (status = 503, body = Health))
+)]
 pub(super) async fn read_only(
     admin: State<Admin>,
     path: Path<(String, String)>,
@@ -183,6 +204,12 @@ pub(super) async fn read_only(
     answer(Question::ReadOnly, (admin, path, query))
 }
 
+#[utoipa::path(
+    get, path = "/health/{master}/{server}", operation_id = "roles_alive",
+    summary = "200 if the server answers",
+    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$")),
+    responses((status = 200, body = Health), (status = 503, body = Health))
+)]
 pub(super) async fn alive(
     admin: State<Admin>,
     path: Path<(String, String)>,

@@ -18,14 +18,24 @@ use super::orders::bad_query;
 use super::routes::{Admin, allowed, refused};
 
 /// A misspelt `dry_run` must not change anything.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Back {
+    /// The index of the audit entry.
     before: u64,
+    /// Only report what would happen.
     #[serde(default)]
     dry_run: bool,
 }
 
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/rollback", operation_id = "rollback",
+    summary = "Restore the options from before an audit entry",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Back),
+    responses((status = 200, body = Applied))
+)]
 pub(super) async fn rollback(
     State(admin): State<Admin>,
     Path(name): Path<String>,

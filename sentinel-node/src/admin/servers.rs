@@ -16,6 +16,7 @@ use crate::file::Role;
 use crate::write::control::ControlError;
 
 use super::failure::Failure;
+use super::model::Health;
 use super::orders::{address, bad_query};
 use super::routes::{Admin, changed, refused};
 
@@ -48,19 +49,28 @@ pub struct Drain {
 }
 
 /// Parameters of a start.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Starts {
+    /// The Redis server.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
-    /// There is data on its disk; without it, what the log remembers counts.
+    /// Whether the server has data on disk.
     data: Option<bool>,
-    /// For how long it has been told to wait, in milliseconds.
+    /// Milliseconds that the server has waited so far.
     #[serde(default)]
     waited: u64,
-    /// Whom to copy, for a server that is not known yet.
+    /// The master that a new server joins.
     master: Option<String>,
 }
 
+#[utoipa::path(
+    get, path = "/v1/boot-role", operation_id = "servers_boot_role",
+    summary = "The role that a server should start with",
+    params(Starts),
+    responses((status = 200, body = Boot))
+)]
 pub(super) async fn boot_role(
     State(admin): State<Admin>,
     query: Result<Query<Starts>, QueryRejection>,
@@ -103,14 +113,25 @@ fn boot(told: clients::Told) -> Boot {
 }
 
 /// Parameters of a stop. A misspelt `dry_run` must not move a master.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Stops {
+    /// The Redis server.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
+    /// Only report what would happen.
     #[serde(default)]
     dry_run: bool,
 }
 
+#[utoipa::path(
+    post, path = "/v1/drain", operation_id = "servers_drain",
+    summary = "Move the master role off a server and report whether it can stop",
+    description = "Needs a token with the role operator.",
+    params(Stops),
+    responses((status = 200, body = Drain))
+)]
 pub(super) async fn drain(
     State(admin): State<Admin>,
     query: Result<Query<Stops>, QueryRejection>,
@@ -138,15 +159,27 @@ pub(super) async fn drain(
 }
 
 /// Parameters of a downtime.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Work {
+    /// The Redis server.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
+    /// The duration; 0 ends it.
     seconds: u64,
+    /// A note for other operators.
     #[serde(default)]
     reason: String,
 }
 
+#[utoipa::path(
+    post, path = "/v1/downtime", operation_id = "servers_downtime",
+    summary = "Start or end a maintenance window for a server",
+    description = "Needs a token with the role operator.",
+    params(Work),
+    responses((status = 200, body = Health))
+)]
 pub(super) async fn downtime(
     State(admin): State<Admin>,
     query: Result<Query<Work>, QueryRejection>,

@@ -39,6 +39,12 @@ fn target(seen: &Seen) -> Target {
     }
 }
 
+#[utoipa::path(
+    get, path = "/v1/masters/{name}/sight", operation_id = "sight_matrix",
+    summary = "Each server as each sentinel sees it",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Vec<Observer>))
+)]
 pub(super) async fn matrix(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
     let state = admin.context.view.state.load_full();
     let Some(group) = state.groups.get(name.as_str()) else {

@@ -163,6 +163,11 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
     Ok(each.collect())
 }
 
+#[utoipa::path(
+    get, path = "/v1/why", operation_id = "why_all",
+    summary = "Whether each master can fail over, and what blocks it",
+    responses((status = 200, body = Vec<Why>))
+)]
 pub(super) async fn all(State(admin): State<Admin>) -> Response {
     match ask(&admin, None).await {
         Ok(all) => Json(all).into_response(),
@@ -170,6 +175,12 @@ pub(super) async fn all(State(admin): State<Admin>) -> Response {
     }
 }
 
+#[utoipa::path(
+    get, path = "/v1/masters/{name}/why", operation_id = "why_one",
+    summary = "Whether one master can fail over",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Why))
+)]
 pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
     let explained = match MasterName::new(name.as_str()) {
         Ok(name) => ask(&admin, Some(name)).await,

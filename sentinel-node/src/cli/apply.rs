@@ -4,53 +4,32 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Parser;
-
 use crate::admin::model::Applied;
-use crate::file::os_text;
 
-use super::args::{ChangeArgs, Token};
-use super::http;
-use super::members::failed;
+use super::http::Client;
+use super::output::{failed, json, print};
 use super::progress::meanwhile;
-use super::status::{json, print};
 
-/// Arguments of `apply`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node apply",
-    about = "Makes masters and their options as a file says; what it does not name stays as it is"
-)]
-pub struct ApplyArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct ApplyArgs {
     /// 'sentinel monitor' lines and options, as in sentinel.conf
-    pub file: PathBuf,
+    file: PathBuf,
     /// Only tells what differs; the exit status is 2 if something does
     #[arg(long)]
-    pub dry_run: bool,
-    /// Prints the sentinel's answer as JSON
-    #[arg(long)]
-    pub json: bool,
-    #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would show it as the description of the command")]
-    pub change: ChangeArgs,
+    dry_run: bool,
 }
 
 const SAME: &str = "All is as the file says.";
 
 /// The exit status is 0 when all is as the file says, 2 when a dry run found differences, 1 when it was refused.
-#[must_use]
-pub fn apply(args: &ApplyArgs) -> ExitCode {
-    let text = match std::fs::read_to_string(&args.file) {
+pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
+    let text = match crate::file::read_text(&args.file, crate::admin::MAX_BODY_BYTES) {
         Ok(text) => text,
-        Err(error) => return failed(&format!("{}: {}", args.file.display(), os_text(&error))),
+        Err(error) => return failed(&format!("cannot apply {}: {error}", args.file.display())),
     };
-    let token = args.change.token.clone().or_else(http::token_of_environment);
     let path = format!("/v1/apply?dry_run={}", args.dry_run);
-    let token = token.as_ref().map(Token::secret);
-    match meanwhile("committing", || {
-        http::post_text::<Applied>(&args.change.admin, &path, token, &text)
-    }) {
-        Ok(applied) => report(&applied, args.json, SAME),
+    match meanwhile("committing", || client.post_text::<Applied>(&path, &text)) {
+        Ok(applied) => report(&applied, client.json, SAME),
         Err(text) => failed(&text),
     }
 }

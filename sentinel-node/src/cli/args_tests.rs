@@ -1,18 +1,26 @@
 use super::*;
 
 fn of(words: &str) -> Invocation {
-    parse(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+    parse(
+        "sentinel-node",
+        &words.split_whitespace().map(str::to_owned).collect::<Vec<_>>(),
+    )
 }
 
 #[test]
 fn options_become_lines_of_the_file() {
+    let Invocation::Daemon {
+        file,
+        extra,
+        stdin: true,
+    } = of("/a.conf --port 2 --sentinel --sentinel monitor m 127.0.0.1 1 2 -")
+    else {
+        panic!("not a daemon that reads stdin");
+    };
+    assert_eq!(file.unwrap(), "/a.conf");
     assert_eq!(
-        of("/a.conf --port 2 --sentinel --sentinel monitor m 127.0.0.1 1 2 -"),
-        Invocation::Daemon {
-            file: Some("/a.conf".into()),
-            extra: "port \"2\" \nsentinel \nsentinel \"monitor\" \"m\" \"127.0.0.1\" \"1\" \"2\" ".into(),
-            stdin: true
-        }
+        extra,
+        "port \"2\" \nsentinel \nsentinel \"monitor\" \"m\" \"127.0.0.1\" \"1\" \"2\" "
     );
     assert!(matches!(of("--port 2"), Invocation::Daemon { file: None, .. }));
     assert!(matches!(of(""), Invocation::Daemon { file: None, .. }));
@@ -43,55 +51,69 @@ fn what_follows_a_name_is_its_value() {
 
 #[test]
 fn the_other_forms_are_known() {
-    assert_eq!(of("-v"), Invocation::Version);
-    assert_eq!(of("--help"), Invocation::Help);
-    assert_eq!(of("--version --port 1"), Invocation::Version);
+    assert!(matches!(of("-v"), Invocation::Version));
+    assert!(matches!(of("--version --port 1"), Invocation::Version));
     assert!(version(Some("/usr/bin/redis-sentinel")).starts_with("Redis server v=7."));
     assert!(version(Some("/opt/sentinel-node")).starts_with("Sentinel on Raft v="));
-    assert!(is_control(Some("/usr/bin/sentinelctl")) && !is_control(Some("sentinel-node")));
-    let Invocation::Status(args) = of("status --watch --admin 127.0.0.1:1") else {
-        panic!("not status");
-    };
-    assert!(args.watch && args.admin == "127.0.0.1:1");
-    assert!(matches!(of("status --nonsense"), Invocation::Message(_, true)));
-}
-
-#[test]
-fn words_about_the_group_are_read() {
-    let id = "AB".repeat(20);
-    let Invocation::Members(args) = of("members --json") else {
-        panic!("not members");
-    };
-    assert!(args.json && args.admin == ADMIN);
-    let Invocation::Found(args) = of("found --admin h:1") else {
-        panic!("not found");
-    };
-    assert_eq!((args.change.admin.as_str(), args.change.token), ("h:1", None));
-    let Invocation::Remove(args) = of(&format!("remove {id} --dry-run --token s3cret")) else {
-        panic!("not remove");
-    };
-    assert!(args.dry_run);
-    assert_eq!(args.myid, SentinelId::from_bytes([0xab; 20]));
-    assert_eq!(args.change.token.as_ref().map(Token::secret), Some("s3cret"));
-    assert!(!format!("{args:?}").contains("s3cret"));
-    let Invocation::Resume(args) = of("resume m") else {
-        panic!("not resume");
-    };
-    assert_eq!(args.master.as_str(), "m");
+    assert!(matches!(
+        parse("/usr/bin/sentinelctl", &["a.conf".into()]),
+        Invocation::Message(_, true)
+    ));
     for words in [
+        "status --nonsense",
+        "--admin h:1",
         "remove",
         "remove abc",
-        "remove --dry-run",
         "resume",
         "found x",
         "members x",
     ] {
         assert!(matches!(of(words), Invocation::Message(_, true)), "{words}");
     }
-    let Invocation::Message(help, false) = of("remove --help") else {
-        panic!("no help");
+}
+
+#[test]
+fn every_command_has_a_description_and_an_example_that_takes_global_options() {
+    definition().debug_assert();
+    let Invocation::Message(help, false) = of("--help") else {
+        panic!("no help")
     };
-    for expected in ["Removes a stopped sentinel", "--dry-run", "SENTINEL_ADMIN_TOKEN"] {
-        assert!(help.contains(expected), "{help}");
+    for command in definition().get_subcommands() {
+        assert!(help.contains(&command.get_about().unwrap().to_string()), "{help}");
+        let example = command
+            .get_after_help()
+            .unwrap()
+            .to_string()
+            .replace("Example: sentinel-node ", "");
+        let example = example.split(['>', '|']).next().unwrap();
+        assert!(example.starts_with(command.get_name()));
+        let global = "--admin=h:1 --token t --json";
+        for words in [format!("{global} {example}"), format!("{example} {global}")] {
+            let Invocation::Command(cli) = of(&words) else {
+                panic!("{words}")
+            };
+            assert_eq!(
+                (
+                    cli.client.admin.as_str(),
+                    cli.client.token.as_deref(),
+                    cli.client.json
+                ),
+                ("h:1", Some("t"), true)
+            );
+        }
+    }
+}
+
+#[test]
+fn the_admin_address_may_be_a_url() {
+    for (words, ca) in [
+        ("--admin http://h:1/", None),
+        ("--admin https://h:1#/ca", Some("/ca")),
+        ("--admin h:1 --cacert /ca", Some("/ca")),
+    ] {
+        let Invocation::Command(cli) = of(&format!("status {words}")) else {
+            panic!("{words}")
+        };
+        assert_eq!(cli.client.target(), Ok(("h:1", ca.map(Into::into))));
     }
 }

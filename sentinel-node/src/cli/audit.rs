@@ -2,45 +2,30 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use sentinel_proto::MasterName;
 use serde_json::Value;
 
 use crate::admin::audit::Audited;
 
-use super::args::ADMIN;
 use super::events::local;
-use super::http;
-use super::members::failed;
-use super::status::{encoded, print};
+use super::http::{Client, encoded};
+use super::output::{failed, print};
 
-/// Arguments of `audit`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node audit",
-    about = "Shows who changed what, when, and how it was before"
-)]
-pub struct AuditArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct AuditArgs {
     /// Only changes of this master's options
     #[arg(value_parser = |name: &str| MasterName::new(name))]
-    pub master: Option<MasterName>,
+    master: Option<MasterName>,
     /// Begins after the entry with this index
     #[arg(long)]
-    pub after: Option<u64>,
+    after: Option<u64>,
     /// At most so many
     #[arg(long, default_value_t = 100)]
-    pub limit: usize,
-    /// Admin address of the sentinel, host:port
-    #[arg(long, default_value = ADMIN)]
-    pub admin: String,
-    /// Prints the JSON of /v1/audit instead of words
-    #[arg(long)]
-    pub json: bool,
+    limit: usize,
 }
 
 /// Prints the changes, the latest last.
-#[must_use]
-pub fn audit(args: &AuditArgs) -> ExitCode {
+pub(super) fn audit(client: &Client, args: &AuditArgs) -> ExitCode {
     let mut path = match &args.master {
         None => "/v1/audit".to_owned(),
         Some(master) => format!("/v1/masters/{}/history", encoded(master.as_str())),
@@ -49,9 +34,9 @@ pub fn audit(args: &AuditArgs) -> ExitCode {
     if let Some(after) = args.after {
         path.push_str(&format!("&after={after}"));
     }
-    let text = match args.json {
-        true => http::get::<Value>(&args.admin, &path).map(|json| format!("{json:#}\n")),
-        false => http::get::<Vec<Audited>>(&args.admin, &path).map(|all| page(&all)),
+    let text = match client.json {
+        true => client.get::<Value>(&path).map(|json| format!("{json:#}\n")),
+        false => client.get::<Vec<Audited>>(&path).map(|all| page(&all)),
     };
     match text {
         Ok(text) => {

@@ -2,42 +2,28 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use sentinel_proto::MasterName;
 
 use crate::admin::check::Finding;
 
-use super::args::ADMIN;
 use super::each::of_each;
-use super::members::failed;
-use super::status::{json, print};
+use super::http::Client;
+use super::output::{failed, json, print};
 
-/// Arguments of `check`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node check",
-    about = "Asks all servers for what a failover needs, and says what would spoil one"
-)]
-pub struct CheckArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct CheckArgs {
     /// Name of the master; without it, all
     #[arg(value_parser = |name: &str| MasterName::new(name))]
-    pub master: Option<MasterName>,
-    /// Admin address of the sentinel, host:port
-    #[arg(long, default_value = ADMIN)]
-    pub admin: String,
-    /// Prints the JSON of /v1/check instead of words
-    #[arg(long)]
-    pub json: bool,
+    master: Option<MasterName>,
 }
 
 /// The exit status is 0 when nothing was found, 2 when something was, 1 when the sentinel cannot be asked.
-#[must_use]
-pub fn check(args: &CheckArgs) -> ExitCode {
-    let findings = match of_each::<Vec<Finding>>(&args.admin, args.master.as_ref(), "/check") {
+pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
+    let findings = match of_each::<Vec<Finding>>(client, args.master.as_ref(), "/check") {
         Ok(findings) => findings.concat(),
         Err(text) => return failed(&text),
     };
-    print(&match args.json {
+    print(&match client.json {
         true => json(&findings),
         false => page(&findings),
     });

@@ -3,51 +3,34 @@
 use std::process::ExitCode;
 
 use chrono::{DateTime, Local, NaiveDateTime, NaiveTime, TimeDelta};
-use clap::Parser;
 use sentinel_proto::HostPort;
 
 use crate::admin::model::{Downtime, Health, MasterSummary};
 use crate::clock::{Clock as _, SystemClock};
 
-use super::args::{ChangeArgs, Token};
 use super::events::local;
-use super::http;
-use super::members::failed;
-use super::status::{encoded, json, print};
+use super::http::{Client, encoded};
+use super::output::{failed, json, print, said};
 
-/// Arguments of `downtime`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node downtime",
-    about = "Announces work on a data server: no alarm for it, no promotion, and as the master no failover by itself"
-)]
-pub struct DowntimeArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct DowntimeArgs {
     /// The server, host:port; without it, all that is announced is shown
     #[arg(requires = "until")]
-    pub server: Option<HostPort>,
+    server: Option<HostPort>,
     /// For how long (90s, 30m, 2h, 1d) or until when (12:30, 2026-03-01T12:30); 0 ends it
-    pub until: Option<String>,
+    until: Option<String>,
     /// What is done, for the others
     #[arg(long, default_value = "")]
-    pub reason: String,
-    /// Shows all that is announced as JSON
-    #[arg(long, conflicts_with = "server")]
-    pub json: bool,
-    #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would show it as the description of the command")]
-    pub change: ChangeArgs,
+    reason: String,
 }
 
 /// The exit status is 0 when it is done, 1 when it was refused.
-#[must_use]
-pub fn downtime(args: &DowntimeArgs) -> ExitCode {
-    let token = args.change.token.clone().or_else(http::token_of_environment);
-    let (admin, token) = (&args.change.admin, token.as_ref());
+pub(super) fn downtime(client: &Client, args: &DowntimeArgs) -> ExitCode {
     let (Some(server), Some(until)) = (&args.server, &args.until) else {
-        return match http::get_as::<Vec<MasterSummary>>(admin, "/v1/masters", token) {
+        return match client.get::<Vec<MasterSummary>>("/v1/masters") {
             Ok(masters) => {
                 let all: Vec<&Downtime> = masters.iter().flat_map(|master| &master.downtimes).collect();
-                print(&if args.json { json(&all) } else { page(&all) });
+                print(&if client.json { json(&all) } else { page(&all) });
                 ExitCode::SUCCESS
             }
             Err(text) => failed(&text),
@@ -60,16 +43,15 @@ pub fn downtime(args: &DowntimeArgs) -> ExitCode {
     };
     let (server, reason) = (encoded(&server.to_string()), encoded(&args.reason));
     let path = format!("/v1/downtime?server={server}&seconds={seconds}&reason={reason}");
-    match http::post::<Health>(admin, &path, token.map(Token::secret)) {
-        Ok(_) => {
-            print(&match seconds {
-                0 => "It is over.\n".to_owned(),
-                _ => format!("For {seconds} s. 'sentinel-node downtime <host:port> 0' ends it sooner.\n"),
-            });
-            ExitCode::SUCCESS
-        }
-        Err(text) => failed(&text),
-    }
+    said(
+        client,
+        client.post::<Health>(&path).map(|_| match seconds {
+            0 => "The downtime has ended.\n".to_owned(),
+            _ => format!(
+                "Downtime set for {seconds} s. To end it early, run 'sentinel-node downtime <host:port> 0'.\n"
+            ),
+        }),
+    )
 }
 
 fn now() -> DateTime<Local> {

@@ -4,7 +4,7 @@ use sentinel_proto::MasterName;
 use serde::de::DeserializeOwned;
 
 use super::failover::path_of;
-use super::http;
+use super::http::Client;
 use super::progress::waiting;
 use crate::admin::model::MasterSummary;
 
@@ -13,7 +13,7 @@ use crate::admin::model::MasterSummary;
 /// # Errors
 /// Text for the user.
 pub(super) fn of_each<T: DeserializeOwned>(
-    admin: &str,
+    client: &Client,
     only: Option<&MasterName>,
     rest: &str,
 ) -> Result<Vec<T>, String> {
@@ -21,11 +21,11 @@ pub(super) fn of_each<T: DeserializeOwned>(
     let names = match only {
         Some(name) => vec![name.to_string()],
         None => {
-            let all: Vec<MasterSummary> = http::get(admin, "/v1/masters")?;
+            let all: Vec<MasterSummary> = client.get("/v1/masters")?;
             all.into_iter().map(|master| master.name).collect()
         }
     };
     progress.set_length(u64::try_from(names.len()).unwrap_or(u64::MAX));
-    let each = names.iter().map(|name| http::get(admin, &(path_of(name) + rest)));
+    let each = names.iter().map(|name| client.get(&(path_of(name) + rest)));
     progress.wrap_iter(each).collect()
 }

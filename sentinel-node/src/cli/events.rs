@@ -1,30 +1,48 @@
 //! `sentinel-node events` and `history`.
 
+use sentinel_proto::MasterName;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::admin::model::{Event, Master};
 
-use super::args::{EventsArgs, HistoryArgs};
-use super::http;
-use super::members::failed;
+use super::http::{Client, encoded};
+use super::output::{failed, json, print};
 use super::render::finished;
-use super::status::{encoded, json, print};
 use crate::clock::pause;
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct HistoryArgs {
+    /// Name of the master
+    #[arg(value_parser = |name: &str| MasterName::new(name))]
+    master: MasterName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct EventsArgs {
+    /// Goes on with what happens
+    #[arg(long, short)]
+    follow: bool,
+    /// Begins after the event with this index
+    #[arg(long)]
+    after: Option<u64>,
+    /// So many at first
+    #[arg(long, default_value_t = 100)]
+    limit: usize,
+}
 
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// Prints the latest events; with `--follow` goes on until interrupted, also over restarts of the sentinel.
-#[must_use]
-pub fn events(args: &EventsArgs) -> ExitCode {
+pub(super) fn events(client: &Client, args: &EventsArgs) -> ExitCode {
     let mut path = match args.after {
         Some(after) => format!("/v1/events?after={after}&limit={}", args.limit),
         None => format!("/v1/events?limit={}", args.limit),
     };
-    let line = if args.json { json_line } else { line };
+    let line = if client.json { json_line } else { line };
     let mut is_away = false;
     loop {
-        match http::get::<Vec<Event>>(&args.admin, &path) {
+        match client.get::<Vec<Event>>(&path) {
             Ok(events) => {
                 is_away = false;
                 if !print(&events.iter().map(line).collect::<String>()) {
@@ -77,11 +95,10 @@ pub(super) fn local(ms: u64) -> String {
 }
 
 /// Prints the failovers of a master, the latest last.
-#[must_use]
-pub fn history(args: &HistoryArgs) -> ExitCode {
+pub(super) fn history(client: &Client, args: &HistoryArgs) -> ExitCode {
     let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
-    match http::get::<Master>(&args.admin, &path) {
-        Ok(master) if args.json => {
+    match client.get::<Master>(&path) {
+        Ok(master) if client.json => {
             print(&json(&master.history));
             ExitCode::SUCCESS
         }

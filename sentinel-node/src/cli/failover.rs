@@ -3,16 +3,50 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use sentinel_proto::MasterName;
+use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Health, Master, Plan, Prediction};
 
-use super::args::{AcceptLossArgs, FailoverArgs, PauseArgs};
-use super::members::{change, failed, look, said};
+use super::http::{Client, encoded};
+use super::output::{failed, json, print, said};
 use super::progress::waiting;
 use super::render::last_plan;
-use super::status::{encoded, json, print};
 use crate::clock::pause;
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct AcceptLossArgs {
+    /// Name of the master
+    #[arg(value_parser = |name: &str| MasterName::new(name))]
+    pub(super) master: MasterName,
+    /// The server whose data counts, host:port; without it, the master
+    pub(super) server: Option<HostPort>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct PauseArgs {
+    /// Name of the master
+    #[arg(value_parser = |name: &str| MasterName::new(name))]
+    pub(super) master: MasterName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct FailoverArgs {
+    /// Name of the master
+    #[arg(value_parser = |name: &str| MasterName::new(name))]
+    pub(super) master: MasterName,
+    /// The replica to promote, host:port; without it, the best one
+    #[arg(long, conflicts_with = "coordinated")]
+    pub(super) to: Option<HostPort>,
+    /// That replica, even if it lacks data that others hold
+    #[arg(long, requires = "to")]
+    pub(super) accept_loss: bool,
+    /// The master hands over by itself, as with Redis's FAILOVER
+    #[arg(long)]
+    pub(super) coordinated: bool,
+    /// Only tells who would be promoted, and what that would lose, or why nobody
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
 
 /// How often, and with which pauses, it is looked whether the failover has ended.
 const LOOKS: usize = 300;
@@ -20,22 +54,21 @@ const PERIOD: Duration = Duration::from_millis(100);
 
 /// Says what will happen, has it done, and waits for its end. The exit status is 0 when the new master is there, 2 when the
 /// failover ended otherwise or goes on, 1 when it was refused.
-#[must_use]
-pub fn failover(args: &FailoverArgs) -> ExitCode {
-    match change::<Prediction>(&args.change, &order(args, true)) {
-        Ok(predicted) if args.json => args.dry_run && print(&json(&predicted)),
+pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
+    match client.post::<Prediction>(&order(args, true)) {
+        Ok(predicted) if client.json => args.dry_run && print(&json(&predicted)),
         Ok(predicted) => print(&format!("{}.\n", predicted.prediction)),
         Err(text) => return failed(&text),
     };
     if args.dry_run {
         return ExitCode::SUCCESS;
     }
-    let closed = match begin(args, |_| {}) {
+    let closed = match begin(client, args, |_| {}) {
         Ok(closed) => closed,
         Err(text) => return failed(&text),
     };
     print(&match &closed {
-        _ if args.json => json(&closed),
+        _ if client.json => json(&closed),
         Some(closed) => last_plan(closed),
         None => "It goes on: 'sentinel-node why' says what holds it up.\n".to_owned(),
     });
@@ -75,15 +108,19 @@ pub(super) fn order(args: &FailoverArgs, dry_run: bool) -> String {
 ///
 /// # Errors
 /// It was refused.
-pub(super) fn begin(args: &FailoverArgs, mut seen: impl FnMut(&Plan)) -> Result<Option<ClosedPlan>, String> {
+pub(super) fn begin(
+    client: &Client,
+    args: &FailoverArgs,
+    mut seen: impl FnMut(&Plan),
+) -> Result<Option<ClosedPlan>, String> {
     let last = |master: &Master| master.history.first().map(|closed| closed.plan.failover_epoch);
     let path = path(&args.master);
-    let before = last(&look(&args.change, &path)?);
+    let before = last(&client.get(&path)?);
     let progress = waiting("failing over");
-    change::<Health>(&args.change, &order(args, false))?;
+    client.post::<Health>(&order(args, false))?;
     Ok(within(|| {
         // It may be busy for a moment: what counts is the next answer.
-        let master: Master = look(&args.change, &path).ok()?;
+        let master: Master = client.get(&path).ok()?;
         let is_over = last(&master) != before;
         let closed = master.history.into_iter().next().filter(|_| is_over);
         if let Some(plan) = closed
@@ -109,27 +146,33 @@ pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
 }
 
 /// What one server holds is the truth; what others have beside it is given up.
-#[must_use]
-pub fn accept_loss(args: &AcceptLossArgs) -> ExitCode {
+pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
     let path = format!("/v1/masters/{}/accept-loss", encoded(args.master.as_str()));
     let query = args
         .server
         .as_ref()
         .map(|server| format!("?server={}", encoded(&server.to_string())));
-    let done = change::<Health>(&args.change, &format!("{path}{}", query.unwrap_or_default()));
+    let done = client.post::<Health>(&format!("{path}{}", query.unwrap_or_default()));
     let whose = args
         .server
         .as_ref()
         .map_or_else(|| "the master".to_owned(), ToString::to_string);
-    said(done.map(|_| format!("What {whose} holds counts; what other servers have beside it is given up.\n")))
+    said(
+        client,
+        done.map(|_| format!("What {whose} holds counts; what other servers have beside it is given up.\n")),
+    )
 }
 
 /// Nothing is done about a master while somebody works on it.
-#[must_use]
-pub fn paused(args: &PauseArgs) -> ExitCode {
+pub(super) fn paused(client: &Client, args: &PauseArgs) -> ExitCode {
     let name = args.master.as_str();
-    let done = change::<Health>(&args.change, &format!("/v1/masters/{}/pause", encoded(name)));
-    said(done.map(|_| {
-        format!("Nothing is done about {name} until 'sentinel-node resume {name}': no failover, no repair.\n")
-    }))
+    let done = client.post::<Health>(&format!("/v1/masters/{}/pause", encoded(name)));
+    said(
+        client,
+        done.map(|_| {
+            format!(
+                "Nothing is done about {name} until 'sentinel-node resume {name}': no failover, no repair.\n"
+            )
+        }),
+    )
 }

@@ -1,174 +1,182 @@
-//! Requests to the admin server: HTTP/1.1, one a connection, in TLS if its address says so (see [`super::address`]).
+//! The global options, and requests to the admin port that they describe.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
-use std::path::Path;
+use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 use crate::admin::model::Problem;
 use crate::file::os_text;
+use crate::net::stream::Stream;
 use crate::tls;
 
-use super::address::{Address, CA_VARIABLE};
-use super::args::Token;
-
-/// Where the token is looked for when it is no argument.
-const TOKEN_VARIABLE: &str = "SENTINEL_ADMIN_TOKEN";
-
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
-/// A check waits for servers and sentinels that do not answer.
+/// Long enough for `check`, which waits for servers that do not answer.
 const READ_DEADLINE: Duration = Duration::from_secs(10);
-/// A group of thousands of masters stays far below.
-const MAX_REPLY_BYTES: u64 = 64 * 1024 * 1024;
+const MAX_REPLY_BYTES: usize = 64 * 1024 * 1024;
 
-/// The JSON at `path`.
-///
-/// # Errors
-/// Text for the user.
-pub(super) fn get<T: DeserializeOwned>(admin: &str, path: &str) -> Result<T, String> {
-    get_as(admin, path, token_of_environment().as_ref())
+#[derive(Clone, clap::Args)]
+#[command(next_help_heading = "Global options")]
+pub(super) struct Client {
+    /// Admin address of a sentinel, or an http:// or https:// URL
+    #[arg(
+        long,
+        global = true,
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:27379"
+    )]
+    pub(super) admin: String,
+    /// Admin token. Prefer the environment variable: other users can see arguments
+    #[arg(long, global = true, env = "SENTINEL_ADMIN_TOKEN", hide_env_values = true)]
+    pub(super) token: Option<String>,
+    /// Print JSON instead of text
+    #[arg(long, global = true)]
+    pub(super) json: bool,
+    /// Connect to the admin port with TLS, trusting the CA file in SENTINEL_ADMIN_CACERT
+    #[arg(long, global = true)]
+    tls: bool,
+    /// Connect to the admin port with TLS, trusting this CA file
+    #[arg(long, global = true, value_name = "FILE")]
+    cacert: Option<PathBuf>,
 }
 
-/// The same, for whoever has this token.
-///
-/// # Errors
-/// Text for the user.
-pub(super) fn get_as<T: DeserializeOwned>(
-    admin: &str,
-    path: &str,
-    token: Option<&Token>,
-) -> Result<T, String> {
-    let headers = authorization(token.map(Token::secret))?;
-    json(path, fetch(admin, &request("GET", admin, path, &headers))?)
-}
+impl Client {
+    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
+        self.request(Method::GET, path, "")
+    }
 
-/// The JSON that answers a change.
-///
-/// # Errors
-/// Text for the user.
-pub(super) fn post<T: DeserializeOwned>(admin: &str, path: &str, token: Option<&str>) -> Result<T, String> {
-    let headers = format!("Content-Length: 0\r\n{}", authorization(token)?);
-    json(path, fetch(admin, &request("POST", admin, path, &headers))?)
-}
+    pub(super) fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
+        self.request(Method::POST, path, "")
+    }
 
-/// The same, with a text that the change is about.
-///
-/// # Errors
-/// Text for the user.
-pub(super) fn post_text<T: DeserializeOwned>(
-    admin: &str,
-    path: &str,
-    token: Option<&str>,
-    text: &str,
-) -> Result<T, String> {
-    let headers = format!(
-        "Content-Type: text/plain\r\nContent-Length: {}\r\n{}",
-        text.len(),
-        authorization(token)?
-    );
-    let request = request("POST", admin, path, &headers) + text;
-    json(path, fetch(admin, &request)?)
-}
+    pub(super) fn post_text<T: DeserializeOwned>(&self, path: &str, text: &str) -> Result<T, String> {
+        self.request(Method::POST, path, text)
+    }
 
-/// The token where others on this machine do not see it.
-pub(super) fn token_of_environment() -> Option<Token> {
-    std::env::var(TOKEN_VARIABLE).ok().map(Token::from)
-}
-
-fn authorization(token: Option<&str>) -> Result<String, String> {
-    match token {
-        None => Ok(String::new()),
-        Some(token) if token.bytes().all(|byte| byte.is_ascii_graphic()) => {
-            Ok(format!("Authorization: Bearer {token}\r\n"))
+    /// The `host:port`, and the CA file if the connection uses TLS. `https://host:port#file` names both.
+    pub(super) fn target(&self) -> Result<(&str, Option<PathBuf>), String> {
+        let secure = self.admin.strip_prefix("https://");
+        let rest = secure
+            .or(self.admin.strip_prefix("http://"))
+            .unwrap_or(&self.admin);
+        let (address, inline) = rest
+            .split_once('#')
+            .map_or((rest, None), |(address, file)| (address, Some(file.into())));
+        let address = address.trim_end_matches('/');
+        if secure.is_none() && !self.tls && self.cacert.is_none() {
+            return Ok((address, None));
         }
-        Some(_) => Err("the token has blanks, or characters that HTTP cannot carry".to_owned()),
+        let ca = self
+            .cacert
+            .clone()
+            .or(inline)
+            .or_else(|| std::env::var_os("SENTINEL_ADMIN_CACERT").map(PathBuf::from));
+        let ca = ca.ok_or(
+            "--tls needs the sentinel's tls-ca-cert-file: pass --cacert FILE or set SENTINEL_ADMIN_CACERT",
+        )?;
+        Ok((address, Some(ca)))
+    }
+
+    fn request<T: DeserializeOwned>(&self, method: Method, path: &str, body: &str) -> Result<T, String> {
+        let (address, ca) = self.target()?;
+        let doubt = if method == Method::POST {
+            " The change may have been applied: check with 'sentinel-node audit'."
+        } else {
+            ""
+        };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(HOST, address)
+            .header(CONTENT_TYPE, "text/plain");
+        if let Some(token) = &self.token {
+            if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+                return Err("the token contains spaces or non-ASCII characters: copy it again".to_owned());
+            }
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let request = request
+            .body(Full::from(body.to_owned()))
+            .map_err(|error| format!("cannot send this request: {error}"))?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| os_text(&error))?;
+        let (status, body) = runtime.block_on(async {
+            let stream = connect(address).await.map_err(|error| {
+                format!("cannot connect to the sentinel at {address}: {}. Check that it is running, and pass its admin port (port + 1000 by default) with --admin HOST:PORT", os_text(&error))
+            })?;
+            let reply = timeout(READ_DEADLINE, exchange(stream, ca, request)).await.unwrap_or_else(|late| Err(late.into()));
+            reply.map_err(|error| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{doubt}"))
+        })?;
+        if status != StatusCode::OK {
+            return Err(match serde_json::from_slice::<Problem>(&body) {
+                Ok(problem) => format!("{} ({})", problem.error, problem.remedy),
+                Err(_) => format!("{path}: HTTP status {status}"),
+            });
+        }
+        serde_json::from_slice(&body).map_err(|error| format!("{path}: unexpected JSON: {error}"))
     }
 }
 
-fn request(method: &str, admin: &str, path: &str, headers: &str) -> String {
-    let host = Address::read(admin).host_port;
-    format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\r\n")
-}
-
-fn json<T: DeserializeOwned>(path: &str, (status, body): (u16, Vec<u8>)) -> Result<T, String> {
-    if status != 200 {
-        return Err(match serde_json::from_slice::<Problem>(&body) {
-            Ok(problem) => format!("{}: {} ({})", path, problem.error, problem.remedy),
-            Err(_) => format!("{path}: HTTP status {status}"),
-        });
+/// Tries each address of the host in turn.
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in lookup_host(address).await? {
+        connected = timeout(CONNECT_DEADLINE, TcpStream::connect(address))
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
+        if connected.is_ok() {
+            break;
+        }
     }
-    serde_json::from_slice(&body).map_err(|error| format!("{path}: not the expected JSON: {error}"))
+    connected
 }
 
-fn fetch(admin: &str, request: &str) -> Result<(u16, Vec<u8>), String> {
-    let Address { host_port, tls } = Address::read(admin);
-    let admin = host_port.as_str();
-    let failed = |error: &std::io::Error| {
-        format!(
-            "cannot ask the sentinel at {admin}: {} (is it running? its admin-port is port + 1000 unless set; use \
-             --admin host:port)",
-            os_text(error)
-        )
-    };
-    let mut connected = Err(format!("'{admin}' is not a host:port"));
-    for address in admin.to_socket_addrs().map_err(|error| failed(&error))? {
-        connected = connected.or_else(|_| {
-            let stream = TcpStream::connect_timeout(&address, CONNECT_DEADLINE);
-            stream
-                .map(|stream| (address, stream))
-                .map_err(|error| failed(&error))
-        });
-    }
-    let (address, stream) = connected?;
-    let timeout = stream.set_read_timeout(Some(READ_DEADLINE));
-    timeout.map_err(|error| failed(&error))?;
-    let reply = match tls {
-        None => exchange(stream, request),
-        Some(ca_file) => exchange(secured(stream, address.ip(), ca_file.as_deref())?, request),
-    };
-    let reply = reply.map_err(|error| {
-        format!(
-            "no answer from the sentinel at {admin}: {} (what was asked for may have been done: look with \
-             'sentinel-node members')",
-            os_text(&error)
-        )
-    })?;
-    split(&reply).ok_or_else(|| {
-        format!("{admin} does not answer in HTTP: is it the admin port? With 'admin-tls yes' it needs --tls")
-    })
-}
-
-fn exchange(mut stream: impl Read + Write, request: &str) -> std::io::Result<Vec<u8>> {
-    let mut reply = Vec::new();
-    stream.write_all(request.as_bytes())?;
-    match stream.take(MAX_REPLY_BYTES).read_to_end(&mut reply) {
-        // The end of TLS need not be said; whether the answer is whole shows when it is read.
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(reply),
-        read => read.map(|_| reply),
-    }
-}
-
-/// Only that a trusted CA has issued the certificate counts, as on all links of sentinels.
-fn secured(
+async fn exchange(
     stream: TcpStream,
-    ip: IpAddr,
-    ca_file: Option<&Path>,
-) -> Result<StreamOwned<ClientConnection, TcpStream>, String> {
-    let ca_file = ca_file.ok_or_else(|| {
-        format!("--tls needs to know whom to trust: --cacert file, or {CA_VARIABLE} in the environment; it is the tls-ca-cert-file of the sentinel")
-    })?;
-    let rules = tls::asking(ca_file).map_err(|error| error.reason)?;
-    let connection = ClientConnection::new(rules, ip.into()).map_err(|error| error.to_string())?;
-    Ok(StreamOwned::new(connection, stream))
+    ca: Option<PathBuf>,
+    request: Request<Full<Bytes>>,
+) -> Result<(StatusCode, Bytes), axum::BoxError> {
+    let stream = match ca {
+        None => Stream::Tcp(stream),
+        Some(ca) => {
+            let connector = TlsConnector::from(tls::asking(&ca).map_err(|error| error.reason)?);
+            Stream::Tls(Box::new(
+                connector
+                    .connect(stream.peer_addr()?.ip().into(), stream)
+                    .await?
+                    .into(),
+            ))
+        }
+    };
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    Ok((
+        head.status,
+        Limited::new(body, MAX_REPLY_BYTES).collect().await?.to_bytes(),
+    ))
 }
 
-/// Status and body; bodies of the admin server are never chunked.
-fn split(reply: &[u8]) -> Option<(u16, Vec<u8>)> {
-    let end = reply.windows(4).position(|window| window == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(reply.get(..end)?).ok()?;
-    let status = head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
-    Some((status, reply.get(end.checked_add(4)?..)?.to_vec()))
+/// Percent-encoding of a name in a path.
+pub(super) fn encoded(name: &str) -> String {
+    let mut out = String::new();
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            out.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    out
 }

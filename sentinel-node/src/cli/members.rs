@@ -1,23 +1,40 @@
 //! `sentinel-node members`, `found`, `remove` and `resume`.
 
+use sentinel_proto::MasterName;
 use std::process::ExitCode;
 
 use crate::admin::model::{Health, Members, Removal};
 
-use super::args::{ChangeArgs, FoundArgs, MembersArgs, RemoveArgs, ResumeArgs, Token};
+use super::http::{Client, encoded};
+use super::members_page;
+use super::output::{failed, print, said};
 use super::progress::meanwhile;
-use super::status::{encoded, print};
-use super::{http, members_page};
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct ResumeArgs {
+    /// Name of the master
+    #[arg(value_parser = |name: &str| MasterName::new(name))]
+    master: MasterName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct RemoveArgs {
+    /// The sentinel's ID, or at least its first eight characters
+    #[arg(value_parser = id_prefix)]
+    myid: String,
+    /// Only tells what it would do
+    #[arg(long)]
+    dry_run: bool,
+}
 
 /// Prints the group. The exit status is 0 when every master can fail over, 2 when one cannot, 1 when the sentinel cannot be asked.
-#[must_use]
-pub fn members(args: &MembersArgs) -> ExitCode {
+pub(super) fn members(client: &Client) -> ExitCode {
     let path = "/v1/members";
-    let asked = http::get::<serde_json::Value>(&args.admin, path).and_then(|value| {
+    let asked = client.get::<serde_json::Value>(path).and_then(|value| {
         let members: Members = serde_json::from_value(value.clone())
             .map_err(|error| format!("{path}: not the expected JSON: {error}"))?;
-        let obstacles = super::why::obstacles(&args.admin).unwrap_or_else(|error| error + "\n");
-        let text = match args.json {
+        let obstacles = super::why::obstacles(client).unwrap_or_else(|error| error + "\n");
+        let text = match client.json {
             true => format!("{value:#}\n"),
             false => members_page::page(&members) + &obstacles,
         };
@@ -33,27 +50,57 @@ pub fn members(args: &MembersArgs) -> ExitCode {
 }
 
 /// Founds a group. The exit status is 0 when it is done, here and below.
-#[must_use]
-pub fn found(args: &FoundArgs) -> ExitCode {
-    let done = meanwhile("founding", || change::<Health>(&args.change, "/v1/members/found"));
-    said(done.map(|_| "A group is founded; 'sentinel-node members' shows it.\n".to_owned()))
+pub(super) fn found(client: &Client) -> ExitCode {
+    let done = meanwhile("founding", || client.post::<Health>("/v1/members/found"));
+    said(
+        client,
+        done.map(|_| "A group is founded; 'sentinel-node members' shows it.\n".to_owned()),
+    )
 }
 
 /// Lets the group act again on a master.
-#[must_use]
-pub fn resume(args: &ResumeArgs) -> ExitCode {
+pub(super) fn resume(client: &Client, args: &ResumeArgs) -> ExitCode {
     let name = args.master.as_str();
-    let done = change::<Health>(&args.change, &format!("/v1/masters/{}/resume", encoded(name)));
-    said(done.map(|_| format!("This group acts on {name} again.\n")))
+    let done = client.post::<Health>(&format!("/v1/masters/{}/resume", encoded(name)));
+    said(
+        client,
+        done.map(|_| format!("This group acts on {name} again.\n")),
+    )
 }
 
-/// Says what the removal of a sentinel means, then removes it.
-#[must_use]
-pub fn remove(args: &RemoveArgs) -> ExitCode {
-    let path = format!("/v1/members/{}/remove", args.myid);
+fn id_prefix(text: &str) -> Result<String, &'static str> {
+    let is_id = (8..=40).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id
+        .then(|| text.to_ascii_lowercase())
+        .ok_or("expected 8 to 40 hexadecimal characters, as 'sentinel-node members' shows")
+}
+
+fn full_id(client: &Client, prefix: &str) -> Result<String, String> {
+    if prefix.len() == 40 {
+        return Ok(prefix.to_owned());
+    }
+    let members = client.get::<Members>("/v1/members")?.members;
+    let mut ids = members
+        .into_iter()
+        .filter_map(|member| member.myid)
+        .filter(|id| id.starts_with(prefix));
+    ids.next().filter(|_| ids.next().is_none()).ok_or_else(|| {
+        format!("{prefix} does not identify exactly one member: 'sentinel-node members' shows the full IDs")
+    })
+}
+
+/// Shows the effect of removing a sentinel, then removes it.
+pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
+    let path = match full_id(client, &args.myid) {
+        Ok(id) => format!("/v1/members/{id}/remove"),
+        Err(text) => return failed(&text),
+    };
+    if client.json {
+        return super::output::answered(client.post(&format!("{path}?dry_run={}", args.dry_run)));
+    }
     let removal = |query: &str| {
         meanwhile("asking the group", || {
-            change::<Removal>(&args.change, &format!("{path}{query}"))
+            client.post::<Removal>(&format!("{path}{query}"))
         })
     };
     let before = match removal("?dry_run=true") {
@@ -65,34 +112,11 @@ pub fn remove(args: &RemoveArgs) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     // The group may have changed since it was asked.
-    said(removal("").map(|done| match done.prediction == before {
-        true => "Removed.\n".to_owned(),
-        false => format!("Removed: {}.\n", done.prediction),
-    }))
-}
-
-pub(super) fn change<T: serde::de::DeserializeOwned>(args: &ChangeArgs, path: &str) -> Result<T, String> {
-    let token = args.token.clone().or_else(http::token_of_environment);
-    http::post(&args.admin, path, token.as_ref().map(Token::secret))
-}
-
-/// A read by who may change something.
-pub(super) fn look<T: serde::de::DeserializeOwned>(args: &ChangeArgs, path: &str) -> Result<T, String> {
-    let token = args.token.clone().or_else(http::token_of_environment);
-    http::get_as(&args.admin, path, token.as_ref())
-}
-
-pub(super) fn said(result: Result<String, String>) -> ExitCode {
-    match result {
-        Ok(text) => {
-            print(&text);
-            ExitCode::SUCCESS
-        }
-        Err(text) => failed(&text),
-    }
-}
-
-pub(super) fn failed(text: &str) -> ExitCode {
-    eprintln!("{text}");
-    ExitCode::FAILURE
+    said(
+        client,
+        removal("").map(|done| match done.prediction == before {
+            true => "Removed.\n".to_owned(),
+            false => format!("Removed: {}.\n", done.prediction),
+        }),
+    )
 }

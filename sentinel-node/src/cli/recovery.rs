@@ -3,50 +3,32 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::Parser;
-
-use super::args::ChangeArgs;
-use super::members::{change, failed, look, said};
-use super::status::print;
+use super::http::Client;
+use super::output::{failed, json, print, said};
 use crate::admin::recovery::{Export, Recovery};
 
-/// Arguments of `export`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node export",
-    about = "Prints the current state as a sentinel.conf, which Redis Sentinel also loads"
-)]
-pub struct ExportArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct ExportArgs {
     /// Read the data directory of a stopped sentinel instead
-    #[arg(long, conflicts_with = "admin")]
+    #[arg(long)]
     dir: Option<PathBuf>,
-    #[command(flatten)]
-    change: ChangeArgs,
 }
 
-/// Arguments of `recover`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node recover",
-    about = "Rebuilds the cluster from this sentinel after the majority is lost for good"
-)]
-pub struct RecoverArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct RecoverArgs {
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
-    #[command(flatten)]
-    change: ChangeArgs,
 }
 
 /// Prints the file, and warns if passwords are left out.
-#[must_use]
-pub fn export(args: &ExportArgs) -> ExitCode {
+pub(super) fn export(client: &Client, args: &ExportArgs) -> ExitCode {
     let text = match &args.dir {
         Some(dir) => stored(dir),
-        None => look::<Export>(&args.change, "/v1/export").map(|export| {
+        None => client.get::<Export>("/v1/export").map(|export| {
             if export.lacks_passwords {
                 eprintln!(
                     "Passwords are left out. To include them, set SENTINEL_ADMIN_TOKEN to an admin token."
@@ -55,7 +37,13 @@ pub fn export(args: &ExportArgs) -> ExitCode {
             export.text
         }),
     };
-    match text {
+    match text.map(|text| {
+        if client.json {
+            json(&serde_json::json!({"text": text}))
+        } else {
+            text
+        }
+    }) {
         Ok(text) if print(&text) => ExitCode::SUCCESS,
         Ok(_) => failed("the export could not be written: check the destination and its free space"),
         Err(why) => failed(&why),
@@ -85,11 +73,17 @@ fn stored(dir: &Path) -> Result<String, String> {
 }
 
 /// Shows what a recovery would do, asks for confirmation, and does it.
-#[must_use]
-pub fn recover(args: &RecoverArgs) -> ExitCode {
-    let post =
-        |dry_run: bool| change::<Recovery>(&args.change, &format!("/v1/members/recover?dry_run={dry_run}"));
-    said(post(true).and_then(|before| {
+pub(super) fn recover(client: &Client, args: &RecoverArgs) -> ExitCode {
+    if client.json {
+        if !args.yes && !args.dry_run {
+            return failed(super::output::JSON_NEEDS_YES);
+        }
+        return super::output::answered(
+            client.post(&format!("/v1/members/recover?dry_run={}", args.dry_run)),
+        );
+    }
+    let post = |dry_run: bool| client.post::<Recovery>(&format!("/v1/members/recover?dry_run={dry_run}"));
+    said(client, post(true).and_then(|before| {
         print(&format!(
             "This sentinel becomes the only voter of a new cluster. The lost sentinels must be stopped.\n{}",
             before.prediction

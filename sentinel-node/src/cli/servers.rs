@@ -5,92 +5,66 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::servers::{Boot, Drain};
 
-use super::args::{ADMIN, ChangeArgs};
-use super::http;
-use super::members::{change, failed};
+use super::http::{Client, encoded};
+use super::output::{failed, json, print};
 use super::progress::waiting;
-use super::status::{encoded, json, print};
 use crate::clock::pause;
 
 const PERIOD_MS: u64 = 200;
 const PERIOD: Duration = Duration::from_millis(PERIOD_MS);
 const PERIODS_PER_S: u64 = 5;
 
-/// Arguments of `drain`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node drain",
-    about = "Moves the master role away from a server, and returns when it may be stopped, or says why not"
-)]
-pub struct DrainArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct DrainArgs {
     /// The server, host:port
-    pub server: HostPort,
+    server: HostPort,
     /// Waits for so many seconds at most
     #[arg(long, default_value_t = 60)]
-    pub timeout: u64,
+    timeout: u64,
     /// Only tells what is the case
     #[arg(long)]
-    pub dry_run: bool,
-    /// Prints the sentinel's answer as JSON
-    #[arg(long)]
-    pub json: bool,
-    #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would show it as the description of the command")]
-    pub change: ChangeArgs,
+    dry_run: bool,
 }
 
-/// Arguments of `boot-role`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node boot-role",
-    about = "Prints what a data server that starts is to be, as a line of redis.conf: 'replicaof ...'"
-)]
-pub struct BootRoleArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct BootRoleArgs {
     /// The server, host:port, as the others reach it
-    pub server: HostPort,
+    server: HostPort,
     /// Waits until that is decided, also for the sentinel
     #[arg(long)]
-    pub wait: bool,
+    wait: bool,
     /// Its data directory; without it, what was last seen of the server counts
     #[arg(long)]
-    pub dir: Option<PathBuf>,
+    dir: Option<PathBuf>,
     /// Whom to copy, if the server is new
     #[arg(long, value_parser = |name: &str| MasterName::new(name))]
-    pub master: Option<MasterName>,
-    /// Prints the sentinel's answer as JSON
-    #[arg(long)]
-    pub json: bool,
-    /// Admin address of the sentinel, host:port
-    #[arg(long, default_value = ADMIN)]
-    pub admin: String,
+    master: Option<MasterName>,
 }
 
 /// The exit status is 0 when the server may be stopped, 3 when it may, but leaves the master without a replica, 2 when it may not, 1
 /// when the sentinels refuse, or cannot be asked.
-#[must_use]
-pub fn drain(args: &DrainArgs) -> ExitCode {
+pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
     let server = encoded(&args.server.to_string());
     let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
     let mut told = String::new();
     let progress = waiting("draining");
     let mut looks_left = args.timeout.saturating_mul(PERIODS_PER_S);
     loop {
-        let drain: Drain = match change(&args.change, &path) {
+        let drain: Drain = match client.post(&path) {
             Ok(drain) => drain,
             Err(text) => return progress.suspend(|| failed(&text)),
         };
-        if drain.text != told && !args.json {
+        if drain.text != told && !client.json {
             progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
             told.clone_from(&drain.text);
         }
         // For the only server waiting does not help.
         if drain.may_stop || drain.state == "only-server" || args.dry_run || looks_left == 0 {
-            if args.json {
+            if client.json {
                 progress.suspend(|| print(&json(&drain)));
             }
             return ExitCode::from(match (drain.may_stop, drain.state.as_str()) {
@@ -106,8 +80,7 @@ pub fn drain(args: &DrainArgs) -> ExitCode {
 
 /// The exit status is 0 when the line is printed, 2 when the server has to wait, 1 when the sentinels do not know the server, or cannot
 /// be asked.
-#[must_use]
-pub fn boot_role(args: &BootRoleArgs) -> ExitCode {
+pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
     let mut path = format!("/v1/boot-role?server={}", encoded(&args.server.to_string()));
     match args.dir.as_deref().map(has_data).transpose() {
         Ok(None) => {}
@@ -121,8 +94,8 @@ pub fn boot_role(args: &BootRoleArgs) -> ExitCode {
     let mut waited_ms: u64 = 0;
     let progress = waiting("waiting for a role");
     loop {
-        let asked = http::get::<Boot>(&args.admin, &format!("{path}&waited={waited_ms}"));
-        let is_last = |boot: &&Boot| args.json && (boot.line.is_some() || !args.wait);
+        let asked = client.get::<Boot>(&format!("{path}&waited={waited_ms}"));
+        let is_last = |boot: &&Boot| client.json && (boot.line.is_some() || !args.wait);
         if let Some(boot) = asked.as_ref().ok().filter(is_last) {
             progress.suspend(|| print(&json(boot)));
             return ExitCode::from(if boot.line.is_some() { 0 } else { 2 });

@@ -1,14 +1,21 @@
 //! `sentinel-node status`.
 
-use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::admin::model::{Master, Status};
 use crate::clock::pause;
 
-use super::args::StatusArgs;
-use super::{http, render};
+use super::http::{Client, encoded};
+use super::output::print;
+use super::render;
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct StatusArgs {
+    /// Shows it again each second
+    #[arg(long)]
+    watch: bool,
+}
 
 /// Masters shown in detail; of the others only the line of the overview.
 const DETAILED_MASTERS: usize = 20;
@@ -19,10 +26,9 @@ const CLEAR: &str = "\x1b[2J";
 
 /// Prints once, or each second until interrupted. The exit status is 0 when every master can fail over, 2 when one
 /// cannot, 1 when it cannot be asked.
-#[must_use]
-pub fn run(args: &StatusArgs) -> ExitCode {
+pub(super) fn run(client: &Client, args: &StatusArgs) -> ExitCode {
     if !args.watch {
-        return match page(args) {
+        return match page(client) {
             Ok((text, healthy)) => {
                 print(&text);
                 ExitCode::from(if healthy { 0 } else { 2 })
@@ -35,7 +41,7 @@ pub fn run(args: &StatusArgs) -> ExitCode {
     }
     print(CLEAR);
     loop {
-        let text = page(args).map_or_else(|error| error, |(text, _)| text);
+        let text = page(client).map_or_else(|error| error, |(text, _)| text);
         if !print(&format!("{REDRAW}{text}\n(each second; Ctrl-C ends)\n")) {
             return ExitCode::SUCCESS;
         }
@@ -43,21 +49,15 @@ pub fn run(args: &StatusArgs) -> ExitCode {
     }
 }
 
-/// False when nobody reads any more (a closed pipe).
-pub(super) fn print(text: &str) -> bool {
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
-}
-
 /// The text, and whether every master can fail over.
-fn page(args: &StatusArgs) -> Result<(String, bool), String> {
-    let obstacles = || super::why::obstacles(&args.admin).unwrap_or_else(|error| error + "\n");
-    if args.json {
-        let value: serde_json::Value = http::get(&args.admin, "/v1/status")?;
+fn page(client: &Client) -> Result<(String, bool), String> {
+    let obstacles = || super::why::obstacles(client).unwrap_or_else(|error| error + "\n");
+    if client.json {
+        let value: serde_json::Value = client.get("/v1/status")?;
         let healthy = value["node"]["has_majority"] == true && obstacles().is_empty();
         return Ok((format!("{value:#}\n"), healthy));
     }
-    let status: Status = http::get(&args.admin, "/v1/status")?;
+    let status: Status = client.get("/v1/status")?;
     let mut masters = Vec::new();
     // Of many masters those that need a look.
     let mut detailed: Vec<_> = status.masters.iter().collect();
@@ -67,29 +67,11 @@ fn page(args: &StatusArgs) -> Result<(String, bool), String> {
     for summary in detailed.into_iter().take(DETAILED_MASTERS) {
         let path = format!("/v1/masters/{}", encoded(&summary.name));
         // It may have been removed since.
-        if let Ok(master) = http::get::<Master>(&args.admin, &path) {
+        if let Ok(master) = client.get::<Master>(&path) {
             masters.push(master);
         }
     }
     let obstacles = obstacles();
     let healthy = status.node.has_majority && obstacles.is_empty();
     Ok((render::page(&status, &masters) + &obstacles, healthy))
-}
-
-/// What `--json` prints.
-pub(super) fn json(value: &impl serde::Serialize) -> String {
-    serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
-}
-
-/// Percent-encoding of a name in a path.
-pub(super) fn encoded(name: &str) -> String {
-    let mut out = String::new();
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
 }

@@ -7,67 +7,61 @@
 use std::io::BufRead as _;
 use std::process::ExitCode;
 
-use clap::Parser;
 use sentinel_core::quorum::loss_text;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Master, MasterSummary, Prediction};
 
-use super::args::{ChangeArgs, FailoverArgs};
-use super::failover::{begin, order, path, within};
-use super::members::{change, failed, look};
+use super::failover::{FailoverArgs, begin, order, path, within};
+use super::http::Client;
+use super::output::{failed, print};
 use super::progress::waiting;
-use super::status::print;
 use super::topology::{is_whole, tree};
 
-/// Arguments of `switchover`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node switchover",
-    about = "Makes a replica the master: asks which one, says whom that demotes, and shows how it goes"
-)]
-pub struct SwitchoverArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct SwitchoverArgs {
     /// Name of the master; may be left out if there is only one
     #[arg(value_parser = |name: &str| MasterName::new(name))]
-    pub master: Option<MasterName>,
+    master: Option<MasterName>,
     /// The replica to promote, host:port; without it, it is asked for
     #[arg(long)]
-    pub to: Option<HostPort>,
+    to: Option<HostPort>,
     /// Asks nothing: the best replica, unless --to names one
     #[arg(long, short)]
-    pub yes: bool,
-    #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would show it as the description of the command")]
-    pub change: ChangeArgs,
+    yes: bool,
 }
 
 /// The exit status is 0 when it is done, 3 when it is done with remarks, 2 when it ended otherwise or goes on, and 1 when nothing was
 /// changed.
-#[must_use]
-pub fn switchover(args: &SwitchoverArgs) -> ExitCode {
-    match run(args) {
+pub(super) fn switchover(client: &Client, args: &SwitchoverArgs) -> ExitCode {
+    match run(client, args) {
         Ok(status) => status,
         Err(text) => failed(&text),
     }
 }
 
-fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
+fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     let master = match &args.master {
         Some(name) => name.clone(),
-        None => the_only_one(&args.change)?,
+        None => the_only_one(client)?,
     };
-    let before: Master = look(&args.change, &path(&master))?;
-    print(&format!("{}\n", tree(&before)));
+
     let mut wanted = FailoverArgs {
         master: master.clone(),
         to: args.to.clone(),
         accept_loss: false,
         coordinated: false,
         dry_run: false,
-        json: false,
-        change: args.change.clone(),
     };
-    let predict = |wanted: &FailoverArgs| change::<Prediction>(&args.change, &order(wanted, true));
+    if client.json {
+        return args
+            .yes
+            .then(|| super::failover::failover(client, &wanted))
+            .ok_or_else(|| super::output::JSON_NEEDS_YES.to_owned());
+    }
+    let before: Master = client.get(&path(&master))?;
+    print(&format!("{}\n", tree(&before)));
+    let predict = |wanted: &FailoverArgs| client.post::<Prediction>(&order(wanted, true));
     let mut predicted = predict(&wanted)?;
     if wanted.to.is_none() && !args.yes {
         let best = predicted.to.as_deref().unwrap_or("the best one");
@@ -94,8 +88,14 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
             return Err("nothing was changed".to_owned());
         }
     }
+    follow(client, &wanted, &before)
+}
+
+/// Starts the switchover, and prints its steps and its result.
+fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<ExitCode, String> {
+    let master = wanted.master.clone();
     let mut told = Vec::new();
-    let ended = begin(&wanted, |plan| {
+    let ended = begin(client, wanted, |plan| {
         for step in plan.timeline.iter().filter(|step| !told.contains(*step)) {
             print(&format!("  {} +{} ms\n", step.step, step.offset_ms));
         }
@@ -105,9 +105,9 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
         print("It goes on: 'sentinel-node why' says what holds it up.\n");
         return Ok(ExitCode::from(2));
     };
-    let after = whole_again(&args.change, &master, is_whole(&before));
+    let after = whole_again(client, &master, is_whole(before));
     let is_whole = after.is_some();
-    let after = after.map_or_else(|| look(&args.change, &path(&master)), Ok)?;
+    let after = after.map_or_else(|| client.get(&path(&master)), Ok)?;
     print(&format!("\n{}", tree(&after)));
     if closed.outcome != "done" {
         print(&format!("\nIt was not done: {}.\n", closed.outcome));
@@ -121,10 +121,10 @@ fn run(args: &SwitchoverArgs) -> Result<ExitCode, String> {
 }
 
 /// The servers that were well before are to be so again; `None` = they are not in time.
-fn whole_again(args: &ChangeArgs, master: &MasterName, was_whole: bool) -> Option<Master> {
+fn whole_again(client: &Client, master: &MasterName, was_whole: bool) -> Option<Master> {
     let _progress = waiting("waiting for all servers to follow");
     within(|| {
-        let after: Master = look(args, &path(master)).ok()?;
+        let after: Master = client.get(&path(master)).ok()?;
         (!was_whole || is_whole(&after)).then_some(after)
     })
 }
@@ -142,8 +142,8 @@ fn remarks(closed: &ClosedPlan, is_whole: bool) -> Vec<String> {
     remarks
 }
 
-fn the_only_one(args: &ChangeArgs) -> Result<MasterName, String> {
-    let all: Vec<MasterSummary> = look(args, "/v1/masters")?;
+fn the_only_one(client: &Client) -> Result<MasterName, String> {
+    let all: Vec<MasterSummary> = client.get("/v1/masters")?;
     match all.as_slice() {
         [only] => MasterName::new(only.name.as_str()).map_err(|error| error.to_string()),
         [] => Err("no master is monitored: SENTINEL MONITOR adds one".to_owned()),

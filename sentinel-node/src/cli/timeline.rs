@@ -2,47 +2,32 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use sentinel_proto::MasterName;
 
 use crate::admin::model::{ClosedPlan, Master, Plan};
 
-use super::args::ADMIN;
 use super::events::local;
-use super::http;
-use super::members::failed;
+use super::http::{Client, encoded};
+use super::output::{failed, json, print};
 use super::render::{bytes, duration, row, table};
-use super::status::{encoded, json, print};
 
-/// Arguments of `timeline`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node timeline",
-    about = "Tells the last failover of a master, or the one that goes on: each step, what was seen, who was not chosen and why"
-)]
-pub struct TimelineArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct TimelineArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
-    pub master: MasterName,
-    /// Admin address of the sentinel, host:port
-    #[arg(long, default_value = ADMIN)]
-    pub admin: String,
-    /// Prints its JSON instead of words; null = there was none
-    #[arg(long)]
-    pub json: bool,
+    master: MasterName,
 }
 
 /// The exit status is 1 when the sentinel cannot be asked.
-#[must_use]
-pub fn timeline(args: &TimelineArgs) -> ExitCode {
+pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
     let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
-    let master = match http::get::<Master>(&args.admin, &path) {
+    let master = match client.get::<Master>(&path) {
         Ok(master) => master,
         Err(text) => return failed(&text),
     };
     let text = match (&master.plan, master.history.first()) {
-        (Some(plan), _) if args.json => json(plan),
-        (None, last) if args.json => json(&last),
+        (Some(plan), _) if client.json => json(plan),
+        (None, last) if client.json => json(&last),
         (Some(plan), _) => told(plan, None),
         (None, Some(closed)) => told(&closed.plan, Some(closed)),
         (None, None) => format!(

@@ -4,13 +4,23 @@ use std::process::ExitCode;
 
 use crate::file::{AdminToken, Role};
 
-use super::args::TokenArgs;
-use super::status::print;
+use super::http::Client;
+use super::output::print;
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct TokenArgs {
+    /// What it is good for: reader, operator (also failover, reset, resume) or admin (also the group of sentinels)
+    role: Role,
+    /// Whose it is, as the log names it
+    name: String,
+}
 
 /// Prints a new token, and the line that makes sentinels accept it.
-#[must_use]
-pub fn token(args: &TokenArgs) -> ExitCode {
+pub(super) fn token(client: &Client, args: &TokenArgs) -> ExitCode {
     let (token, line) = make(args.role, &args.name);
+    if client.json {
+        return super::output::answered(Ok(serde_json::json!({"token": token, "line": line})));
+    }
     print(&format!(
         "token, shown only now:\n  {token}\nline for the configuration file of each sentinel, which is then restarted:\n  {line}\n"
     ));

@@ -10,39 +10,28 @@ mod screen;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser;
 use ratatui::crossterm::event::{self, Event as Input, KeyEventKind};
 
 use crate::admin::model::{Event, Health, Members};
 use crate::admin::why::Why;
 
 use self::screen::{Asked, Next, Screen, Seen};
-use super::args::ChangeArgs;
 use super::failover::path_of;
-use super::members::{change, failed, look};
+use super::http::Client;
+use super::output::failed;
 
 /// How often the sentinel is asked.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Events that are shown at most.
 const EVENTS: usize = 50;
 
-/// Arguments of `top`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(
-    name = "sentinel-node top",
-    about = "Masters by trouble, and events, each second; keys to switch over, pause and resume"
-)]
-pub struct TopArgs {
-    #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would show it as the description of the command")]
-    pub change: ChangeArgs,
-}
-
 /// Runs until `q`. The exit status is 1 when there is no terminal, or the sentinel cannot be asked at first.
-#[must_use]
-pub fn top(args: &TopArgs) -> ExitCode {
+pub(super) fn top(client: &Client) -> ExitCode {
+    if client.json {
+        return failed("top is interactive: for JSON, run 'sentinel-node why --json'");
+    }
     let mut screen = Screen::default();
-    match seen(&args.change) {
+    match seen(client) {
         Ok(seen) => screen.see(Ok(seen)),
         Err(text) => return failed(&text),
     }
@@ -59,13 +48,13 @@ pub fn top(args: &TopArgs) -> ExitCode {
             break Err(error);
         }
         match next_key() {
-            Ok(None) => screen.see(seen(&args.change)),
+            Ok(None) => screen.see(seen(client)),
             Ok(Some(key)) => match screen.press(key) {
                 Next::End => break Ok(()),
                 Next::Look => {}
                 Next::Ask(asked, master) => {
-                    screen.told(ask(&args.change, asked, &master));
-                    screen.see(seen(&args.change));
+                    screen.told(ask(client, asked, &master));
+                    screen.see(seen(client));
                 }
             },
             Err(error) => break Err(error),
@@ -92,21 +81,23 @@ fn next_key() -> std::io::Result<Option<event::KeyEvent>> {
     Ok(None)
 }
 
-fn seen(args: &ChangeArgs) -> Result<Seen, String> {
+fn seen(client: &Client) -> Result<Seen, String> {
     Ok(Seen {
-        admin: args.admin.clone(),
-        masters: look::<Vec<Why>>(args, "/v1/why")?,
-        members: look::<Members>(args, "/v1/members")?,
-        events: look::<Vec<Event>>(args, &format!("/v1/events?limit={EVENTS}"))?,
+        admin: client.admin.clone(),
+        masters: client.get::<Vec<Why>>("/v1/why")?,
+        members: client.get::<Members>("/v1/members")?,
+        events: client.get::<Vec<Event>>(&format!("/v1/events?limit={EVENTS}"))?,
     })
 }
 
-fn ask(args: &ChangeArgs, asked: Asked, master: &str) -> Result<String, String> {
+fn ask(client: &Client, asked: Asked, master: &str) -> Result<String, String> {
     let path = path_of(master);
     let (order, done) = match asked {
         Asked::Failover => ("failover", "is being replaced"),
         Asked::Pause => ("pause", "is left alone until you resume it"),
         Asked::Resume => ("resume", "is looked after again"),
     };
-    change::<Health>(args, &format!("{path}/{order}")).map(|_| format!("{master} {done}."))
+    client
+        .post::<Health>(&format!("{path}/{order}"))
+        .map(|_| format!("{master} {done}."))
 }

@@ -3,40 +3,29 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use clap::Parser;
 use sentinel_proto::MasterName;
 
 use crate::admin::model::{Downtime, Instance, Master};
 
-use super::args::ADMIN;
 use super::downtime::line;
 use super::each::of_each;
-use super::members::failed;
+use super::http::Client;
+use super::output::{failed, json, print};
 use super::render::{bytes, duration};
-use super::status::{json, print};
 
-/// Arguments of `topology`.
-#[derive(Debug, Clone, PartialEq, Eq, Parser)]
-#[command(name = "sentinel-node topology", about = "Shows who follows whom, as a tree")]
-pub struct TopologyArgs {
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct TopologyArgs {
     /// Name of the master; without it, all
     #[arg(value_parser = |name: &str| MasterName::new(name))]
-    pub master: Option<MasterName>,
-    /// Admin address of the sentinel, host:port
-    #[arg(long, default_value = ADMIN)]
-    pub admin: String,
-    /// Prints the JSON of each master instead of trees
-    #[arg(long)]
-    pub json: bool,
+    master: Option<MasterName>,
 }
 
 /// Prints the trees. The exit status is 0 when every server is up and follows its master, 2 when one does not, 1 when the
 /// sentinel cannot be asked.
-#[must_use]
-pub fn topology(args: &TopologyArgs) -> ExitCode {
-    match of_each::<Master>(&args.admin, args.master.as_ref(), "") {
+pub(super) fn topology(client: &Client, args: &TopologyArgs) -> ExitCode {
+    match of_each::<Master>(client, args.master.as_ref(), "") {
         Ok(masters) => {
-            print(&match args.json {
+            print(&match client.json {
                 true => json(&masters),
                 false => masters.iter().map(tree).collect::<Vec<_>>().join("\n"),
             });

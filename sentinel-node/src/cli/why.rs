@@ -1,31 +1,37 @@
 //! `sentinel-node why`.
 
+use sentinel_proto::MasterName;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use crate::admin::why::Why;
 
-use super::args::WhyArgs;
-use super::http;
+use super::http::{Client, encoded};
+use super::output::print;
 use super::render::{ago, duration};
-use super::status::{encoded, print};
+
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+pub(super) struct WhyArgs {
+    /// Name of the master; without it, all
+    #[arg(value_parser = |name: &str| MasterName::new(name))]
+    master: Option<MasterName>,
+}
 
 /// Explains one master or all. The exit status is 0 when each would get, or is getting, a new master if it died, 2 when one
 /// would not, 1 when the sentinel cannot be asked.
-#[must_use]
-pub fn run(args: &WhyArgs) -> ExitCode {
+pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
     let path = match &args.master {
         Some(name) => format!("/v1/masters/{}/why", encoded(name.as_str())),
         None => "/v1/why".to_owned(),
     };
-    let asked = http::get::<serde_json::Value>(&args.admin, &path).and_then(|value| {
+    let asked = client.get::<serde_json::Value>(&path).and_then(|value| {
         let all = match &value {
             serde_json::Value::Array(all) => all.clone(),
             one => vec![one.clone()],
         };
         let all: Result<Vec<Why>, _> = all.into_iter().map(serde_json::from_value).collect();
         let all = all.map_err(|error| format!("{path}: not the expected JSON: {error}"))?;
-        let text = match args.json {
+        let text = match client.json {
             true => format!("{value:#}\n"),
             false => page(&all),
         };
@@ -44,8 +50,9 @@ pub fn run(args: &WhyArgs) -> ExitCode {
 }
 
 /// What `why` says of each master that cannot fail over; empty if all can.
-pub(super) fn obstacles(admin: &str) -> Result<String, String> {
-    Ok(http::get::<Vec<Why>>(admin, "/v1/why")?
+pub(super) fn obstacles(client: &Client) -> Result<String, String> {
+    Ok(client
+        .get::<Vec<Why>>("/v1/why")?
         .iter()
         .filter_map(obstacle)
         .collect())

@@ -24,7 +24,10 @@ mod values;
 
 pub use reading::load::{REDIS_VERSION, load, report};
 pub(crate) use reading::load::{is_executable, os_text, present_text};
+pub(crate) use reading::mistakes::likely_cause;
 pub use reading::parse::parse;
+pub use reading::text::{MAX_FILE_BYTES, decode, read_limited};
+pub(crate) use reading::text::{read_file, read_text};
 pub use rewriting::compose::{Rewritten, rewritten, was_edited};
 pub use rewriting::export::export;
 pub use rewriting::replace::check_writable;

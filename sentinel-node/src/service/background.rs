@@ -1,8 +1,8 @@
 //! `daemonize`: leaving the terminal.
 //!
 //! Redis forks. A process with threads must not, and a fork needs unsafe code, so this starts itself once more instead,
-//! before there is any thread: the child begins a session of its own, the parent ends with status 0. Whatever can be
-//! wrong with the file was found, and said on stderr, before that.
+//! before there is any thread: the child begins a session of its own, and the parent ends once the child serves
+//! clients or has failed. The child reports which on its standard error, a pipe that it then replaces with `/dev/null`.
 //!
 //! References: server.c `main`, `daemonize`.
 
@@ -58,11 +58,37 @@ pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
         .env(MARK, "1")
         .stdin(input)
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
+        .stderr(Stdio::piped())
         .spawn()?;
     if let Some(mut pipe) = child.stdin.take() {
         // A child that reads no further lines may have closed it.
         let _ = pipe.write_all(stdin.as_bytes());
     }
-    Ok(Process::Ends)
+    let outcome = child
+        .stderr
+        .take()
+        .map(std::io::read_to_string)
+        .transpose()?
+        .unwrap_or_default();
+    match outcome.trim() {
+        said if said.ends_with(READY) => Ok(Process::Ends),
+        "" => Err(std::io::Error::other(
+            "it exited; see its logfile, or run it with --daemonize no",
+        )),
+        error => Err(std::io::Error::other(error)),
+    }
+}
+
+/// What a background process reports once it serves clients.
+pub const READY: &str = "READY=1";
+
+/// Tells the waiting parent, if there is one, [`READY`] or why the start failed.
+pub fn report(outcome: &str) {
+    if std::env::var_os(MARK).is_some() {
+        // The parent may have been interrupted.
+        let _ = writeln!(std::io::stderr(), "{outcome}");
+        if let Ok(null) = std::fs::File::options().write(true).open("/dev/null") {
+            let _ = rustix::stdio::dup2_stderr(null);
+        }
+    }
 }

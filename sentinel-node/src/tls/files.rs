@@ -159,7 +159,7 @@ fn read(path: &Path, directive: &'static str) -> Result<Vec<u8>, TlsError> {
     if metadata.len() > MAX_FILE_BYTES {
         return Err(failed("it is too large for a PEM file".to_owned()));
     }
-    std::fs::read(path).map_err(|error| failed(os_text(&error)))
+    crate::file::read_file(path, crate::file::MAX_FILE_BYTES).map_err(failed)
 }
 
 fn certificates(path: &Path, directive: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -34,6 +34,7 @@ use crate::pubsub::Hub;
 use crate::read::view::NodeView;
 use crate::read::{counted, freshness};
 use crate::scripts::Scripts;
+use crate::service::background;
 use crate::service::resign::resign;
 use crate::service::signals::stop_on_signals;
 use crate::service::supervise::{Pulse, Systemd};
@@ -185,6 +186,7 @@ fn watch_over(
     let systemd = Systemd::from_environment(config.supervised);
     let (view, stop) = (Arc::clone(view), stop.clone());
     move || {
+        background::report(background::READY);
         if let Some(systemd) = systemd {
             systemd.say_ready();
             tokio::spawn(systemd.watch(pulse, view, stop));

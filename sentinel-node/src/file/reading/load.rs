@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use sentinel_proto::conf::tokenize;
 
 use super::journal;
+use super::mistakes;
 use super::parse::parse;
+use super::text::{MAX_FILE_BYTES, decode, read_file, read_text};
 use crate::file::values::learned::UNRESOLVED;
 use crate::file::values::lines::{ConfigError, Includes};
 use crate::file::values::tls::TlsConfig;
@@ -19,6 +21,8 @@ pub const REDIS_VERSION: &str = "7.0.15";
 #[derive(Default)]
 pub(in crate::file) struct FileIncludes {
     dir: PathBuf,
+    /// Bytes included so far. A file counts as at least 1 KiB, which also bounds the number of files.
+    bytes: usize,
 }
 
 /// `access(2)`, as Sentinel asks. A path that is not absolute is taken from `dir`, where scripts run.
@@ -37,7 +41,11 @@ impl Includes for FileIncludes {
             .into_iter()
             .map(|path| {
                 let name = path.display().to_string();
-                let text = read(&path)?;
+                let text = read_text(&path, MAX_FILE_BYTES).map_err(|why| cannot_open(&path, &why))?;
+                self.bytes += text.len().max(1024);
+                if self.bytes > MAX_FILE_BYTES {
+                    return Err("the included files exceed the limit of 16 MiB; include fewer".to_owned());
+                }
                 Ok((name, text))
             })
             .collect()
@@ -96,12 +104,8 @@ fn entries(folder: &Path, pattern: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    read_bytes(path).and_then(|bytes| utf8(bytes).map_err(|why| cannot_open(path, &why)))
-}
-
 fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| cannot_open(path, &os_text(&error)))
+    read_file(path, MAX_FILE_BYTES).map_err(|why| cannot_open(path, &why))
 }
 
 fn cannot_open(path: &Path, reason: &str) -> String {
@@ -111,30 +115,11 @@ fn cannot_open(path: &Path, reason: &str) -> String {
     )
 }
 
-/// The text of a file. Comments in another encoding are read as Latin-1; values must be UTF-8.
-fn utf8(bytes: Vec<u8>) -> Result<String, String> {
-    let bytes = match String::from_utf8(bytes) {
-        Ok(text) => return Ok(text),
-        Err(error) => error.into_bytes(),
-    };
-    let mut text = String::with_capacity(bytes.len());
-    for (index, line) in bytes.split_inclusive(|byte| *byte == b'\n').enumerate() {
-        match std::str::from_utf8(line) {
-            Ok(line) => text.push_str(line),
-            Err(_) if line.trim_ascii_start().starts_with(b"#") => {
-                text.extend(line.iter().copied().map(char::from));
-            }
-            Err(_) => return Err(format!("line {} is not valid UTF-8", index.saturating_add(1))),
-        }
-    }
-    Ok(text)
-}
-
 /// The text that the bytes of the file stand for: a rewrite in place may have been cut short.
 pub(crate) fn present_text(bytes: &[u8]) -> Result<String, String> {
     match journal::recover(bytes) {
         Some(text) => Ok(text),
-        None => utf8(bytes.to_vec()),
+        None => decode(bytes.to_vec()),
     }
 }
 
@@ -148,7 +133,7 @@ fn read_main(path: &Path) -> Result<(String, Option<String>), String> {
         );
         return Ok((text, Some(repaired)));
     }
-    let text = utf8(bytes).map_err(|why| cannot_open(path, &why))?;
+    let text = decode(bytes).map_err(|why| cannot_open(path, &why))?;
     Ok((text, None))
 }
 
@@ -206,10 +191,7 @@ fn resolve_paths(config: &mut Config) -> Result<(), (&'static str, String)> {
     }
     if let Some(logfile) = config.logfile.take() {
         let logfile = dir.join(logfile);
-        std::fs::OpenOptions::new()
-            .append(true)
-            .create(true)
-            .open(&logfile)
+        can_append(&logfile)
             .map_err(|error| ("logfile", format!("Can't open the log file: {}", os_text(&error))))?;
         config.logfile = Some(logfile);
     }
@@ -218,6 +200,16 @@ fn resolve_paths(config: &mut Config) -> Result<(), (&'static str, String)> {
     config.tls.resolve(&dir);
     config.dir = dir;
     Ok(())
+}
+
+/// Creates nothing: a log file left by `check-config` as root would stop the service from starting.
+fn can_append(path: &Path) -> std::io::Result<()> {
+    match (std::fs::OpenOptions::new().append(true).open(path), path.parent()) {
+        (Err(error), Some(folder)) if error.kind() == std::io::ErrorKind::NotFound => {
+            Ok(rustix::fs::access(folder, rustix::fs::Access::WRITE_OK)?)
+        }
+        (opened, _) => opened.map(drop),
+    }
 }
 
 /// Number and text of the last line of a directive.
@@ -244,10 +236,16 @@ pub fn report(error: &ConfigError) -> String {
         .filter(|_| error.reason == UNRESOLVED)
         .and_then(|line| line.words.get(3).cloned());
     let unresolved = host
-        .map(|host| format!("Failed to resolve hostname '{host}'\n"))
+        .map(|host| format!("Failed to resolve hostname '{}'\n", mistakes::excerpt(&host)))
         .unwrap_or_default();
     format!(
-        "{unresolved}\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\nReading the configuration file, at line {}\n>>> '{}'\n{}\n({})",
-        error.line, error.raw, error.reason, error.file
+        "{unresolved}\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\nReading the configuration file, at line {}\n>>> '{}'\n{}\n({}){}",
+        error.line,
+        mistakes::excerpt(&error.raw),
+        mistakes::excerpt(&error.reason),
+        error.file,
+        mistakes::likely_cause(&error.raw)
+            .map(|cause| format!("\nLikely cause: {cause}."))
+            .unwrap_or_default()
     )
 }

@@ -2,6 +2,8 @@
 
 pub(super) mod journal;
 pub(super) mod load;
+pub(super) mod mistakes;
 pub(super) mod parse;
 pub(super) mod plain;
 pub(super) mod sentinel;
+pub(super) mod text;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::mistakes;
 use super::plain;
 use super::sentinel;
 use crate::file::values::acl;
@@ -21,10 +22,22 @@ pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Conf
     let mut queued = Vec::new();
     let mut users = Vec::new();
     let mut warned = BTreeSet::new();
+    if !text.trim_end().contains('\n') && text.trim_end().contains('\r') {
+        config.warnings.push(format!(
+            "{file}, line 1: the file has CR line ends and is read as one line; save it with LF or CRLF"
+        ));
+    }
     for mut line in read_lines(file, text, includes)? {
         line.split_only_value();
         let directive = line.words.first().map_or("", String::as_str);
+        let located = |warning: String| format!("{}, line {}: {warning}", line.file, line.number);
+        config
+            .warnings
+            .extend(mistakes::lookalike(&line.raw).map(located));
         if directive == "sentinel" {
+            config
+                .misread_numbers
+                .extend(mistakes::misread_number(&line).map(located));
             // Alone it only says what kind of server this is.
             if !line.args().is_empty() {
                 queued.push(line);
@@ -51,6 +64,7 @@ pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Conf
             }
         }
     }
+    config.warnings.extend(config.misread_numbers.clone());
     tls::finish(&mut config)?;
     acl::declare(&mut config, &users)?;
     sentinel::apply_all(&mut config, &queued, includes)?;

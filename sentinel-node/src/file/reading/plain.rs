@@ -115,6 +115,9 @@ fn bind(line: &Line) -> Result<Vec<BindAddress>, ConfigError> {
         words if words.len() > MAX_BIND_ADDRESSES => {
             return Err(line.error("Too many bind addresses specified."));
         }
+        words if words.iter().any(|word| word.starts_with('#')) => {
+            return Err(line.error("Invalid bind address."));
+        }
         words => words,
     };
     let address = |word: &String| BindAddress {

@@ -279,6 +279,8 @@ pub struct Config {
     pub masters: Vec<MasterConfig>,
     /// What was accepted but has no effect; one line each, to be logged at start.
     pub warnings: Vec<String>,
+    /// The warnings about numbers such as `5s`, which `apply` treats as errors.
+    pub misread_numbers: Vec<String>,
 }
 
 impl Config {
@@ -326,6 +328,7 @@ impl Config {
             },
             masters: Vec::new(),
             warnings: Vec::new(),
+            misread_numbers: Vec::new(),
         }
     }
 

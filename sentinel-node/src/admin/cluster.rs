@@ -1,0 +1,95 @@
+//! Handlers that show and change the sentinel cluster.
+
+use super::failure::Failure;
+use super::members;
+use super::model::{Health, Members, Removal};
+use super::routes::{Admin, DryRun, changed, refused};
+use crate::file::Role;
+use crate::write::control::{MembersWrite, Write};
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Json, Response};
+use sentinel_core::replicated::Signature;
+use sentinel_proto::SentinelId;
+
+#[utoipa::path(
+    get, path = "/v1/members", operation_id = "cluster_group",
+    summary = "The sentinel cluster",
+    responses((status = 200, body = Members))
+)]
+pub(super) async fn group(State(admin): State<Admin>) -> Response {
+    Json(members::members(&admin.context.view.members.load())).into_response()
+}
+
+#[utoipa::path(
+    post, path = "/v1/members/found", operation_id = "cluster_found",
+    summary = "Bootstrap a cluster from this sentinel",
+    description = "Needs a token with the role admin.",
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn found(
+    State(admin): State<Admin>,
+    Extension(by): Extension<Signature>,
+    headers: HeaderMap,
+) -> Response {
+    if let Err(failure) = admin.access.may_change(&headers, Role::Admin) {
+        return failure.into_response();
+    }
+    changed(
+        admin
+            .context
+            .control
+            .change(by, Write::Members(MembersWrite::Found))
+            .await,
+    )
+}
+
+#[utoipa::path(
+    post, path = "/v1/members/{myid}/remove", operation_id = "cluster_remove",
+    summary = "Remove a stopped sentinel",
+    description = "Needs a token with the role admin.",
+    params(("myid" = String, Path), DryRun),
+    responses((status = 200, body = Removal))
+)]
+pub(super) async fn remove(
+    State(admin): State<Admin>,
+    Path(myid): Path<String>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<DryRun>, QueryRejection>,
+    headers: HeaderMap,
+) -> Response {
+    if let Err(failure) = admin.access.may_change(&headers, Role::Admin) {
+        return failure.into_response();
+    }
+    let Ok(Query(DryRun { dry_run })) = query else {
+        let failure = Failure::new(
+            StatusCode::BAD_REQUEST,
+            "the query is not dry_run=true or dry_run=false",
+            "send no other parameter; without it the sentinel is removed",
+        );
+        return failure.into_response();
+    };
+    let Ok(myid) = SentinelId::new(myid.as_str()) else {
+        let failure = Failure::new(
+            StatusCode::BAD_REQUEST,
+            "the id of a sentinel has 40 hexadecimal characters",
+            "GET /v1/members shows the ids",
+        );
+        return failure.into_response();
+    };
+    match admin
+        .context
+        .control
+        .write(by, Write::Members(MembersWrite::Remove { myid, dry_run }))
+        .await
+    {
+        Ok(prediction) => Json(Removal {
+            removed: !dry_run,
+            prediction,
+        })
+        .into_response(),
+        Err(error) => refused(&error).into_response(),
+    }
+}

@@ -1,0 +1,91 @@
+//! Handlers that report state: status, masters, probes and metrics.
+
+use super::failure::Failure;
+use super::model::{Health, Master, MasterSummary, Status};
+use super::routes::Admin;
+use super::{health, metrics, snapshot};
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Json, Response};
+
+#[utoipa::path(
+    get, path = "/v1/status", operation_id = "status",
+    summary = "This sentinel, its cluster and a summary of each master",
+    responses((status = 200, body = Status))
+)]
+pub(super) async fn status(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+    let role = admin.access.who(&headers).map(|token| token.role.to_string());
+    Json(snapshot::status(&admin.context, role)).into_response()
+}
+
+#[utoipa::path(
+    get, path = "/v1/masters", operation_id = "status_masters",
+    summary = "A summary of each master",
+    responses((status = 200, body = Vec<MasterSummary>))
+)]
+pub(super) async fn masters(State(admin): State<Admin>) -> Response {
+    let now = admin.context.clock.wall();
+    Json(snapshot::masters(&snapshot::reader(&admin.context), now)).into_response()
+}
+
+#[utoipa::path(
+    get, path = "/v1/masters/{name}", operation_id = "status_master",
+    summary = "A master with its servers, options and failovers",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Master))
+)]
+pub(super) async fn master(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+    let now = admin.context.clock.wall();
+    match snapshot::master(&snapshot::reader(&admin.context), &name, now) {
+        Some(master) => Json(master).into_response(),
+        None => Failure::no_such_master(&name).into_response(),
+    }
+}
+
+#[utoipa::path(
+    get, path = "/v1/raft", operation_id = "status_raft",
+    summary = "The Raft status of this sentinel",
+    responses((status = 200, body = Object))
+)]
+pub(super) async fn raft(State(admin): State<Admin>) -> Response {
+    Json(snapshot::raft(&admin.context)).into_response()
+}
+
+#[utoipa::path(
+    get, path = "/healthz", operation_id = "status_healthz",
+    summary = "The process is alive",
+    responses((status = 200, body = Health), (status = 503, body = Health))
+)]
+pub(super) async fn healthz() -> Response {
+    Json(health::answer(Vec::new())).into_response()
+}
+
+#[utoipa::path(
+    get, path = "/readyz", operation_id = "status_readyz",
+    summary = "200 if this sentinel can take part in a failover",
+    responses((status = 200, body = Health), (status = 503, body = Health))
+)]
+pub(super) async fn readyz(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+    let reasons = health::not_ready(&snapshot::reader(&admin.context));
+    let status = if reasons.is_empty() {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    // Remarks tell addresses: only to who may read.
+    let explained = match admin.access.may_read(&headers) {
+        Ok(()) => (admin.why)(None).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
+    (status, Json(health::remarked(reasons, &explained))).into_response()
+}
+
+pub(super) async fn prometheus(State(admin): State<Admin>) -> Response {
+    // Without an answer in time the rest is still worth something.
+    let explained = (admin.why)(None).await.unwrap_or_default();
+    let mut page = metrics::page(&admin.context, &snapshot::reader(&admin.context), &explained);
+    if let Some(recorded) = &admin.recorded {
+        page.push_str(&recorded.render());
+    }
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response()
+}

@@ -1,0 +1,43 @@
+//! What commands write to the terminal.
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use super::http::Client;
+
+/// Writes to standard output. Returns false if the reader has closed it.
+pub(super) fn print(text: &str) -> bool {
+    let mut out = std::io::stdout().lock();
+    out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
+}
+
+/// The output of `--json`.
+pub(super) fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
+}
+
+/// Reports a command whose only result is a message.
+pub(super) fn said(client: &Client, result: Result<String, String>) -> ExitCode {
+    match result {
+        Ok(text) if client.json => print(&json(
+            &serde_json::json!({"status": "ok", "message": text.trim_end()}),
+        )),
+        Ok(text) => print(&text),
+        Err(text) => return failed(&text),
+    };
+    ExitCode::SUCCESS
+}
+
+pub(super) fn failed(text: &str) -> ExitCode {
+    eprintln!("{text}");
+    ExitCode::FAILURE
+}
+
+/// Prints the sentinel's answer as JSON.
+pub(super) fn answered(answer: Result<serde_json::Value, String>) -> ExitCode {
+    answer
+        .map(|answer| print(&json(&answer)))
+        .map_or_else(|text| failed(&text), |_| ExitCode::SUCCESS)
+}
+
+pub(super) const JSON_NEEDS_YES: &str = "--json cannot ask for confirmation: add --yes";
