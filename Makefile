@@ -10,10 +10,11 @@ export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
-SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency integration/install-servers integration/build-releases
+SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency integration/install-servers integration/build-releases \
+	deploy/dist deploy/debian/* deploy/container/* integration/install/*
 
 .DEFAULT_GOAL := help
-.PHONY: help demo cluster test console-test parity upgrade-test sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help dist dist-test container-test reference demo cluster test console-test parity upgrade-test sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -30,13 +31,35 @@ cluster: deps ## The same deployment, left running until Ctrl-C
 	@$(TARGET)/debug/cluster
 
 test: deps ## All tests, including those with real processes and real client libraries (ONLY=name)
-	@deploy/install-deps.sh sentinel openssl tools clients $(if $(filter true,$(CI)),browser)
+	@deploy/install-deps.sh sentinel openssl tools network clients $(if $(filter true,$(CI)),browser)
 	$(CARGO) test --workspace --tests --no-run
 	$(CARGO) build --quiet --locked --manifest-path integration/clients/rust/Cargo.toml --target-dir $(TARGET)/clients/rust
 	$(CARGO) test --workspace --doc --quiet
 	@integration/run-tests $(ONLY)
 
-console-test: deps ## The console in headless Chromium, with pictures of it in target/console (part of test where Chromium is there)
+dist: ## Build a tarball and a Debian package in target/dist
+	@deploy/install-deps.sh build
+	$(CARGO) build --release --locked -p sentinel-node
+	@deploy/dist
+
+dist-test: deps dist ## Install the package, the tarball and the git checkout, and fail over with each (needs root)
+	@deploy/install-deps.sh network
+	integration/install/packages
+	root=$$(mktemp -d) && trap 'rm -rf "$$root"' EXIT && cd "$$root" && \
+		$(CARGO) install --locked --git "file://$(CURDIR)" --root . sentinel-node && "$(CURDIR)/integration/install/quickstart" "$$root/bin"
+
+container-test: deps ## Validate the chart and the Compose file, and run their commands as processes (needs root)
+	@deploy/install-deps.sh network openssl
+	@integration/install-servers kubernetes
+	$(CARGO) build --release --locked -p sentinel-node
+	for test in chart compose; do \
+		PATH="$$PATH:$(CURDIR)/target/servers/kubernetes/bin" integration/install/$$test "$(abspath $(TARGET))/release/sentinel-node" || exit; \
+	done
+
+reference: ## Regenerate the option, command and route references in docs/reference
+	UPDATE_REFERENCE=1 $(CARGO) test --workspace --test admin manual::the_references
+
+console-test: deps ## The console in headless Chromium, with screenshots in target/console
 	@deploy/install-deps.sh browser
 	$(CARGO) test --workspace --tests console:: -- --test-threads=1 --nocapture
 
@@ -50,7 +73,7 @@ upgrade-test: deps ## Build the released commits from git history, and upgrade r
 	@integration/build-releases
 	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build::
 
-sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every rule put out of force once
+sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every mutation
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000
 	$(CARGO) run --profile soak --quiet -p simulator -- --known-mutants
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories 20000
@@ -61,7 +84,7 @@ sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
 	$(CARGO) run --profile hunt --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
 
 soak: deps ## The real-process tests with their full repetitions, one at a time, optimised (hours)
-	@deploy/install-deps.sh sentinel openssl tools clients browser
+	@deploy/install-deps.sh sentinel openssl tools network clients browser
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage::
 

@@ -8,6 +8,8 @@
 #   deploy/install-deps.sh tools      haproxy and prometheus, to try the samples of this folder (test)
 #   deploy/install-deps.sh browser    chromium, to use the console of the admin port         (console-test)
 #   deploy/install-deps.sh lint       shellcheck                                     (check)
+#   deploy/install-deps.sh package    dpkg-dev                                       (dist)
+#   deploy/install-deps.sh network    iproute2, for network namespaces               (test)
 #   deploy/install-deps.sh bench      redis-sentinel and redis-benchmark             (bench)
 #   deploy/install-deps.sh clients    python3 with venv, node with npm, php with phpredis and predis, ruby with redis,
 #                                     redis-cli                                     (test, soak)
@@ -139,6 +141,18 @@ need_lint() {
     install shellcheck ShellCheck shellcheck shellcheck
 }
 
+need_package() {
+    have dpkg-shlibdeps && return 0
+    say "dpkg-shlibdeps is missing, installing it"
+    install dpkg-dev dpkg-dev dpkg-dev dpkg
+}
+
+need_network() {
+    if have ip || [ "$(uname -s)" != Linux ]; then return 0; fi
+    say "ip is missing, installing it"
+    install iproute2 iproute iproute2 iproute2 || say "ip could not be installed: tests in network namespaces will be skipped"
+}
+
 need_bench() {
     have redis-sentinel && have redis-benchmark && return 0
     say "redis-sentinel or redis-benchmark is missing, installing them"
@@ -202,9 +216,11 @@ for what in "$@"; do
         browser) need_browser ;;
         bench) need_bench ;;
         lint) need_lint ;;
+        package) need_package ;;
+        network) need_network ;;
         clients) need_clients ;;
         *)
-            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint or clients)"
+            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint, package, network or clients)"
             exit 2
             ;;
     esac

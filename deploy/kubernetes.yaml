@@ -1,4 +1,4 @@
-# Three sentinels and three data servers. You bring an image "sentinel-node" with that program and a shell, and a secret:
+# A minimal deployment without Helm; deploy/chart is more complete. It needs the image "sentinel-node" and a secret:
 #
 #   sentinel-node token reader pods      # prints a token and a line
 #   kubectl create secret generic sentinel --from-literal=token=<the token> --from-literal=access.conf='<the line>'
@@ -47,6 +47,7 @@ spec:
   template:
     metadata: { labels: { app: sentinel } }
     spec:
+      securityContext: { fsGroup: 999 }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -89,6 +90,7 @@ spec:
   template:
     metadata: { labels: { app: redis } }
     spec:
+      securityContext: { fsGroup: 999 }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

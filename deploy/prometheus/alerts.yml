@@ -1,5 +1,5 @@
-# Rules for Prometheus. Each sentinel tells what it sees at /metrics of its admin port; three that say the same are one cause, so
-# group by `master` in Alertmanager. What to do is in the words of the product: `sentinel-node why` on the host of any sentinel.
+# Rules for Prometheus. Every sentinel reports the same masters at /metrics on its admin port, so
+# group by `master` in Alertmanager. docs/TROUBLESHOOTING.md explains each alert.
 groups:
   - name: sentinel
     rules:
@@ -9,22 +9,22 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.master }} is down, and has not been replaced"
-          description: "Something holds the failover back. 'sentinel-node why {{ $labels.master }}' says what, until when, and what to do."
+          description: "The failover is blocked. 'sentinel-node why {{ $labels.master }}' shows the reason and the remedy."
 
       - alert: RedisFailoverStuck
         expr: max by (master) (sentinel_master_failover_open) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The failover of {{ $labels.master }} does not end"
-          description: "'sentinel-node status' shows how far it is, the log of its executor why it is tried again."
+          summary: "The failover of {{ $labels.master }} is stuck"
+          description: "'sentinel-node status' shows its progress. The failover leader's log shows what failed."
 
       - alert: RedisMasterWithoutSuccessor
         expr: max by (master, reason) (sentinel_master_can_failover{reason!~"paused|auto-failover-off|downtime"} == bool 0) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "If {{ $labels.master }} died now, nobody would take its place ({{ $labels.reason }})"
+          summary: "{{ $labels.master }} cannot fail over ({{ $labels.reason }})"
           description: "'sentinel-node why {{ $labels.master }}' says what to do."
 
       - alert: RedisMasterFailedOver
@@ -32,7 +32,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.master }} was failed over"
-          description: "'sentinel-node history {{ $labels.master }}' shows when, why, and what was lost at most."
+          description: "'sentinel-node history {{ $labels.master }}' shows the time, the cause and the estimated loss."
 
       - alert: SentinelWithoutMajority
         expr: sentinel_has_majority == 0
@@ -47,7 +47,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} misses a sentinel of its group"
+          summary: "{{ $labels.instance }} cannot reach another sentinel"
           description: "'sentinel-node members' names it. Start it. If its host is lost, start a new sentinel and run 'SENTINEL RESET *'."
 
       - alert: SentinelActsNot
@@ -55,23 +55,23 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The sentinels do not act on {{ $labels.master }}"
-          description: "'sentinel-node members' says what they wait for, or which other group acts on it."
+          summary: "Failover is not enabled for {{ $labels.master }}"
+          description: "'sentinel-node members' shows the reason."
 
       - alert: SentinelPausedForLong
         expr: max by (master) (sentinel_paused) == 1
         for: 4h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.master }} has been paused for hours: nobody would replace it"
-          description: "When the work on it is done: 'sentinel-node resume {{ $labels.master }}'."
+          summary: "{{ $labels.master }} has been paused for hours and cannot fail over"
+          description: "When the maintenance is done, run 'sentinel-node resume {{ $labels.master }}'."
 
       - alert: SentinelStalls
         expr: avg_over_time(sentinel_tilt[10m]) > 0.1
         labels: { severity: warning }
         annotations:
           summary: "The sentinel {{ $labels.instance }} gets too little CPU"
-          description: "It was stopped for more than 2 s again and again (TILT), and judges nothing meanwhile."
+          description: "It repeatedly stalls for more than 2 s (TILT), and detects no failures meanwhile."
 
       - alert: RedisServerLeftAlone
         expr: max by (master, server, reason) (sentinel_server_held) == 1
@@ -87,7 +87,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Several servers of {{ $labels.master }} take writes"
-          description: "'sentinel-node topology {{ $labels.master }}' shows them, 'why' says why one is not made a replica."
+          description: "'sentinel-node topology {{ $labels.master }}' lists them; 'sentinel-node why' shows what prevents the repair."
 
       - alert: SentinelLogUnwritable
         expr: sentinel_raft_storage_failed == 1

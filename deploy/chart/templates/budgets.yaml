@@ -1,0 +1,9 @@
+{{- range list "sentinel" "redis" }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: { name: {{ include "sentinel.name" (list $ .) }} }
+spec:
+  maxUnavailable: 1
+  selector: { matchLabels: {{ include "sentinel.labels" (list $ .) }} }
+{{- end }}

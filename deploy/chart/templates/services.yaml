@@ -1,0 +1,15 @@
+{{- range $component, $ports := dict "sentinel" (dict "sentinel" 26379 "admin" 27379) "redis" (dict "redis" 6379) }}
+{{- $this := list $ $component }}
+---
+apiVersion: v1
+kind: Service
+metadata: { name: {{ include "sentinel.name" $this }}, labels: {{ include "sentinel.labels" $this }} }
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "sentinel.labels" $this }}
+  ports:
+    {{- range $name, $port := $ports }}
+    - { name: {{ $name }}, port: {{ $port }} }
+    {{- end }}
+{{- end }}

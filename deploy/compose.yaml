@@ -1,0 +1,60 @@
+# Three Redis servers and three sentinels. See docs/INSTALL.md. The passwords must not contain spaces or quotes.
+name: sentinel
+
+x-environment: &environment
+  REDISCLI_AUTH: ${REDIS_PASSWORD:?set REDIS_PASSWORD}
+  SENTINEL_ADMIN_TOKEN: ${SENTINEL_ADMIN_TOKEN:?set SENTINEL_ADMIN_TOKEN}
+
+x-sentinel: &sentinel
+  build: ..
+  restart: unless-stopped
+  environment: *environment
+  networks: { default: { aliases: [sentinel] } }
+  healthcheck: { test: [CMD-SHELL, "redis-cli -p 26379 SENTINEL CKQUORUM mymaster | grep -q ^OK"], interval: 5s }
+  command:
+    - sh
+    - -ec
+    - |
+      exec sentinel-node /dev/null - <<END
+      dir /data
+      requirepass $$REDISCLI_AUTH
+      admin-bind 0.0.0.0
+      admin-token $$SENTINEL_ADMIN_TOKEN
+      sentinel resolve-hostnames yes
+      sentinel announce-hostnames yes
+      sentinel announce-ip $$HOSTNAME
+      sentinel peer sentinel-1 26379
+      sentinel peer sentinel-2 26379
+      sentinel peer sentinel-3 26379
+      sentinel monitor mymaster redis-1 6379 2
+      sentinel auth-pass mymaster $$REDISCLI_AUTH
+      sentinel down-after-milliseconds mymaster 2000
+      END
+
+x-redis: &redis
+  image: redis:8
+  user: "999:999"
+  restart: unless-stopped
+  environment: *environment
+  depends_on: { tools: { condition: service_completed_successfully } }
+  healthcheck: { test: [CMD-SHELL, "redis-cli INFO replication | grep -qE '^(role:master|master_link_status:up)'"], interval: 5s }
+  command:
+    - sh
+    - -ec
+    - |
+      umask 077
+      /tools/sentinel-node boot-role "$$HOSTNAME:6379" --master mymaster --wait --dir /data --admin sentinel:27379 >/tmp/redis.conf
+      printf 'requirepass %s\nmasterauth %s\n' "$$REDISCLI_AUTH" "$$REDISCLI_AUTH" >>/tmp/redis.conf
+      exec redis-server /tmp/redis.conf --dir /data --replica-announce-ip "$$HOSTNAME"
+
+services:
+  # Gives the Redis containers the boot-role command.
+  tools: { build: .., user: "0", command: [install, /usr/local/bin/sentinel-node, /tools/], volumes: ["tools:/tools"] }
+  redis-1: { <<: *redis, hostname: redis-1, volumes: ["redis-1:/data", "tools:/tools:ro"] }
+  redis-2: { <<: *redis, hostname: redis-2, volumes: ["redis-2:/data", "tools:/tools:ro"] }
+  redis-3: { <<: *redis, hostname: redis-3, volumes: ["redis-3:/data", "tools:/tools:ro"] }
+  sentinel-1: { <<: *sentinel, hostname: sentinel-1, volumes: ["sentinel-1:/data"], ports: ["127.0.0.1:27379:27379"] }
+  sentinel-2: { <<: *sentinel, hostname: sentinel-2, volumes: ["sentinel-2:/data"] }
+  sentinel-3: { <<: *sentinel, hostname: sentinel-3, volumes: ["sentinel-3:/data"] }
+
+volumes: { tools, redis-1, redis-2, redis-3, sentinel-1, sentinel-2, sentinel-3 }
