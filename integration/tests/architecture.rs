@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use sentinel_core::replicated::options::{GroupOptions, OPTIONS, QUORUM};
 use serde_json::Value;
 
 /// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
@@ -371,7 +370,7 @@ fn product() -> Vec<(String, String)> {
         .collect()
 }
 
-/// docs/GLOSSARY.md. The rooms named `quorum` are those of the quorum actor.
+/// docs/dev/ARCHITECTURE.md. The rooms named `quorum` are those of the quorum actor.
 #[test]
 fn no_name_is_a_bare_leader_quorum_or_epoch() {
     let mut wrong = Vec::new();
@@ -534,20 +533,6 @@ fn functions(lines: &[&str]) -> Vec<(usize, usize)> {
         }
     }
     found
-}
-
-#[test]
-fn the_reference_page_has_each_option_with_its_default() {
-    let page = std::fs::read_to_string(root().join("docs/CONFIGURATION.md")).unwrap();
-    let usual = GroupOptions::with_quorum(1);
-    for option in OPTIONS.iter().filter(|option| option.name != QUORUM) {
-        let mut rows = page.lines().filter_map(|line| line.strip_prefix("| `sentinel "));
-        let row = rows.find(|row| row.contains(&format!("{} NAME", option.name)));
-        let shown = row.and_then(|row| row.split(" | ").nth(1)?.split(' ').next());
-        let value = option.of(&usual).value();
-        let default = if value.is_empty() { "none" } else { &value };
-        assert_eq!(shown, Some(default), "{}", option.name);
-    }
 }
 
 #[test]

@@ -232,7 +232,7 @@ impl GroupEngine {
     /// Becomes the raft_leader of a group of one, and waits until its first entry is applied; whether it was in time.
     pub(crate) async fn lead_alone(&self) -> bool {
         if let Err(e) = self.raft.trigger().elect(false).await {
-            tracing::warn!(error = %e, "raft: the election of a new group");
+            tracing::warn!(error = %e, "raft: first election of a new cluster");
             return false;
         }
         let led = self.raft.wait(Some(START_DEADLINE));
@@ -250,7 +250,7 @@ impl GroupEngine {
     pub(crate) async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         let status = self.observer.status();
         if status.raft_leader != Some(self.me) {
-            return Err("this node is not the raft_leader".to_owned());
+            return Err("this node is not the Raft leader".to_owned());
         }
         if !status.voters.contains(&to) || to == self.me {
             return Err(format!("{to} is not another voter"));
@@ -285,10 +285,10 @@ impl GroupEngine {
         };
         tokio::pin!(ended);
         if tokio::time::timeout(DRAIN_DEADLINE, &mut ended).await.is_err() {
-            tracing::warn!("raft: nobody takes what is applied, stopping without");
+            tracing::warn!("raft: applied entries are no longer consumed; stopping");
             self.outlet.cut();
             if tokio::time::timeout(DRAIN_DEADLINE, &mut ended).await.is_err() {
-                tracing::error!("raft: the state machine does not end");
+                tracing::error!("raft: the state machine did not stop");
             }
         }
         self.outlet.cut();

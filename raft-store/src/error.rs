@@ -54,9 +54,10 @@ pub enum OpenError {
     },
     /// A whole file, of a layout that this build does not read.
     #[error(
-        "{path}: written by another version of Sentinel on Raft (layout {found}, this one reads layout {}); nothing was \
-         changed. Start the version that wrote it. To begin anew instead, stop all sentinels of the group, make sure \
-         that each sentinel.conf names the present master, and move their data directories away (here {})",
+        "{path}: written by another version of Sentinel on Raft (layout {found}, this one reads layout \
+         {}); nothing was changed. Start the version that wrote it. To start from scratch instead, stop \
+         all sentinels, check that each sentinel.conf names the current master, and move their data \
+         directories away (here {})",
         crate::codec::CODEC_VERSION,
         directory(.path)
     )]
@@ -80,7 +81,9 @@ pub enum OpenError {
     },
     /// The directory was copied: two nodes with one identity could vote twice.
     #[error(
-        "data directory {dir} is a copy ({reason}); a second node with the same identity could vote twice in one term. Remove this directory: the node then joins as a new one. If the original is gone for good and was moved here, say so with 'sentinel accept-moved-data yes'"
+        "data directory {dir} is a copy ({reason}); a second node with the same identity could vote twice \
+         in one term. Remove this directory to join as a new node. If the directory was moved here and \
+         the original is gone, set 'sentinel accept-moved-data yes'"
     )]
     Copied {
         /// The directory.
@@ -144,10 +147,10 @@ impl OpenError {
 #[derive(Debug, thiserror::Error)]
 pub enum ExchangeError {
     /// Only a lone node founds or enters a group.
-    #[error("this sentinel belongs to a group already ({0:016x})")]
+    #[error("this sentinel already belongs to a cluster ({0:016x})")]
     InGroup(u64),
     /// Only a member leaves, or makes its group anew.
-    #[error("this sentinel is in no group")]
+    #[error("this sentinel has not joined a cluster")]
     NotInGroup,
     /// It cannot be done, or the caller's own check said no.
     #[error("{0}")]
@@ -159,7 +162,7 @@ pub enum ExchangeError {
     #[error("this sentinel has stopped: {0}")]
     Stopped(String),
     /// The generation is in force, but nothing was committed in it in time.
-    #[error("the group is founded, but its first entry is not committed yet")]
+    #[error("the cluster is bootstrapped, but its first entry is not committed yet")]
     NotCommitted,
     /// The node is shutting down.
     #[error("shutting down")]

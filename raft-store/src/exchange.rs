@@ -259,7 +259,7 @@ impl Shared {
             return Err(ExchangeError::NotInGroup);
         };
         if gid == 0 || gid == member.generation.gid {
-            return Err(ExchangeError::Refused(format!("{gid} is not a new group")));
+            return Err(ExchangeError::Refused(format!("{gid} is not a new cluster")));
         }
         let left = left(&member.generation, LeftBecause::Refounded, others);
         let next = member.generation.followed(gid, member.generation.rank, left);
@@ -267,7 +267,7 @@ impl Shared {
         let content = match held(engine).await {
             Err(e) => Err(e.to_string()),
             Ok(held) if held.state.membership.dissolved.is_some() => {
-                Err("the group was dissolved".to_owned())
+                Err("the cluster was dissolved".to_owned())
             }
             Ok(held) => {
                 base(next.raft_id, held).and_then(|state| founding(&next, state).map_err(|e| e.to_string()))
@@ -293,7 +293,7 @@ impl Shared {
     fn lone(&self, slot: &Option<DataDir>, gid: u64) -> Result<Arc<Running>, ExchangeError> {
         let present = self.present(slot)?;
         if gid == 0 {
-            return Err(ExchangeError::Refused("0 is not a group".to_owned()));
+            return Err(ExchangeError::Refused("0 is not a cluster ID".to_owned()));
         }
         if present.generation.is_lone() {
             Ok(present)
@@ -395,7 +395,7 @@ impl Shared {
     /// From now on the node has no engine.
     fn stopped(&self, slot: &Option<DataDir>, before: &Arc<Running>, error: &ExchangeError) -> ExchangeError {
         let why = error.to_string();
-        tracing::error!(error = %why, "raft: this node has no engine any more");
+        tracing::error!(error = %why, "raft: the engine has stopped");
         // The directory may have been told of the new generation already.
         let generation = slot
             .as_ref()
@@ -466,7 +466,7 @@ fn founding(next: &Generation, mut state: State) -> Result<Content, ExchangeErro
     let me = next.raft_id;
     if !state.members.contains_key(&me) {
         return Err(ExchangeError::Refused(
-            "the first state of the group lacks this sentinel".to_owned(),
+            "the cluster's initial state does not include this sentinel".to_owned(),
         ));
     }
     Arc::make_mut(&mut state.membership).gid = next.gid;

@@ -234,7 +234,7 @@ impl DataDir {
         // The present one is never touched once an engine may have run in it.
         if next.number <= self.generation.number && !self.generation.is_lone() {
             return Err(OpenError::Raft(format!(
-                "generation {} is in use, or was",
+                "generation {} has already been used",
                 next.number
             )));
         }
@@ -257,7 +257,7 @@ impl DataDir {
         self.step("CURRENT")?;
         self.generation = next;
         if let Err(e) = generation::remove_old(&self.path, &self.generation) {
-            tracing::warn!(error = %e, "raft: old generations are not removed");
+            tracing::warn!(error = %e, "raft: cannot remove old generations");
         }
         Ok(())
     }
@@ -409,7 +409,7 @@ pub(crate) fn new_identity(path: &Path, place: Place, options: &DirOptions) -> R
     if let Some(file) = found {
         return Err(OpenError::Corrupt {
             path: identity_file,
-            reason: format!("missing, although {} is there", file.display()),
+            reason: format!("missing, although {} exists", file.display()),
         });
     }
     let myid = options
@@ -443,7 +443,7 @@ fn first_generation(path: &Path) -> Result<Generation, OpenError> {
         if used {
             return Err(OpenError::Corrupt {
                 path: generation::current_file(path),
-                reason: format!("missing, although {} is there", dir.display()),
+                reason: format!("missing, although {} exists", dir.display()),
             });
         }
     }

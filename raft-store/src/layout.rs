@@ -295,7 +295,7 @@ mod tests {
         let twice = codec::encode(&signed(once)).unwrap();
         let refused = codec::decode::<Command>(&twice);
         assert!(
-            matches!(&refused, Err(CodecError::Malformed(why)) if why.contains("inside")),
+            matches!(&refused, Err(CodecError::Malformed(why)) if why.contains("two authors")),
             "{refused:?}"
         );
     }

@@ -89,7 +89,7 @@ pub(crate) fn take_over(dir: &Path, here: &Place, options: &DirOptions) -> Resul
     generation::write(dir, &first)?;
     let identity = Identity::new(old.myid, here.clone());
     sealed::write_value(&file, Kind::Identity, &identity)?;
-    tracing::info!(dir = %dir.display(), "raft: took over the directory of an earlier build as that of a lone node");
+    tracing::info!(dir = %dir.display(), "raft: converted the data directory of an earlier release; this node will rejoin its cluster");
     Ok(())
 }
 
@@ -148,7 +148,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
         if group.is_some() || snapshot.is_some() {
             return Err(OpenError::Corrupt {
                 path: log_file,
-                reason: "missing, although this node belongs to a group".to_owned(),
+                reason: "missing, although this node belongs to a cluster".to_owned(),
             });
         }
         return Ok(None);

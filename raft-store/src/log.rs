@@ -216,7 +216,7 @@ fn load<E: DeserializeOwned + Into<Entry>>(
     if found != Some(owner) {
         return Err(corrupt(
             path,
-            "belongs to another node than the identity file beside it",
+            "belongs to a different node than the identity file",
         ));
     }
     let mut mirror = Mirror::default();
@@ -282,7 +282,7 @@ fn check_present(path: &Path) -> Result<(), OpenError> {
         Ok(meta) if meta.len() == 0 => Err(corrupt(path, "empty")),
         Ok(_) => Ok(()),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            Err(corrupt(path, "missing, although this node belongs to a group"))
+            Err(corrupt(path, "missing, although this node belongs to a cluster"))
         }
         Err(e) => Err(OpenError::from_io(path, e)),
     }

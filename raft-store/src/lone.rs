@@ -32,7 +32,7 @@ const QUEUE: usize = 1024;
 const GROUP: usize = 256;
 
 /// Why a lone node does not do something.
-pub(crate) const NOT_IN_A_GROUP: &str = "this sentinel is not in a group of sentinels yet";
+pub(crate) const NOT_IN_A_GROUP: &str = "this sentinel has not joined a cluster yet";
 
 type Answer = oneshot::Sender<Proposal>;
 
@@ -129,7 +129,7 @@ impl LoneEngine {
         };
         tokio::pin!(ended);
         if tokio::time::timeout(DRAIN_DEADLINE, &mut ended).await.is_err() {
-            tracing::warn!("raft: nobody takes what is applied, stopping without");
+            tracing::warn!("raft: applied entries are no longer consumed; stopping");
             self.outlet.cut();
             ended.await;
         }
@@ -138,7 +138,7 @@ impl LoneEngine {
 }
 
 fn not_taken() -> Proposal {
-    Proposal::NoMajority("this sentinel is entering a group, or shutting down".to_owned())
+    Proposal::NoMajority("this sentinel is joining a cluster or shutting down".to_owned())
 }
 
 fn status(generation: &Generation, shown: &Shown) -> RaftStatus {
@@ -282,7 +282,7 @@ impl Worker {
     }
 
     fn not_stored(&self, why: &str, all_tried: Vec<Tried>) {
-        tracing::error!(error = %why, "raft: the settings are not stored");
+        tracing::error!(error = %why, "raft: cannot store the settings");
         self.shown
             .send_modify(|shown| shown.failed = Some(why.to_owned()));
         self.publish_status();

@@ -33,7 +33,7 @@ pub enum ChangeError {
     #[error("{0}")]
     NotInGroup(String),
     /// Only the raft_leader changes the membership. Nothing was changed.
-    #[error("this sentinel is not the raft_leader")]
+    #[error("this sentinel is not the Raft leader")]
     NotLeader {
         /// Who is, if it is known.
         raft_leader: Option<NodeId>,
@@ -47,7 +47,7 @@ pub enum ChangeError {
         found: u64,
     },
     /// The last change is not committed, or only its first half is. Nothing was changed.
-    #[error("the last change of the membership is still under way: {0}")]
+    #[error("the previous membership change is still in progress: {0}")]
     InProgress(String),
     /// Such a change cannot be. Nothing was changed.
     #[error("{0}")]
@@ -56,7 +56,7 @@ pub enum ChangeError {
     #[error("no majority: {0}")]
     NoMajority(String),
     /// The raft_leader was asked, and says why not.
-    #[error("the raft_leader answers: {0}")]
+    #[error("the Raft leader answers: {0}")]
     Refused(String),
     /// Not committed in time. It may still be.
     #[error("not known to be committed: {0}")]
@@ -307,7 +307,7 @@ impl GroupEngine {
         answer.map_err(|error| match error {
             CallError::Refused(why) => ChangeError::Refused(why),
             CallError::Transport(TransportError::Unreachable) => {
-                ChangeError::NoMajority("the raft_leader cannot be reached".to_owned())
+                ChangeError::NoMajority("the Raft leader cannot be reached".to_owned())
             }
             CallError::Transport(e) => ChangeError::Unknown(e.to_string()),
             CallError::Garbled(why) => ChangeError::Unknown(why),

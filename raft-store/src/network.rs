@@ -183,7 +183,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         if self.peers.quiet.load(Ordering::Acquire) {
-            return Err(unreachable_peer("silent: no majority answers".to_owned()));
+            return Err(unreachable_peer("no majority answers".to_owned()));
         }
         // openraft asks for the heartbeat interval here, which is less than a slow disk needs for one sync;
         // heartbeats have that limit anyway, around this call.

@@ -94,6 +94,7 @@ impl Observer {
             committed: index_of(metrics.local_committed.as_ref()),
             applied: index_of(metrics.last_applied.as_ref()),
             snapshot: index_of(metrics.snapshot.as_ref()),
+            purged: index_of(metrics.purged.as_ref()),
             unreachable: self.unreachable(&voters, leading, has_majority),
             learners: config.learners.clone(),
             voters,

@@ -130,11 +130,11 @@ impl GroupEngine {
     pub(crate) fn what_is_missing(&self) -> String {
         let status = self.observer.status();
         if status.voters.is_empty() {
-            return "no entry of the group has come yet".to_owned();
+            return "no log entry has arrived from the cluster yet".to_owned();
         }
         let total = status.voters.len();
         if status.unreachable.is_empty() {
-            return format!("no raft_leader among {total} sentinels at the moment");
+            return format!("no Raft leader among {total} sentinels at the moment");
         }
         let names: Vec<String> = status.unreachable.iter().map(ToString::to_string).collect();
         format!(
@@ -176,7 +176,7 @@ impl GroupEngine {
         if self.wait_applied(index, until).await {
             Ok(index)
         } else {
-            Err(format!("entry {index} is not applied here in time"))
+            Err(format!("entry {index} was not applied here in time"))
         }
     }
 

@@ -84,7 +84,7 @@ pub(crate) fn unseal(kind: Kind, bytes: &[u8]) -> Result<&[u8], String> {
         return Err("not a file of Sentinel on Raft".to_owned());
     }
     if header[4..8] != kind.tag() {
-        return Err("holds something else than its name says".to_owned());
+        return Err("its contents do not match its name".to_owned());
     }
     if header[8..12] != (payload.len() as u64).to_le_bytes()[..4] {
         return Err("cut off or extended".to_owned());
@@ -125,7 +125,7 @@ pub(crate) fn read_whole(path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
     if length > MAX_FILE_BYTES {
         return Err(OpenError::Corrupt {
             path: path.to_path_buf(),
-            reason: format!("{length} bytes are more than this file can have"),
+            reason: format!("{length} bytes exceed the limit for this file"),
         });
     }
     let mut bytes = Vec::new();

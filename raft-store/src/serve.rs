@@ -20,11 +20,11 @@ use crate::types::{Snapshot, TypeConfig};
 pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<u8> {
     let reply = match codec::decode::<Envelope>(request) {
         Ok(envelope) if envelope.from != from.0 => {
-            Reply::Refused("the request names another sender than the connection".to_owned())
+            Reply::Refused("the request's sender does not match the connection".to_owned())
         }
         Ok(envelope) => match engine {
             Engine::Group(group) => group.admit(envelope).await,
-            Engine::Lone(_) => Reply::Refused("this node belongs to no group yet".to_owned()),
+            Engine::Lone(_) => Reply::Refused("this node has not joined a cluster yet".to_owned()),
             Engine::Stopped(_, why) => Reply::Refused(format!("this node has stopped: {why}")),
         },
         Err(e) => Reply::Refused(format!("request: {e}")),
@@ -45,7 +45,7 @@ impl GroupEngine {
             };
         if envelope.gid != self.gid ^ self.me.0 && (envelope.gid != self.gid || has_rejoined()) {
             return Reply::Refused(format!(
-                "this node belongs to group {:016x} as {}; the request is for another",
+                "this node belongs to cluster {:016x} as {}; the request is for another",
                 self.gid, self.me
             ));
         }

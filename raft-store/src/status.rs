@@ -99,6 +99,8 @@ pub struct RaftStatus {
     pub applied: u64,
     /// Index up to which the last snapshot reaches; 0 = none.
     pub snapshot: u64,
+    /// The last entry that was removed from the log; 0 = none.
+    pub purged: u64,
     /// Members that vote; in a joint configuration those of both halves.
     pub voters: BTreeSet<NodeId>,
     /// Members that do not.
@@ -163,6 +165,7 @@ impl RaftStatus {
             committed: 0,
             applied: 0,
             snapshot: 0,
+            purged: 0,
             voters: BTreeSet::new(),
             learners: BTreeSet::new(),
             config: Config::default(),

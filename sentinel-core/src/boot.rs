@@ -57,21 +57,23 @@ pub enum BootWait {
 impl fmt::Display for BootWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Replaced => f.write_str("it was the master, and a failover replaces it right now"),
+            Self::Replaced => f.write_str("this server was the master, and a failover is replacing it"),
             Self::Others(others) => write!(
                 f,
-                "it is the master, and {} may hold more: start that first; it is waited for at most data-grace",
+                "this server is the master, but {} may hold more data: start that server first, or wait \
+                 for data-grace to expire",
                 listed(others)
             ),
             Self::Holders(holders) => write!(
                 f,
-                "it is the master and would come back empty, while {} may hold the data: start that, and it takes over",
+                "this server is the master and would restart empty, while {} may hold the data: start \
+                 that server so that it can take over",
                 listed(holders)
             ),
             Self::NoMaster(master) => {
                 write!(
                     f,
-                    "it is new, and there is nobody to copy: {master} does not answer as the master"
+                    "this server is new and has no master to replicate from: {master} does not answer as the master"
                 )
             }
         }

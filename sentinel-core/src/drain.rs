@@ -61,16 +61,19 @@ impl fmt::Display for Drained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Yes => "it may be stopped",
-            Self::Alone => "it may be stopped; until it is back no server could take the place of the master",
-            Self::HandOver => "it is the master, and hands over to a replica",
+            Self::Alone => "it may be stopped, but no failover is possible until it returns",
+            Self::HandOver => "it is the master; a switchover is starting",
             Self::FailingOver => "a failover is under way",
             Self::NoSuccessor => {
-                "it is the master, and no replica follows it that could take over: start one, or look at 'sentinel-node why'"
+                "it is the master and no replica can take over: start one, or run 'sentinel-node why'"
             }
-            Self::OnlyServer => "it is the only server of its master: add a replica, or its stop is an outage",
-            Self::MasterAway => "the master does not answer, so this replica may be needed: see 'sentinel-node why'",
+            Self::OnlyServer => "it is the only server, so stopping it causes an outage: add a replica first",
+            Self::MasterAway => {
+                "the master does not answer, so this replica may be needed: see 'sentinel-node why'"
+            }
             Self::NoOther => {
-                "no other replica could take over, so this one would be missed: start another one, or wait until it has caught up and its downtime is over"
+                "no other replica could take over: start another one, or wait until one has caught up and \
+                 is out of downtime"
             }
         })
     }

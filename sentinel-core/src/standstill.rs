@@ -51,22 +51,22 @@ impl fmt::Display for Standstill {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lone => f.write_str(
-                "this sentinel is not in a group of sentinels yet: it observes, and orders nothing",
+                "this sentinel has not joined a cluster yet: it answers queries but does not reconfigure Redis",
             ),
             Self::Dissolved(into) => write!(
                 f,
-                "this group of sentinels was dissolved: its members go over to group {into:016x}"
+                "this cluster was dissolved: its members are joining cluster {into:016x}"
             ),
             Self::NotSettled => f.write_str(
-                "not settled yet: SENTINEL RAFT MEMBERS says what the sentinels of this master wait for",
+                "failover is not enabled yet: SENTINEL RAFT MEMBERS shows what the sentinels are waiting for",
             ),
             Self::Paused => f.write_str(
-                "paused by an operator: nothing is done about it until SENTINEL RESUME <master-name>",
+                "paused by an operator: no failover or repair until SENTINEL RESUME <master-name>",
             ),
             Self::Suspended(other) => {
                 write!(
                     f,
-                    "suspended: group {other:016x} of sentinels acts on this master"
+                    "suspended: sentinel cluster {other:016x} manages this master"
                 )
             }
         }

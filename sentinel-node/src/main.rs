@@ -59,9 +59,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
         Err(report) => {
             eprintln!("{report}");
             if !file.contains(['/', '.']) && !Path::new(file).exists() {
-                eprintln!(
-                    "If '{file}' was to be a command: there is none of that name, see sentinel-node --help"
-                );
+                eprintln!("'{file}' is not a command either: see sentinel-node --help");
             }
             return ExitCode::FAILURE;
         }

@@ -10,7 +10,7 @@
 //! * What must occur in a run and did not makes it fail (`coverage.rs`); each rule put out of force must be noticed
 //!   (`mutants.rs`).
 //!
-//! The data and the failovers of Redis servers are a world of their own, [`data`]. docs/SIMULATION.md has figures.
+//! The data and the failovers of Redis servers are a world of their own, [`data`]. docs/BENCHMARKS.md has figures.
 
 mod chaos;
 mod coverage;

@@ -1,4 +1,4 @@
-//! The client libraries of docs/CLIENTS.md, and how their drivers are started.
+//! The client libraries of docs/COMPATIBILITY.md, and how their drivers are started.
 //!
 //! `SENTINEL_TEST_CLIENTS=fred,predis` chooses some of them. `SENTINEL_TEST_DRIVERS="go-redis 5=/path/program,..."` runs
 //! drivers of other libraries or versions instead, or beside those that the first variable names.
@@ -38,7 +38,7 @@ pub enum Language {
 /// One library.
 #[derive(Debug, Clone, Copy)]
 pub struct Library {
-    /// As in docs/CLIENTS.md.
+    /// As in docs/COMPATIBILITY.md.
     pub name: &'static str,
     /// How to get it.
     pub language: Language,

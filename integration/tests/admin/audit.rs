@@ -149,10 +149,13 @@ fn taken_back(cluster: &Cluster, index: &str) -> Result<()> {
     syncs("3")?;
     let done = cli(cluster, 0, &["rollback", GROUP, index], "")?;
     ensure!(done.status == 0 && done.text.contains("SENTINEL SET"), "{done:?}");
-    ensure!(done.text.contains("auth-pass was another one then"), "{done:?}");
+    ensure!(done.text.contains("auth-pass is unchanged"), "{done:?}");
     syncs("1")?;
     let again = cli(cluster, 0, &["rollback", GROUP, index], "")?;
-    ensure!(again.text.contains("The options are as they were."), "{again:?}");
+    ensure!(
+        again.text.contains("The options already have those values."),
+        "{again:?}"
+    );
     let unknown = cli(cluster, 0, &["rollback", GROUP, "999999999"], "")?;
     ensure!(
         unknown.status == 1 && unknown.errors.contains("no entry"),

@@ -211,7 +211,7 @@ fn faults_of_the_installation_are_found() {
         wait_for("both names are told", PATIENCE, || {
             let findings = findings(cluster)?;
             let told = findings.iter().filter(|f| f["code"] == "two-names");
-            let remedy = format!("SENTINEL REMOVE the old one of {GROUP} and renamed");
+            let remedy = format!("run SENTINEL REMOVE for the outdated name, {GROUP} or renamed");
             let mut remedies = told.map(|f| f["remedy"].as_str().unwrap_or_default());
             ensure!(remedies.any(|own| own == remedy), "{findings:?}");
             Ok(())

@@ -99,7 +99,7 @@ fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
 fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
     let old = cluster.master_port()?;
     page.wait_text(".tree > li > .server", &format!("127.0.0.1:{old}"), PATIENCE)?;
-    page.wait_text(".parts", "There was none yet", PATIENCE)?;
+    page.wait_text(".parts", "No failover yet", PATIENCE)?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
     let new = cluster.wait_new_master(old, PATIENCE)?;
     page.wait_text(".tree > li > .server", &format!("127.0.0.1:{new}"), PATIENCE)?;
@@ -165,7 +165,7 @@ fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result
     page.wait_text(".tree > li > .server", next, PATIENCE)?;
     let now = cluster.wait_new_master(master, PATIENCE)?;
     ensure!(next == format!("127.0.0.1:{now}"), "{now} is the master");
-    page.wait_text(".parts", "ordered by an operator", PATIENCE)?;
+    page.wait_text(".parts", "requested by an operator", PATIENCE)?;
     page.wait_text("#changes", &format!("SENTINEL FAILOVER {GROUP} TO"), PATIENCE)
 }
 
@@ -174,10 +174,10 @@ fn announce_work(page: &mut Browser) -> Result<()> {
     let dead = ".tree .bad [data-do=downtime]";
     page.focus(dead)?;
     page.press(Key::Enter)?;
-    page.wait_text("dialog .effect", "Until then nobody is called", PATIENCE)?;
+    page.wait_text("dialog .effect", "During the downtime", PATIENCE)?;
     page.focus("dialog input")?;
     page.press(Key::Space)?;
-    page.wait_text("[data-do=confirm]", "Announce 30 minutes", PATIENCE)?;
+    page.wait_text("[data-do=confirm]", "Set for 30 minutes", PATIENCE)?;
     page.picture(390, "light", &folder()?.join("downtime.png"))?;
     let wide = page.value(
         "Math.max(...[...document.querySelectorAll('.acts')].map((e) => e.getBoundingClientRect().right))",

@@ -34,7 +34,13 @@ fn masters_become_what_a_file_says_and_what_they_were() {
                 "sentinel monitor {GROUP} 127.0.0.1 {master} 2\nsentinel failover-timeout {GROUP} 77777\n\
                  sentinel monitor other 127.0.0.1 {master} 1\n"
             );
-            std::fs::write(&file, text)?;
+            std::fs::write(&file, text.replace("77777", "77s"))?;
+            let misread = cli(cluster, 0, &["apply", &file.to_string_lossy()], "")?;
+            ensure!(
+                misread.status == 1 && misread.errors.contains("line 2: '77s'"),
+                "{misread:?}"
+            );
+            std::fs::write(&file, [b"# caf\xe9\n", text.as_bytes()].concat())?;
             let file = file.to_str().context("a path without text")?;
 
             let dry = cli(cluster, 0, &["apply", file, "--dry-run"], "")?;

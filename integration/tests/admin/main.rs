@@ -11,7 +11,7 @@ mod downtime;
 mod drain;
 mod limits;
 mod load_balancer;
-mod operations;
+mod manual;
 mod pause;
 mod rpc;
 mod sight;

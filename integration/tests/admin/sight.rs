@@ -62,7 +62,12 @@ fn one_sentinel_tells_what_each_sees() {
         expect_column(cluster, replica, [yes, yes, yes])?;
         cluster.node_mut(2)?.process()?.kill9()?;
         expect_column(cluster, replica, [yes, yes, None])?;
-        expect_finding(cluster, "sentinel-silent", cluster.node(2)?.port(), "start it")?;
+        expect_finding(
+            cluster,
+            "sentinel-silent",
+            cluster.node(2)?.port(),
+            "start or upgrade it",
+        )?;
         // The other two keep the connections that they have.
         let mut client = cluster.server_at(replica)?.client()?;
         ensure!(client.command(&["CONFIG", "SET", "maxclients", "1"])?.is_ok());

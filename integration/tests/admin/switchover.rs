@@ -56,7 +56,7 @@ fn a_switchover_says_whom_it_demotes_and_asks() {
             // Who is offered, and confirmed, is named.
             ensure!(
                 cli(cluster, 0, &["switchover"], "\nyes\n")?.status == 0,
-                "the best one"
+                "the best replica"
             );
             let named = format!("TO 127.0.0.1 {}", cluster.master_port()?);
             let audit = cli(cluster, 0, &["audit", "--limit", "1"], "")?;

@@ -1,5 +1,5 @@
 //! Unmodified client libraries find the master by name, keep writing through failovers and the loss of any sentinel, read
-//! from replicas, and authenticate. docs/CLIENTS.md has the results.
+//! from replicas, and authenticate. docs/COMPATIBILITY.md has the results.
 //!
 //! All libraries work on one deployment at the same time. `SENTINEL_TEST_CLIENTS=fred,predis` runs some of them only,
 //! `SENTINEL_TEST_DRIVERS` those of others, `SENTINEL_PROGRAM=stock` the same against the system's `redis-sentinel`.
@@ -61,7 +61,10 @@ fn install_all(lacks: &[Lack]) -> Result<Vec<Installed>> {
     let mut installed = Vec::new();
     for library in libraries::wanted()? {
         if library.lacks.iter().any(|lack| lacks.contains(lack)) {
-            println!("LEFT OUT: {} cannot do this, see docs/CLIENTS.md", library.name);
+            println!(
+                "LEFT OUT: {} cannot do this, see docs/COMPATIBILITY.md",
+                library.name
+            );
         } else {
             let (program, folder) = library.program()?;
             installed.push((library, program, folder));

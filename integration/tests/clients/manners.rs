@@ -428,7 +428,7 @@ fn a_planned_end_hands_the_raft_leadership_over() {
             ensure!(status.code() == Some(0), "it ended with {status}");
             let count = cluster
                 .node(leader)?
-                .log_count("Handed the role of raft_leader over to ")?;
+                .log_count("Transferred Raft leadership to ")?;
             ensure!(count == 1, "it did not hand its role over");
             let next = wait_for("there is another one", PATIENCE, || cluster.raft_leader())?;
             let after = term(next, cluster)?;

@@ -1,4 +1,4 @@
-//! What client libraries rely on, whichever they are: the rules of docs/CLIENTS.md that no other test covers.
+//! What client libraries rely on, whichever they are.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -205,7 +205,7 @@ fn an_edit_of_a_running_node_is_not_lost_to_a_failover() {
         wait_for("the node says that its file was edited", PATIENCE, || {
             let text = cluster.node(0)?.log_messages()?.join("\n");
             ensure!(
-                text.contains("was edited while this sentinel runs"),
+                text.contains("was edited while this sentinel was running"),
                 "it does not"
             );
             has(cluster.node(0)?, &line(1300))

@@ -88,7 +88,7 @@ fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
             .iter()
             .map(|index| Ok(cluster.node(*index)?.members()?.names));
         let names = names.collect::<Result<Vec<_>>>()?;
-        let says = format!("127.0.0.1:{new} says that it is a master, too");
+        let says = format!("127.0.0.1:{new} also reports that it is a master");
         let reasons = names.iter().filter_map(|names| Some(&names.get(GROUP)?.reason));
         ensure!(
             reasons.into_iter().any(|reason| reason.contains(&says)),

@@ -126,7 +126,7 @@ fn nobody_copies_an_empty_master() {
             let dir = dump.with_file_name("").display().to_string();
             let told = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
             ensure!(
-                told.status == 2 && told.errors.contains("come back empty"),
+                told.status == 2 && told.errors.contains("restart empty"),
                 "{told:?}"
             );
             Ok(())

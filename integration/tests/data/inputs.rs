@@ -74,7 +74,7 @@ fn a_password_that_no_server_has_changes_nothing_and_is_said_once() {
             }
             for node in &nodes {
                 for server in &world.servers {
-                    let said = format!(":{} does not take 'sentinel auth-pass'", server.port());
+                    let said = format!(":{} does not accept 'sentinel auth-pass'", server.port());
                     // Once for the password, and once more for the user, which is refused with other words.
                     let count = world.nodes[*node].logged(&said);
                     ensure!((1..=2).contains(&count), "node {node} says {count} times {said}");
@@ -189,7 +189,7 @@ fn a_node_without_descriptors_calls_nobody_down() {
         })?;
         for server in &world.servers {
             let said = format!(
-                "127.0.0.1:{} cannot be connected to by fault of this host",
+                "127.0.0.1:{} is unreachable because of a fault of this host",
                 server.port()
             );
             let count = world.nodes[poor].logged(&said);

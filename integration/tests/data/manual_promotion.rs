@@ -223,7 +223,7 @@ fn a_truth_that_nobody_can_see_is_refused_with_a_remedy() {
             };
             wait_for("the dead master is no truth", PATIENCE, || {
                 let error = ask(&["SENTINEL", "ACCEPT-LOSS", GROUP])?;
-                ensure!(error.contains("name the server whose data counts"), "{error}");
+                ensure!(error.contains("choose the server to keep"), "{error}");
                 Ok(())
             })?;
             let error = ask(&["SENTINEL", "ACCEPT-LOSS", "nobody"])?;
@@ -256,7 +256,7 @@ fn a_planned_failover_keeps_what_a_master_by_hand_was_given() {
                 ];
                 let reply = cluster.node(0)?.command(&words)?;
                 ensure!(
-                    reply.error().is_some_and(|e| e.contains("say ACCEPT-LOSS")),
+                    reply.error().is_some_and(|e| e.contains("add ACCEPT-LOSS")),
                     "{reply}"
                 );
                 Ok(())

@@ -111,7 +111,7 @@ fn do_as_why_says(cluster: &Cluster, words: &str) -> Result<()> {
         );
         Ok(remedy.to_owned())
     })?;
-    let (_, command) = remedy.rsplit_once(": ").context("no command")?;
+    let (_, command) = remedy.rsplit_once(" with ").context("no command")?;
     let reply = cluster
         .node(0)?
         .command(&command.split(' ').collect::<Vec<_>>())?;

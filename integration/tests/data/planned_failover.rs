@@ -156,6 +156,10 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         if stands && case.fault != Fault::TargetStops && cluster.master_port()? == target {
             set_standing(cluster, target, false)?;
         }
+        // A stop that came after the switch would cause a second, unplanned failover.
+        if case.fault == Fault::TargetStops && !stands && cluster.master_port()? == target {
+            cluster.server_at_mut(target)?.process()?.thaw()?;
+        }
         let count = writer.acknowledged();
         ensure!(count >= enough, "{count} of {enough}");
         Ok(())

@@ -275,7 +275,7 @@ fn a_backup_in_the_masters_place_does_not_win_over_newer_data() {
     );
 }
 
-/// As docs/DATA.md says it is to be done.
+/// As docs/OPERATIONS.md says it is to be done.
 #[test]
 fn a_backup_is_restored_with_data_grace_0() {
     scenario(

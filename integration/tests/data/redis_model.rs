@@ -1,5 +1,5 @@
 //! The model Redis server of the simulator beside the real one: the same steps are taken with both, and what both show must be
-//! the same, but for the names of ids and the length of streams. Each test is a row of the facts in docs/SIMULATION.md.
+//! the same, but for the names of ids and the length of streams.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

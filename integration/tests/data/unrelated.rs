@@ -130,7 +130,7 @@ fn a_stranger_is_not_asked_to_hand_over() {
                 ensure!(!reply.contains("NOQUORUM"), "{reply}");
                 Ok(reply)
             })?;
-            ensure!(reply.contains("holds data of others"), "{reply}");
+            ensure!(reply.contains("unrelated"), "{reply}");
             stranger.is_untouched(FOREIGN)
         },
     );

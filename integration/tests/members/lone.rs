@@ -125,7 +125,7 @@ fn a_newcomer_from_the_future(world: &mut World) -> Result<()> {
         }
         ensure!(
             world.server_of(replica)?.role()? == "slave",
-            "the replica is a master"
+            "the replica is promoted"
         );
         Ok(())
     })?;

@@ -1,5 +1,5 @@
 //! Sentinels whose files nobody changed form one group, and stay one: real processes through all that an operator, a
-//! scheduler or an attacker does to them. The protocol is in docs/MEMBERS.md.
+//! scheduler or an attacker does to them. The protocol is in docs/dev/MEMBERSHIP.md.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod attacker;

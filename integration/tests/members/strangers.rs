@@ -32,7 +32,7 @@ fn one_name_for_two_data_sets(world: &mut World) -> Result<()> {
         let why = seen.why(NAME);
         ensure!(seen.gid.is_none(), "it joined: {seen:?}");
         ensure!(
-            why.contains("neither the group's master") && why.contains(&second.to_string()),
+            why.contains("neither the cluster's master") && why.contains(&second.to_string()),
             "it says: {why}"
         );
         Ok(())

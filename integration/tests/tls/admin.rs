@@ -64,8 +64,8 @@ fn the_admin_port_speaks_tls_and_asks_nobody_for_a_certificate() {
     assert!(text.contains("\"members\""), "{text}");
     for (more, why) in [
         (vec![], "needs --tls"),
-        (vec!["--tls"], "whom to trust"),
-        (vec!["--cacert", other.as_str()], "no answer"),
+        (vec!["--tls"], "--cacert FILE"),
+        (vec!["--cacert", other.as_str()], "no HTTP answer"),
         (vec!["--cacert", "/nowhere.pem"], "/nowhere.pem"),
     ] {
         let (status, text) = members(&node, &more).unwrap();

@@ -1,4 +1,4 @@
-//! Client libraries of docs/CLIENTS.md with TLS on all links, verifying the certificate.
+//! Client libraries of docs/COMPATIBILITY.md with TLS on all links, verifying the certificate.
 
 use std::time::Duration;
 

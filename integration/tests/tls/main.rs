@@ -329,7 +329,7 @@ fn changed_certificates_are_used_without_a_restart() {
     certs::replace(&renewed.cert, "not a certificate");
     wait_for("the broken file is told", PATIENCE, || {
         ensure!(
-            node.log().contains("TLS certificates not loaded again"),
+            node.log().contains("TLS certificates not reloaded"),
             "{}",
             node.log()
         );
@@ -354,12 +354,7 @@ fn changed_certificates_are_used_without_a_restart() {
         .unwrap();
     };
     wait_shown("the certificate is shown after SIGHUP", &again);
-    assert_eq!(
-        node.log().matches("not loaded again").count(),
-        1,
-        "{}",
-        node.log()
-    );
+    assert_eq!(node.log().matches("not reloaded").count(), 1, "{}", node.log());
     assert!(node.process.exit_status().is_none(), "{}", node.log());
 }
 

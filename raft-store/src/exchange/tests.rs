@@ -286,7 +286,10 @@ async fn a_first_state_without_this_node_is_refused_and_a_dissolved_group_is_not
     let refused = live.found(7, 7, |_, state| state).await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
     must_set(&live, "goes-on").await;
-    assert!(live.found(0, 0, first_state).await.is_err(), "0 is not a group");
+    assert!(
+        live.found(0, 0, first_state).await.is_err(),
+        "0 is not a cluster ID"
+    );
     live.found(7, 7, first_state).await.unwrap();
     let dissolve = Command::Dissolve { into: 3 };
     let answer = live.propose(dissolve, SECOND).await;

@@ -131,7 +131,7 @@ async fn a_node_that_voted_before_does_not_vote_within_a_lease_of_its_start() {
     let node = open(&path).await;
     assert!(
         matches!(ask_for_vote(&node).await, Reply::Refused(_)),
-        "in no group"
+        "not joined"
     );
     node.enter(5, 5).await.unwrap();
     let Reply::Vote(vote) = ask_for_vote(&node).await else {
@@ -191,6 +191,6 @@ async fn garbage_from_a_peer_is_refused() {
     let Reply::Refused(why) = ask(&node, 8, &own).await else {
         panic!("served somebody who speaks for another")
     };
-    assert!(why.contains("another sender"), "{why}");
+    assert!(why.contains("sender does not match"), "{why}");
     node.shutdown().await;
 }

@@ -287,7 +287,10 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
     }
     let snapshot = || cluster.get(leader).handle.status().snapshot;
     cluster
-        .wait("a snapshot far ahead", 2 * SECOND, || snapshot() > 150)
+        .wait("a snapshot far ahead", 2 * SECOND, || {
+            snapshot() > 150
+                && cluster.get(leader).handle.status().purged > cluster.get(away).handle.status().last_log
+        })
         .await;
     cluster.net.heal().await;
     cluster
@@ -488,7 +491,7 @@ async fn a_node_of_another_group_is_not_served() {
     let answer = stranger.handle.propose(monitor("m"), SECOND / 20).await;
     assert_eq!(
         answer,
-        Proposal::NoMajority("no entry of the group has come yet".to_owned())
+        Proposal::NoMajority("no log entry has arrived from the cluster yet".to_owned())
     );
     let again = stranger
         .handle

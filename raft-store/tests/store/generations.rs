@@ -92,7 +92,7 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
         let Proposal::NoMajority(why) = answer else {
             panic!("{answer:?}")
         };
-        assert_eq!(why, "this sentinel is not in a group of sentinels yet");
+        assert_eq!(why, "this sentinel has not joined a cluster yet");
     }
     let authority = node.handle.confirm_authority(SECOND).await;
     assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
@@ -217,7 +217,7 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
         "{refused:?}"
     );
     assert_eq!(b.handle.gid(), CLUSTER);
-    wait("it goes on", 5 * SECOND, || async {
+    wait("in progress", 5 * SECOND, || async {
         b.handle.status().has_majority
     })
     .await;

@@ -25,7 +25,7 @@
 //! at most one operation per instance is on its way; a result counts once, and only while its guard holds; a plan is not
 //! closed while a promotion is unresolved.
 //!
-//! References: sentinel.c `sentinelFailoverStateMachine`, `sentinelReconfReconfNextSlave`; docs/ARCHITECTURE.md, "A failover".
+//! References: sentinel.c `sentinelFailoverStateMachine`, `sentinelReconfReconfNextSlave`; docs/dev/ARCHITECTURE.md.
 //! Deviation: stock Sentinel waits for the next INFO at each step and 8 s before demoting; here the reply counts.
 
 mod coordinated;

@@ -163,7 +163,7 @@ impl GroupsCore {
             else {
                 continue;
             };
-            let result = OperationResult::Unanswered("nothing was heard of it any more".to_owned());
+            let result = OperationResult::Unanswered("the command timed out".to_owned());
             self.operated(&order, &instance, &result, (now, wall), &mut Vec::new());
         }
         if let Some(soft) = self.groups.get_mut(name) {

@@ -184,7 +184,7 @@ fn an_order_to_follow_is_not_sent_when_the_log_remembers_the_server_otherwise() 
         ..Guard::of(group)
     };
     remember(&mut state, record(false, 20));
-    assert!(guard.permits(&state), "it goes on");
+    assert!(guard.permits(&state), "in progress");
     remember(&mut state, record(true, 20));
     assert!(!guard.permits(&state) && guard.holds(&state));
 }

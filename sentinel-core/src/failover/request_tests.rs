@@ -126,13 +126,13 @@ fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
 fn while_nothing_may_be_done_the_answer_is_the_reason() {
     type Change = fn(&mut Membership);
     let cases: [(Change, &str); 4] = [
-        (|m| m.gid = 0, "not in a group"),
-        (|m| m.settled = Default::default(), "not settled"),
+        (|m| m.gid = 0, "not joined"),
+        (|m| m.settled = Default::default(), "not enabled"),
         (
             |m| {
                 m.suspended.insert(name(), 0xabc);
             },
-            "group 0000000000000abc",
+            "cluster 0000000000000abc",
         ),
         (|m| m.dissolved = Some(0xabc), "dissolved"),
     ];

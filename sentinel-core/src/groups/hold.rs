@@ -45,30 +45,30 @@ impl fmt::Display for Hold {
                 write!(f, "replica {replica} still receives data from the master")
             }
             Self::NoGoodReplica => f.write_str("no replica can be promoted"),
-            Self::Reports => f.write_str("waiting for fresh reports of the replicas"),
+            Self::Reports => f.write_str("waiting for fresh reports from the replicas"),
             Self::Backoff => f.write_str("waiting before the next attempt"),
             Self::NoMajority => f.write_str("no Raft majority"),
             Self::NotSettled(why) => why.fmt(f),
             Self::Awaiting(servers) => {
-                f.write_str("waiting for what is away and may hold more than any candidate:")?;
+                f.write_str("waiting for unreachable servers that may hold more data than any candidate:")?;
                 servers.iter().try_for_each(|server| write!(f, " {server}"))
             }
             Self::AwaitingElsewhere => f.write_str(
-                "another sentinel sees a candidate, and holds it: servers that are away may have more, or a replica still receives \
-                 data from the master",
+                "another sentinel is delaying the failover: an unreachable server may have more data, or \
+                 a replica still receives data from the master",
             ),
-            Self::ByHand => f.write_str("it is not failed over by itself: auto-failover is 'no' for this master"),
-            Self::MasterRests => f.write_str("it is in downtime: somebody works on it"),
+            Self::ByHand => f.write_str("auto-failover is 'no' for this master"),
+            Self::MasterRests => f.write_str("it is in downtime"),
             Self::ReplicaRests(replica) => {
                 write!(f, "{replica} is in downtime, and no other replica can be promoted")
             }
             Self::ServesAgain => f.write_str(
-                "the master says that it is a replica; nobody else holds as much, so it is told to be a master again",
+                "the master reports that it is a replica; it has the most data, so it is being promoted again",
             ),
             Self::Unsettled(replica) => {
                 write!(
                     f,
-                    "replica {replica} is a master: waiting for the files of the other sentinels"
+                    "replica {replica} is a master: waiting for the other sentinels' configuration"
                 )
             }
         }

@@ -172,7 +172,7 @@ impl MembershipCore {
                 ];
                 if !known && !passing.contains(&refusal) {
                     effects.push(Effect::Log(format!(
-                        "the sentinel at {address} does not let this one join: {refusal}"
+                        "the sentinel at {address} refuses to let this one join: {refusal}"
                     )));
                 }
                 if refusal == JoinRefusal::NoRaftLeader {

@@ -76,7 +76,8 @@ impl MembershipCore {
             let other = self.names.same(&group.address, &lone.address) != Some(true);
             if other && lone.config_epoch > group.config_epoch {
                 effects.push(Effect::Log(format!(
-                    "{}: the master in this sentinel's file, {} with config epoch {}, is not taken over: the group acts on {} with config epoch {}, and its next failover has a higher epoch than both",
+                    "{}: ignoring the master in this sentinel's file, {} with config epoch {}. The \
+                     cluster uses {} with config epoch {}, and its next failover will exceed both epochs",
                     lone.name, lone.address, lone.config_epoch, group.address, group.config_epoch
                 )));
             }

@@ -21,7 +21,7 @@
 //! * The order of groups (rank, then gid) is drawn at founding: never time, never size.
 //!
 //! Pure: [`MembershipCore::step`] takes an input at a time and says what is to be done; the shell of `sentinel-node` and the
-//! simulator of `integration` drive it. docs/MEMBERS.md has the protocol with its reasons. Timings are here.
+//! simulator of `integration` drive it. docs/dev/MEMBERSHIP.md has the protocol with its reasons. Timings are here.
 //!
 //! Reference: Raft, section 6 (joint consensus). Deviation from Sentinel: there is no group in Sentinel; whoever publishes a
 //! hello is a sentinel (sentinel.c `sentinelProcessHelloMessage`).

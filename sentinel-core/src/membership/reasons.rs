@@ -139,11 +139,11 @@ impl Reason {
     fn whose_files_are_missing(&self) -> String {
         match self {
             Self::LinesUnread(who) => format!(
-                "the files of {} are being taken over: they may name another master, or other sentinels",
+                "importing the configuration files of {}, which may name another master or more sentinels",
                 list(who)
             ),
             Self::Rival { rival, expected } => format!(
-                "{rival} says that it is a master, too: waiting for at most a minute for the sentinels that a file names and whose own file may know better: {}. Start them, or make the servers agree (REPLICAOF)",
+                "{rival} also reports that it is a master. Waiting up to a minute for sentinels that may have newer configuration: {}. Start them, or correct the servers with REPLICAOF",
                 list(expected)
             ),
             _ => String::new(),
@@ -161,19 +161,18 @@ impl Reason {
         else {
             return String::new();
         };
-        let mut text = format!(
-            "{connected} sentinel(s) are here, which is not more than half of all that watch it or are said to"
-        );
+        let mut text =
+            format!("{connected} sentinel(s) are connected, which is not more than half of those expected");
         if !away.is_empty() {
             text += &format!(
-                "; not connected: {} (start them, or SENTINEL RAFT REMOVE)",
+                "; not connected: {} (start them, or run SENTINEL RAFT REMOVE)",
                 list(away)
             );
         }
         if !expected.is_empty() {
             let expected = list(expected);
             text += &format!(
-                "; named by a file and not seen: {expected} (start them, or SENTINEL RESET, or SENTINEL RAFT REMOVE)"
+                "; named in a file but not seen: {expected} (start them, or run SENTINEL RESET or SENTINEL RAFT REMOVE)"
             );
         }
         if *classic > 0 {
@@ -188,70 +187,70 @@ impl fmt::Display for Reason {
         match self {
             Self::Copied(at) => write!(
                 f,
-                "another process at {at} has the key of this one: its data directory is a copy. Stop one of the two and remove its data directory"
+                "another process at {at} has this sentinel's key: its data directory is a copy. Stop one of the two and remove its data directory"
             ),
             Self::Exchange(why) => write!(f, "the data directory cannot be written: {why}. Free or repair the disk of 'dir'"),
-            Self::Refused { by, why } => write!(f, "the sentinel at {by} does not let this one in: {why}"),
-            Self::Refusing { whom, why } => write!(f, "the sentinel at {whom} is not let in: {why}"),
+            Self::Refused { by, why } => write!(f, "the sentinel at {by} refuses to let this one join: {why}"),
+            Self::Refusing { whom, why } => write!(f, "the sentinel at {whom} may not join: {why}"),
             Self::GroupNotReached { at, gid, why } => write!(
                 f,
-                "a group of sentinels ({gid:016x}) is heard at {at}, but not reached: {why}. Let the sentinels connect to each other's ports, and give all the same requirepass (or sentinel-pass)"
+                "a sentinel cluster ({gid:016x}) announces itself at {at} but is unreachable: {why}. Open the ports between the sentinels, and give them all the same requirepass (or sentinel-pass)"
             ),
-            Self::WaitsForFounder(at) => write!(f, "waiting for the sentinel at {at} to found the group"),
+            Self::WaitsForFounder(at) => write!(f, "waiting for the sentinel at {at} to bootstrap the cluster"),
             Self::WaitsForExpected(who) => write!(
                 f,
-                "waiting for the sentinels that the file names: {}. Start them; or SENTINEL RESET forgets known-sentinel lines, SENTINEL RAFT FOUND founds without them",
+                "waiting for the sentinels that the file names: {}. Start them, forget known-sentinel lines with SENTINEL RESET, or bootstrap without them with SENTINEL RAFT FOUND",
                 list(who)
             ),
             Self::Alone { odown_quorum } => write!(
                 f,
-                "no other sentinel was met, and the quorum is {odown_quorum}: start the others with the same 'sentinel monitor' line; if this is the only one, say 'sentinel alone yes' in its file, or SENTINEL RAFT FOUND"
+                "no other sentinel was found, and the quorum is {odown_quorum}: start the others with the same 'sentinel monitor' line. If this is the only one, set 'sentinel alone yes' or run SENTINEL RAFT FOUND"
             ),
             Self::Rejoining => f.write_str("waiting to rejoin the cluster: start the other sentinels. If none has its data, run 'sentinel-node found' here"),
-            Self::Founding => f.write_str("about to found the group"),
+            Self::Founding => f.write_str("about to bootstrap the cluster"),
             Self::HelloRefused(why) => write!(
                 f,
-                "the servers refuse hello messages ({why}): allow the user PUBLISH and SUBSCRIBE on __sentinel__:hello, or name all sentinels in 'sentinel peer' lines and set requirepass on them; other groups cannot be noticed then, and no group of two is made anew when one of them is lost"
+                "the servers refuse hello messages ({why}): allow the user PUBLISH and SUBSCRIBE on __sentinel__:hello. Alternatively, set requirepass and list all sentinels in 'sentinel peer' lines; this disables the detection of other clusters and the automatic repair of two-node clusters"
             ),
             Self::NoServer => f.write_str(
-                "sentinels meet on its servers, and none of them gives this one's hello messages back: it reaches none, or may not subscribe. If the file names a server that is gone, correct the 'sentinel monitor' line; or name all sentinels in 'sentinel peer' lines and set requirepass on them",
+                "this sentinel does not receive its own hello messages, so it cannot discover others: it reaches no server, or may not subscribe. Correct the 'sentinel monitor' line, or set requirepass and list all sentinels in 'sentinel peer' lines",
             ),
             Self::TooFewWatchers { have, odown_quorum } => write!(
                 f,
-                "{have} sentinel(s) watch it, the quorum is {odown_quorum}: start the others, or lower it with SENTINEL SET <name> quorum"
+                "{have} sentinel(s) watch it, but the quorum is {odown_quorum}: start the others, or lower it with SENTINEL SET <name> quorum"
             ),
             Self::NotHeard { deaf, have, odown_quorum } => write!(
                 f,
-                "{have} of the {odown_quorum} sentinels of the quorum hear their own hello messages; these do not: {}. They must reach a server of the master, and may PUBLISH and SUBSCRIBE on __sentinel__:hello",
+                "only {have} of the required {odown_quorum} sentinels receive their own hello messages; these do not: {}. They need a connection to a server, and permission to PUBLISH and SUBSCRIBE on __sentinel__:hello",
                 list(deaf)
             ),
             Self::TooFewVoters { voters, odown_quorum } => {
-                write!(f, "{voters} voter(s), the quorum is {odown_quorum}: newcomers are being taken in")
+                write!(f, "{voters} voter(s), the quorum is {odown_quorum}: new members are joining")
             }
             Self::NoMajorityOfSentinels { .. } => f.write_str(&self.who_is_missing()),
-            Self::OtherGroup { gid: Some(gid) } => write!(f, "another group of sentinels ({gid:016x}) watches it; one of the two will yield"),
+            Self::OtherGroup { gid: Some(gid) } => write!(f, "another sentinel cluster ({gid:016x}) monitors it; the two will merge"),
             Self::OtherGroup { gid: None } => f.write_str(
-                "hello messages of another group of sentinels are heard, but it is not reached: let the sentinels connect to each other, with one requirepass",
+                "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",
             ),
             Self::LinesUnread(_) | Self::Rival { .. } => f.write_str(&self.whose_files_are_missing()),
-            Self::LoneNode => f.write_str("a sentinel that watches it is not in the group yet: it is being taken in, or says why not"),
-            Self::Quiet => f.write_str("waiting for 3 s in which nothing speaks against it"),
+            Self::LoneNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
+            Self::Quiet => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
             Self::Suspended { other: BY_OPERATOR } => f.write_str(
-                "paused by an operator: SENTINEL RESUME <name> lets the sentinels act on it again",
+                "paused by an operator: run SENTINEL RESUME <name> to end the pause",
             ),
             Self::Suspended { other } => write!(
                 f,
-                "another settled group of sentinels ({other:016x}) acts on it: stop the sentinels of one of the two and remove their data directories, or let this group go on with SENTINEL RAFT RESUME <name>"
+                "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories, or let this one continue with SENTINEL RAFT RESUME <name>"
             ),
-            Self::NoRaftLeader(away) if away.is_empty() => f.write_str("no raft_leader at the moment"),
+            Self::NoRaftLeader(away) if away.is_empty() => f.write_str("no Raft leader at the moment"),
             Self::NoRaftLeader(away) => write!(
                 f,
-                "no majority: not connected are {}; {NO_MAJORITY_REMEDY}",
+                "no majority; not connected: {}; {NO_MAJORITY_REMEDY}",
                 list(away)
             ),
-            Self::NoLog => f.write_str("joined, waiting for the log of the group"),
-            Self::Dissolving => f.write_str("the group ends in favour of another one"),
-            Self::AskRaftLeader(at) => write!(f, "SENTINEL RAFT MEMBERS at {at} (the raft_leader) says why"),
+            Self::NoLog => f.write_str("joined, waiting for the cluster's log"),
+            Self::Dissolving => f.write_str("the cluster is merging into another one"),
+            Self::AskRaftLeader(at) => write!(f, "run SENTINEL RAFT MEMBERS on {at} (the Raft leader) for the reason"),
         }
     }
 }
@@ -305,7 +304,7 @@ impl MembershipCore {
             let met = self.peers.keys().any(|k| k.fingerprint() == *key);
             let why = match self.lines.get(&speaker.address) {
                 Some(super::LineIs::Nobody(why)) => why.clone(),
-                _ if met => "it is asked".to_owned(),
+                _ if met => "a request is pending".to_owned(),
                 _ => "connecting".to_owned(),
             };
             let (at, gid) = (speaker.address.clone(), speaker.gid);

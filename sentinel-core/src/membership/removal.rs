@@ -13,26 +13,27 @@ pub enum RemoveRefusal {
     #[error("no sentinel with the id {0} is a member or expected: SENTINEL RAFT MEMBERS lists them")]
     Unknown(SentinelId),
     /// This node itself.
-    #[error("a sentinel does not remove itself: stop it, and ask another one")]
+    #[error("a sentinel cannot remove itself: stop it, and run the command on another one")]
     Myself,
     /// It runs.
-    #[error("the sentinel at {0} is connected: stop it first, it would come back at once")]
+    #[error("the sentinel at {0} is connected: stop it first")]
     Connected(HostPort),
     /// A lone node has no members.
-    #[error("this sentinel is in no group")]
+    #[error("this sentinel has not joined a cluster")]
     Lone,
     /// Nobody can do it now.
     #[error(
-        "there is no raft_leader at the moment. If this lasts, {}",
+        "there is no Raft leader at the moment. If this lasts, {}",
         super::recovery::NO_MAJORITY_REMEDY
     )]
     NoLeader,
     /// A change of the members is on its way.
-    #[error("another change of the members is under way: try again in a moment")]
+    #[error("another membership change is in progress: try again in a moment")]
     Busy,
     /// The rest would not be a majority of itself.
     #[error(
-        "after this {voters} voter(s) are left, of which {connected} are connected: that is no majority, nothing could be decided any more. Bring back {missing} first"
+        "this would leave {voters} voter(s) with only {connected} connected, which is no majority. Bring \
+         back {missing} first"
     )]
     EndsMajority {
         /// Voters left.
@@ -77,7 +78,7 @@ impl Removal {
             Self::Member {
                 failures_tolerated, ..
             } => format!("after this, {failures_tolerated} failures are tolerated"),
-            Self::Expected { .. } => "after this, it is not waited for any more".to_owned(),
+            Self::Expected { .. } => "after this, the cluster no longer waits for it".to_owned(),
         }
     }
 }

@@ -329,13 +329,13 @@ pub enum NoChoice {
     #[error("{0}")]
     Standstill(Standstill),
     /// Nobody leads the sentinels.
-    #[error("no raft_leader is known")]
+    #[error("no Raft leader is known")]
     NoRaftLeader,
     /// This node does not watch the master.
     #[error("this sentinel does not watch that master")]
     NotWatched,
     /// Too many clients ask.
-    #[error("too many failovers are being asked for")]
+    #[error("too many failover requests are pending")]
     Busy,
     /// A failover is under way.
     #[error("Failover already in progress")]
@@ -344,9 +344,7 @@ pub enum NoChoice {
     #[error("No suitable replica to promote")]
     NoGoodReplica,
     /// Somebody else's server is in the master's place: to hand over would make it a replica of the group.
-    #[error(
-        "{0} holds data of others and cannot hand over: fail over without COORDINATED, which leaves it alone"
-    )]
+    #[error("{0} is an unrelated server and cannot hand over: fail over without COORDINATED")]
     ForeignMaster(HostPort),
     /// The server named is no replica of this master.
     #[error("{0} is not a known replica of this master")]
@@ -356,7 +354,7 @@ pub enum NoChoice {
     Unreachable(HostPort),
     /// The server named is empty while others hold keys, holds somebody else's data, or was made a master by hand and lacks
     /// what the master was given since.
-    #[error("{0} does not hold all of this group's data: say ACCEPT-LOSS to promote it all the same")]
+    #[error("{0} lacks some of this group's data: add ACCEPT-LOSS to promote it anyway")]
     WouldLose(HostPort),
 }
 

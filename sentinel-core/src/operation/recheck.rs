@@ -58,11 +58,11 @@ impl Unfit {
     pub fn name(self) -> &'static str {
         match self {
             Self::Loading => "it is loading its data",
-            Self::OtherProcess => "it was started again since it was chosen",
-            Self::OtherData => "it copied other data since it was chosen",
-            Self::Blank => "it holds no keys, and the group does",
+            Self::OtherProcess => "it restarted after it was chosen",
+            Self::OtherData => "it replicated other data after it was chosen",
+            Self::Blank => "it is empty, and another server has data",
             Self::PriorityZero => "its priority is 0",
-            Self::Written => "it may have been written to since it was looked at",
+            Self::Written => "it may have accepted writes since it was last checked",
         }
     }
 }

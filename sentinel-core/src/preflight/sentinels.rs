@@ -66,9 +66,9 @@ fn silent(sentinel: &HostPort) -> Finding {
     Finding::new(
         "sentinel-silent",
         sentinel,
-        "this sentinel does not say what it sees: it is away, or of an earlier build",
-        "nobody knows whether it could do its part in a failover",
-        "start it, or update it; if it is gone for good: sentinel-node remove <myid>",
+        "this sentinel did not report: it is unreachable, or runs an earlier version",
+        "it may be unable to take part in a failover",
+        "start or upgrade it. If it is gone for good, run 'sentinel-node remove <myid>'",
     )
 }
 
@@ -77,13 +77,11 @@ fn server_missed(from: &HostPort, seen: &Seen) -> Finding {
         "unreachable-from",
         &seen.address,
         format!(
-            "it answers here, but not the sentinel {from}: {}",
+            "this sentinel reaches it, but the sentinel {from} does not: {}",
             seen.class.name()
         ),
-        "that sentinel calls it down, and can neither promote nor repair it",
-        format!(
-            "look at the network from {from}, its bind-source-addr, and the server's replica-announce-ip"
-        ),
+        "that sentinel considers it down, and cannot promote or repair it",
+        format!("check the network from {from}, its bind-source-addr, and the server's replica-announce-ip"),
     )
 }
 
@@ -92,8 +90,8 @@ fn sentinel_missed(from: &HostPort, seen: &Seen) -> Finding {
         "announced-address",
         &seen.address,
         format!("a sentinel announces this address, and the sentinel {from} cannot connect to it"),
-        "clients and new sentinels are sent there",
-        "correct its 'sentinel announce-ip' and 'announce-port', or open the way there",
+        "clients and new sentinels are given this address",
+        "correct its 'sentinel announce-ip' and 'announce-port', or open the firewall",
     )
 }
 
@@ -103,12 +101,9 @@ fn other_clock(sentinel: &HostPort, at: WallTime, now: WallTime) -> Option<Findi
         Finding::new(
             "sentinel-clock",
             sentinel,
-            format!(
-                "its clock and that of this sentinel are {} s apart",
-                off_ms / 1_000
-            ),
-            "a downtime ends at another moment there, and timelines and the audit are out of order",
-            "have all machines keep their time with NTP",
+            format!("its clock differs from this sentinel's by {} s", off_ms / 1_000),
+            "downtimes end at different times, and timelines and the audit log are out of order",
+            "synchronise all clocks with NTP",
         )
     })
 }
@@ -121,11 +116,11 @@ fn other_versions(observers: &[Observer]) -> Option<Finding> {
             "sentinel-versions",
             &"sentinels",
             format!(
-                "they have the versions {}",
+                "the sentinels run different versions: {}",
                 Vec::from_iter(versions).join(" and ")
             ),
-            "what a failover does depends on which of them executes it",
-            "update the others, one at a time",
+            "failover behaviour depends on which sentinel leads it",
+            "upgrade the older ones, one at a time",
         )
     })
 }

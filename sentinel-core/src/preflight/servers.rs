@@ -17,10 +17,10 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
             return vec![Finding::new(
                 "credentials",
                 &server.address,
-                format!("it does not accept the credentials of the sentinels: {error}"),
-                "it is probed by nobody, and cannot be promoted or told to follow",
+                format!("it rejects the sentinels' credentials: {error}"),
+                "it cannot be monitored, promoted or reconfigured",
                 format!(
-                    "SENTINEL SET {0} auth-pass <password>, and auth-user if it knows users",
+                    "SENTINEL SET {0} auth-pass <password>, and auth-user if it uses ACLs",
                     group.name
                 ),
             )];
@@ -29,9 +29,10 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
             return vec![Finding::new(
                 "unreachable",
                 &server.address,
-                format!("this sentinel cannot ask it: {error}"),
-                "what one sentinel cannot reach it can neither judge nor repair",
-                "start it, or look at its 'bind', 'protected-mode', and the network between; if it is gone for good: SENTINEL RESET",
+                format!("this sentinel cannot reach it: {error}"),
+                "this sentinel cannot monitor or repair it",
+                "start it, or check its 'bind', 'protected-mode' and the network. If it is gone for good, \
+                 run SENTINEL RESET",
             )];
         }
         Access::Open => {}
@@ -90,9 +91,9 @@ fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
         Finding::new(
             "not-looked-at",
             &server.address,
-            format!("not all could be looked at: the sentinels' user lacks +{rights}"),
-            "a failover needs none of that, but faults of persistence, backlog, passwords and clock go unnoticed",
-            format!("ACL SETUSER <auth-user> +{rights}, at least for the time of a check"),
+            format!("some checks were skipped: the sentinels' user lacks +{rights}"),
+            "failover still works, but problems with persistence, backlog, passwords and clocks go unnoticed",
+            format!("ACL SETUSER <auth-user> +{rights}, at least during the check"),
         )
     })
 }
@@ -103,8 +104,8 @@ fn forgets_its_role(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
             "no-config-file",
             &server.address,
             "it runs without a configuration file",
-            "after a restart it has its first role again, until the sentinels have corrected it",
-            "start it with a file that it may write, or have it ask 'sentinel-node boot-role' at each start",
+            "after a restart it returns to its original role until the sentinels correct it",
+            "start it with a writable file, or use 'sentinel-node boot-role' at each start",
         )
     })
 }
@@ -116,9 +117,10 @@ fn comes_back_empty(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<
         Finding::new(
             "keeps-nothing",
             &server.address,
-            "the master writes nothing to its disk",
-            "if it is restarted before it is replaced it comes back empty, and its replicas may copy that",
-            "CONFIG SET save \"3600 1\" or appendonly yes on all servers; or have no service manager restart it at once",
+            "the master has no persistence",
+            "after a quick restart it is empty, and its replicas may copy the empty data set",
+            "CONFIG SET save \"3600 1\" or appendonly yes on all servers, or start them through \
+             'sentinel-node boot-role'",
         )
     })
 }
@@ -136,7 +138,7 @@ fn has_a_small_backlog(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Op
                 "its replication backlog of {backlog} bytes is full after {} s of writes",
                 backlog.checked_div(master.received_per_s).unwrap_or(0)
             ),
-            "a replica that is away for longer copies everything anew, which is slow and a load for the master",
+            "a replica that is disconnected for longer needs a full resynchronisation",
             format!("CONFIG SET repl-backlog-size {needed} on all servers"),
         )
     })
@@ -149,8 +151,8 @@ fn cannot_follow(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Findi
         Finding::new(
             "no-masterauth",
             &server.address,
-            format!("it has no password for {}, which asks for one", asks.address),
-            "it cannot follow that server once it is the master",
+            format!("it has no password for {}, which requires one", asks.address),
+            "it cannot replicate from that server after a failover",
             "CONFIG SET masterauth <password> (and masteruser), then CONFIG REWRITE, on all servers",
         )
     })
@@ -165,7 +167,9 @@ fn stops_writes(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
         Finding::new(
             "min-replicas",
             &server.address,
-            format!("it takes writes only with {needed} replicas, and {left} would be left after a failover"),
+            format!(
+                "it requires {needed} replicas to accept writes, and {left} would be left after a failover"
+            ),
             "the new master refuses all writes until the old one is back",
             format!("CONFIG SET min-replicas-to-write {left} on all servers, or add a replica"),
         )
@@ -177,8 +181,8 @@ fn takes_writes(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding>
         Finding::new(
             "writable-replica",
             &server.address,
-            "as a replica it takes writes",
-            "what clients write there is in no other server, and gone with the next copy",
+            "it accepts writes as a replica",
+            "those writes are not replicated, and are lost at the next full resynchronisation",
             "CONFIG SET replica-read-only yes",
         )
     })
@@ -210,11 +214,11 @@ fn has_another_clock(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Fin
             "clock",
             &server.address,
             format!(
-                "its clock is {} s {way} that of this sentinel",
+                "its clock is {} s {way} this sentinel's",
                 off.unsigned_abs() / 1_000
             ),
-            "keys with a time to live expire at once, or late, when it becomes the master",
-            "have all machines keep their time with NTP",
+            "keys would expire early or late if it became the master",
+            "synchronise all clocks with NTP",
         )
     })
 }
@@ -227,8 +231,8 @@ fn has_less_memory(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Option
         Finding::new(
             "less-memory",
             &server.address,
-            "its maxmemory is smaller than that of the master",
-            "once it is the master it evicts keys, or refuses writes",
+            "its maxmemory is smaller than the master's",
+            "as the master it would evict keys or refuse writes",
             "CONFIG SET maxmemory to the same value on all servers",
         )
     })

@@ -33,7 +33,7 @@ fn no_replica(group: &Group) -> Option<Finding> {
             "no-replica",
             &group.name,
             "the master has no replica",
-            "when it dies nobody can take its place",
+            "no failover is possible",
             format!(
                 "start a server with 'replicaof {} {}'",
                 group.address.host, group.address.port
@@ -55,7 +55,7 @@ fn no_candidate(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
             "no-candidate",
             &group.name,
             "all replicas have replica-priority 0",
-            "that means: never promote; so nobody can take the master's place",
+            "a replica with priority 0 is never promoted, so no failover is possible",
             "CONFIG SET replica-priority 100 on at least one of them",
         )
     })
@@ -69,10 +69,8 @@ fn quorum_out_of_reach(state: &State, group: &Group) -> Option<Finding> {
         Finding::new(
             "quorum",
             &group.name,
-            format!(
-                "{odown_quorum} sentinels have to agree that the master is down, and {watchers} watch it"
-            ),
-            "they never will, so it is never failed over",
+            format!("the quorum is {odown_quorum}, but only {watchers} sentinels monitor the master"),
+            "the quorum can never be reached, so no automatic failover is possible",
             format!(
                 "SENTINEL SET {} quorum {}, or start more sentinels",
                 group.name,
@@ -93,7 +91,7 @@ fn no_failure_tolerated(state: &State, group: &Group) -> Option<Finding> {
             } else {
                 "there are two sentinels"
             },
-            "when one of them fails the rest is no majority, and nothing is failed over",
+            "losing one sentinel loses the majority, which stops all failovers",
             "run at least three, on different machines",
         )
     })
@@ -122,7 +120,7 @@ fn majority_on_one_host(state: &State, group: &Group) -> Option<Finding> {
             "sentinels-on-one-host",
             &group.name,
             format!("{on_it} of {count} sentinels run on {host}"),
-            "when that machine fails the rest is no majority, and nothing is failed over",
+            "losing that machine loses the majority, which stops all failovers",
             "spread them over three machines, or zones",
         )
     })
@@ -144,7 +142,7 @@ fn watchers_beside_master(state: &State, group: &Group) -> Option<Finding> {
             "sentinels-beside-master",
             &group.name,
             format!(
-                "without {host}, where the master runs, {left} sentinels are left, and {needed} have to agree"
+                "without {host}, where the master runs, {left} sentinels are left, but {needed} must agree"
             ),
             "when that machine fails the master is not failed over",
             "run more sentinels on other machines, or set a smaller quorum",
@@ -162,7 +160,7 @@ fn data_on_one_host(group: &Group) -> Option<Finding> {
             "data-on-one-host",
             &group.name,
             format!("the master and all replicas run on {host}"),
-            "when that machine fails nobody is left to be promoted",
+            "if that machine fails, no replica is left to promote",
             "run a replica on another machine",
         )
     })
@@ -176,8 +174,8 @@ fn address_of_this_machine(group: &Group) -> Option<Finding> {
     Some(Finding::new(
         "loopback-address",
         first,
-        "it is known by an address that means another machine to everybody else",
-        "clients and sentinels on other machines are led to their own",
+        "it is known by a loopback address",
+        "clients and sentinels on other machines would connect to themselves",
         "set replica-announce-ip there, or name the master by its address in 'sentinel monitor'",
     ))
 }
@@ -193,9 +191,9 @@ fn other_versions(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
         Finding::new(
             "versions",
             &group.name,
-            format!("its servers have the versions {}", versions.join(" and ")),
-            "an older server may not be able to copy a newer one, and then has no master after a failover to that",
-            "bring all to one version; until then keep the newer ones from being promoted with replica-priority 0",
+            format!("its servers run different versions: {}", versions.join(" and ")),
+            "an older server may be unable to replicate from a newer one after a failover",
+            "upgrade all servers to one version; until then, give the newer ones replica-priority 0",
         )
     })
 }
@@ -206,9 +204,13 @@ fn two_names(state: &State, group: &Group) -> Option<Finding> {
     Some(Finding::new(
         "two-names",
         &group.name,
-        format!("its master is a server of {}, too", other.name),
-        "a name that was changed in the file lives on in the log: the same servers are failed over twice",
-        format!("SENTINEL REMOVE the old one of {} and {}", group.name, other.name),
+        format!("its master also belongs to {}", other.name),
+        "a master that was renamed in the file stays monitored under its old name, so both names fail \
+         over the same servers",
+        format!(
+            "run SENTINEL REMOVE for the outdated name, {} or {}",
+            group.name, other.name
+        ),
     ))
 }
 
@@ -218,8 +220,8 @@ fn no_time(group: &Group) -> Option<Finding> {
         Finding::new(
             "failover-timeout",
             &group.name,
-            format!("a failover is given up after {timeout} ms"),
-            "a promotion that takes a little longer than usual is undone half-way",
+            format!("failover-timeout is only {timeout} ms"),
+            "a slightly slow promotion is aborted",
             format!("SENTINEL SET {} failover-timeout 60000", group.name),
         )
     })

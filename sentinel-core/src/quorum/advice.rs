@@ -53,13 +53,11 @@ impl Obstacle {
     #[must_use]
     pub fn text(&self) -> String {
         match self {
-            Self::NoRaftLeader => "the sentinels have no leader at this moment".to_owned(),
+            Self::NoRaftLeader => "the sentinels have no Raft leader at the moment".to_owned(),
             Self::TooFewSentinels {
                 present,
                 odown_quorum,
-            } => format!(
-                "only {present} of the sentinels that watch it can be reached, and {odown_quorum} must agree (quorum)"
-            ),
+            } => format!("only {present} of its sentinels are reachable, and the quorum is {odown_quorum}"),
             Self::NoReplica => "it has no replica".to_owned(),
             Self::Held(hold) => hold.to_string(),
         }
@@ -70,14 +68,14 @@ impl Obstacle {
     pub fn remedy(&self, master: &MasterName) -> String {
         let fixed = match self {
             Self::NoRaftLeader => {
-                "nothing: they elect one within a second; if not, look at SENTINEL RAFT MEMBERS"
+                "wait a second for the election; if this lasts, check SENTINEL RAFT MEMBERS"
             }
             Self::TooFewSentinels { .. } => {
                 return format!(
-                    "start those that are away (SENTINEL RAFT MEMBERS shows them), or SENTINEL SET {master} quorum N"
+                    "start the missing sentinels (SENTINEL RAFT MEMBERS shows them), or run SENTINEL SET {master} quorum N"
                 );
             }
-            Self::NoReplica => "add one: REPLICAOF with the master's address, said to another server",
+            Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
             Self::Held(hold) => return remedy_of_hold(hold, master),
         };
         fixed.to_owned()
@@ -87,49 +85,50 @@ impl Obstacle {
 fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
     match hold {
         Hold::Witness(_) => format!(
-            "repair the network between the sentinels and the master, which lives; to replace it all the same: SENTINEL \
+            "repair the network between the sentinels and the master. To replace it anyway, run SENTINEL \
              FAILOVER {master}"
         ),
         Hold::NoGoodReplica => {
             format!(
-                "each replica has its reason: remove it, or name one: SENTINEL FAILOVER {master} TO host port"
+                "fix the problem listed for a replica, or choose one with SENTINEL FAILOVER {master} TO host port"
             )
         }
-        Hold::Reports | Hold::ServesAgain => "nothing: this takes a moment".to_owned(),
-        Hold::Backoff => "nothing: it is tried again; the log of the raft_leader says what failed".to_owned(),
+        Hold::Reports | Hold::ServesAgain => "wait a moment".to_owned(),
+        Hold::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
         Hold::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
         Hold::NotSettled(why) => remedy_of_standstill(*why, master),
         Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
-            "start one of them; or name a server: SENTINEL FAILOVER {master} TO host port; or go on now: SENTINEL SET \
-             {master} data-grace 0"
+            "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
+             waiting with SENTINEL SET {master} data-grace 0"
         ),
         Hold::ByHand => {
             format!(
-                "replace it when you want: SENTINEL FAILOVER {master}; or SENTINEL SET {master} auto-failover yes"
+                "run SENTINEL FAILOVER {master} when you are ready, or SENTINEL SET {master} auto-failover yes"
             )
         }
         Hold::MasterRests => {
-            format!("nothing, if the work is still going on; to replace it now: SENTINEL FAILOVER {master}")
+            format!("wait for the maintenance to end, or replace it now with SENTINEL FAILOVER {master}")
         }
         Hold::ReplicaRests(HostPort { host, port }) => format!(
-            "when the work is done: SENTINEL DOWNTIME {host} {port} 0; to promote it all the same: SENTINEL FAILOVER {master} TO {host} {port}"
+            "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
+             FAILOVER {master} TO {host} {port}"
         ),
-        Hold::Unsettled(_) => {
-            "start the sentinels that are away: the file of one of them may name another master".to_owned()
-        }
+        Hold::Unsettled(_) => "start the missing sentinels: their files may name another master".to_owned(),
     }
 }
 
 fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
     match why {
-        Standstill::Lone => "start the other sentinels; if there are none: SENTINEL RAFT FOUND. If they run, 'sentinel-node members' says why this one has not joined".to_owned(),
-        Standstill::Dissolved(_) => "nothing: its members join the other group by themselves".to_owned(),
-        Standstill::NotSettled => {
-            "start the sentinels that are waited for: SENTINEL RAFT MEMBERS names them".to_owned()
+        Standstill::Lone => {
+            "start the other sentinels, or run SENTINEL RAFT FOUND if there are none. If they are running, \
+         'sentinel-node members' shows why this one has not joined"
+                .to_owned()
         }
-        Standstill::Paused => format!("when your work is done: SENTINEL RESUME {master}"),
+        Standstill::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
+        Standstill::NotSettled => "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned(),
+        Standstill::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
         Standstill::Suspended(_) => format!(
-            "stop the sentinels of one of the two groups, or let this one go on: SENTINEL RAFT RESUME {master}"
+            "stop one of the two clusters, or let this one continue with SENTINEL RAFT RESUME {master}"
         ),
     }
 }
@@ -140,22 +139,22 @@ pub fn refusal_text(reason: RefusalReason) -> &'static str {
     match reason {
         RefusalReason::Down => "it is down: start it",
         RefusalReason::Disconnected => {
-            "this sentinel has no connection to it: look at its network and its password"
+            "this sentinel has no connection to it: check its network and password"
         }
-        RefusalReason::StalePing => "it does not answer: look whether it hangs",
+        RefusalReason::StalePing => "it does not answer: check whether it hangs",
         RefusalReason::PriorityZero => "its replica-priority is 0",
-        RefusalReason::StaleReport => "it has not said lately how far it is",
-        RefusalReason::LinkDownTooLong => "it lost its master too long ago",
-        RefusalReason::Syncing => "it is loading a copy of the master: wait",
-        RefusalReason::NotAReplica => "it is a master by itself: REPLICAOF makes it a replica",
-        RefusalReason::ForeignMaster => "it follows a server that is not of this group",
-        RefusalReason::RankedLower => "another one is better",
-        RefusalReason::PromotionFailed => "it was tried in this failover, and did not become a master",
-        RefusalReason::Blank => "it is empty, and another server holds keys",
-        RefusalReason::ForeignLineage => "its data is not of this group",
-        RefusalReason::Awaiting => "a server that is away may come back with more",
-        RefusalReason::Downtime => "somebody works on it (downtime)",
-        RefusalReason::NotAwaited => "it is away, and is not waited for any longer",
+        RefusalReason::StaleReport => "it has not reported its offset recently",
+        RefusalReason::LinkDownTooLong => "its replication link has been down for too long",
+        RefusalReason::Syncing => "it is synchronising with the master",
+        RefusalReason::NotAReplica => "it reports that it is a master: attach it with REPLICAOF",
+        RefusalReason::ForeignMaster => "it replicates from a server outside this group",
+        RefusalReason::RankedLower => "another replica ranks higher",
+        RefusalReason::PromotionFailed => "its promotion already failed in this failover",
+        RefusalReason::Blank => "it is empty, and another server has data",
+        RefusalReason::ForeignLineage => "it holds unrelated data",
+        RefusalReason::Awaiting => "an unreachable server may have more data",
+        RefusalReason::Downtime => "it is in downtime",
+        RefusalReason::NotAwaited => "it is unreachable, and the wait for it has expired",
     }
 }
 
@@ -166,7 +165,7 @@ impl Explanation {
         let Self { master, address, .. } = self;
         let state = match self.stage {
             Stage::Healthy => format!("{master} ({address}) is healthy."),
-            Stage::Parked => format!("{master} ({address}) is parked: it takes no writes."),
+            Stage::Parked => format!("{master} ({address}) is parked: it is read-only."),
             Stage::Suspect => format!(
                 "{master} ({address}) does not answer {} of the sentinels; {} must agree.",
                 self.agreeing.max(1),
@@ -197,14 +196,14 @@ impl Explanation {
             _ => format!(" (for at most {} s)", ms.div_ceil(1_000)),
         });
         match (&self.obstacle, is_down) {
-            (Some(obstacle), true) => format!("It is not replaced: {}{end}.", obstacle.text()),
+            (Some(obstacle), true) => format!("No failover is possible: {}{end}.", obstacle.text()),
             (Some(obstacle), false) => format!(
                 "If it died now, it would not be replaced: {}{end}.",
                 obstacle.text()
             ),
             (None, true) => match &self.forecast.target {
                 Some(target) => format!("{target} takes its place."),
-                None => "Another sentinel chooses who takes its place.".to_owned(),
+                None => "Another sentinel is choosing the new master.".to_owned(),
             },
             (None, false) => format!("If it died now, {}.", self.successor()),
         }
@@ -212,7 +211,7 @@ impl Explanation {
 
     fn successor(&self) -> String {
         let Some(target) = &self.forecast.target else {
-            return "another sentinel would choose who takes its place".to_owned();
+            return "another sentinel would choose the new master".to_owned();
         };
         format!(
             "{target} would take its place, {}",
@@ -226,7 +225,9 @@ impl Explanation {
 pub fn loss_text(bytes: Option<u64>) -> String {
     match bytes {
         Some(0) => "and nothing would be lost".to_owned(),
-        Some(bytes) => format!("and an estimated {bytes} bytes of writes would be lost"),
-        None => "and nobody can say how much would be lost".to_owned(),
+        Some(bytes) => {
+            format!("with an estimated loss of {bytes} bytes (its lag, plus an allowance for unseen writes)")
+        }
+        None => "with an unknown loss".to_owned(),
     }
 }

@@ -86,16 +86,18 @@ impl Remark {
     pub fn text(&self) -> String {
         let server = &self.server;
         match &self.matter {
-            Matter::Parked(None) => format!("{server} takes no writes: servers that are away may hold more"),
-            Matter::Parked(Some(better)) => format!("{server} takes no writes: {better} holds more"),
-            Matter::Held(why) => format!("{server} is left alone: {why}"),
+            Matter::Parked(None) => {
+                format!("{server} is read-only because unreachable servers may have more data")
+            }
+            Matter::Parked(Some(better)) => format!("{server} is read-only because {better} has more data"),
+            Matter::Held(why) => format!("{server} is protected from being overwritten: {why}"),
             Matter::HandingOver => format!(
                 "{server} blocks writes: its master_failover_state shows a FAILOVER command in progress"
             ),
-            Matter::Foreign => format!("{server} is left alone: it holds data of others"),
+            Matter::Foreign => format!("{server} is ignored because it holds unrelated data"),
             Matter::ForeignMaster => {
                 format!(
-                    "{server} is in the master's place, and nothing shows that it is of this group: nobody is told to follow it"
+                    "{server} is at the master's address but holds unrelated data, so no replica is attached to it"
                 )
             }
         }
@@ -108,25 +110,26 @@ impl Remark {
         match &self.matter {
             Matter::Parked(None) => {
                 format!(
-                    "start those that are away; or let it serve now, and they copy it: SENTINEL SET {master} data-park no"
+                    "start the unreachable servers, or accept this server's data with SENTINEL SET {master} data-park no"
                 )
             }
             Matter::Parked(Some(HostPort { host, port })) => format!(
-                "start those that are away; or go on with that one, without what only others have: SENTINEL FAILOVER {master} TO {host} {port}"
+                "start the unreachable servers, or give up their data with SENTINEL FAILOVER {master} TO {host} {port}"
             ),
             Matter::Held(_) => format!(
-                "to keep what it holds, and give up what only others have: SENTINEL ACCEPT-LOSS {master} {host} {port}; \
-                 to keep what the master holds, and overwrite EVERY server that is left alone: SENTINEL ACCEPT-LOSS {master}"
+                "to keep its data and discard conflicting writes elsewhere: SENTINEL ACCEPT-LOSS {master} \
+                 {host} {port}; to keep the master's data and overwrite EVERY protected server: SENTINEL \
+                 ACCEPT-LOSS {master}"
             ),
             Matter::HandingOver => format!(
                 "if it does not finish, send FAILOVER ABORT to that server, or run SENTINEL FAILOVER {master}"
             ),
             Matter::Foreign => {
-                "move that server to another address, and start the group's own one there".to_owned()
+                "move that server to another address, and start the original server there".to_owned()
             }
             Matter::ForeignMaster => format!(
-                "if it holds the group's data: SENTINEL ACCEPT-LOSS {master}; else move it to another address, and start the group's own \
-                 server there"
+                "if its data is correct, run SENTINEL ACCEPT-LOSS {master}; otherwise move it to another \
+                 address, and start the original server there"
             ),
         }
     }

@@ -43,8 +43,7 @@ fn who_would_take_over_is_who_does() {
     assert_eq!(refused[&at(6380)], RefusalReason::RankedLower);
     assert_eq!(
         before.summary(),
-        "m (127.0.0.1:6379) is healthy. If it died now, 127.0.0.1:6381 would take its place, and nobody can say how much \
-         would be lost."
+        "m (127.0.0.1:6379) is healthy. If it died now, 127.0.0.1:6381 would take its place, with an unknown loss."
     );
 
     world.see_master_down();
@@ -200,7 +199,7 @@ fn a_follower_names_what_holds_the_raft_leader_back() {
     assert_eq!(explained.stage, Stage::Down);
     assert_eq!(explained.obstacle, Some(Obstacle::Held(Hold::Witness(at(6380)))));
     assert!(explained.summary().ends_with(
-        "is down. It is not replaced: replica 127.0.0.1:6380 still receives data from the master."
+        "is down. No failover is possible: replica 127.0.0.1:6380 still receives data from the master."
     ));
 }
 

@@ -95,7 +95,7 @@ fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Cha
     // A group that this one was made anew from acts on nothing.
     if other == state.membership.gid || state.membership.predecessors.contains(&other) {
         return Err(Rejection::Stale(format!(
-            "group {other:016x} is this one, or its predecessor"
+            "cluster {other:016x} is this cluster or its predecessor"
         )));
     }
     if state.membership.suspended.contains_key(master) {

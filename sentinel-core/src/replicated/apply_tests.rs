@@ -344,7 +344,7 @@ fn any_command() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
-    /// One open plan, and one address for each config epoch (docs/INVARIANTS.md), over any order of commands.
+    /// One open plan, and one address for each config epoch, over any order of commands.
     #[test]
     fn epochs_never_fall_and_name_one_address(commands in prop::collection::vec(any_command(), 1..80)) {
         let mut state = group_of_three();

@@ -415,32 +415,32 @@ pub enum Rejection {
     #[error("Failover already in progress")]
     PlanOpen,
     /// No such plan, or of another epoch or generation.
-    #[error("the failover plan is not the open one any more")]
+    #[error("that failover is no longer in progress")]
     StalePlan,
     /// Epoch or address moved on since the proposer looked.
-    #[error("the group's state has moved on: {0}")]
+    #[error("the state has changed: {0}")]
     Stale(String),
     /// The address is not a known replica.
     #[error("{0} is not a known replica of this master")]
     NotAReplica(HostPort),
     /// The plan's phase does not allow it.
-    #[error("not possible in the plan's phase")]
+    #[error("not possible at this stage of the failover")]
     WrongPhase,
     /// The executor is not a member, or does not watch the master.
     #[error("{0} is not a member that watches this master")]
     NotAMember(NodeId),
     /// The group of sentinels may not act on this name (yet).
-    #[error("the sentinels may not act on this master yet")]
+    #[error("failover is not enabled for this master yet")]
     NotSettled,
     /// Something is settled: the group cannot be dissolved any more.
-    #[error("the group of sentinels is settled")]
+    #[error("the cluster has already enabled failover")]
     Settled,
     /// The group was dissolved: nothing is applied any more.
-    #[error("the group of sentinels was dissolved")]
+    #[error("the cluster was dissolved")]
     Dissolved,
     /// The master would stay read-only for ever.
     #[error(
-        "the master is parked: SENTINEL SET <name> data-park no first, or fail over to a server that holds more"
+        "the master is parked: run SENTINEL SET <name> data-park no first, or fail over to a server with more data"
     )]
     Parked,
     /// More than the log takes: see [`super::limits`].

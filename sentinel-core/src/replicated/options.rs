@@ -150,6 +150,8 @@ pub enum Takes {
 pub struct OptionRow {
     /// Its name, in lower case.
     pub name: &'static str,
+    /// Its description in the manual.
+    pub help: &'static str,
     /// Another name that is understood.
     pub also: Option<&'static str>,
     /// Its value.
@@ -165,9 +167,15 @@ const HIDDEN: &str = "******";
 /// The one that has no line of its own in the file: an argument of `sentinel monitor`.
 pub const QUORUM: &str = "quorum";
 
-const fn row(name: &'static str, takes: Takes, of: fn(&GroupOptions) -> OptionChange) -> OptionRow {
+const fn row(
+    name: &'static str,
+    help: &'static str,
+    takes: Takes,
+    of: fn(&GroupOptions) -> OptionChange,
+) -> OptionRow {
     OptionRow {
         name,
+        help,
         also: None,
         takes,
         is_ours: false,
@@ -175,68 +183,110 @@ const fn row(name: &'static str, takes: Takes, of: fn(&GroupOptions) -> OptionCh
     }
 }
 
-const fn ours(name: &'static str, takes: Takes, of: fn(&GroupOptions) -> OptionChange) -> OptionRow {
+const fn ours(
+    name: &'static str,
+    help: &'static str,
+    takes: Takes,
+    of: fn(&GroupOptions) -> OptionChange,
+) -> OptionRow {
     OptionRow {
         is_ours: true,
-        ..row(name, takes, of)
+        ..row(name, help, takes, of)
     }
 }
 
 /// All options, in the order in which Sentinel writes them.
 pub const OPTIONS: [OptionRow; 15] = [
-    row(QUORUM, Takes::Count(C::OdownQuorum), |o| {
-        C::OdownQuorum(o.odown_quorum)
-    }),
-    row("down-after-milliseconds", Takes::Ms(1, C::DownAfterMs), |o| {
-        C::DownAfterMs(o.down_after_ms)
-    }),
-    row("failover-timeout", Takes::Ms(1, C::FailoverTimeoutMs), |o| {
-        C::FailoverTimeoutMs(o.failover_timeout_ms)
-    }),
-    row("parallel-syncs", Takes::Count(C::ParallelSyncs), |o| {
-        C::ParallelSyncs(o.parallel_syncs)
-    }),
-    row("notification-script", Takes::Script(C::NotificationScript), |o| {
-        C::NotificationScript(o.notification_script.clone())
-    }),
+    row(
+        QUORUM,
+        "Sentinels that must agree that the master is down",
+        Takes::Count(C::OdownQuorum),
+        |o| C::OdownQuorum(o.odown_quorum),
+    ),
+    row(
+        "down-after-milliseconds",
+        "Silence after which a sentinel considers a server down",
+        Takes::Ms(1, C::DownAfterMs),
+        |o| C::DownAfterMs(o.down_after_ms),
+    ),
+    row(
+        "failover-timeout",
+        "Time limit of one failover attempt",
+        Takes::Ms(1, C::FailoverTimeoutMs),
+        |o| C::FailoverTimeoutMs(o.failover_timeout_ms),
+    ),
+    row(
+        "parallel-syncs",
+        "Replicas that are attached to a new master at the same time",
+        Takes::Count(C::ParallelSyncs),
+        |o| C::ParallelSyncs(o.parallel_syncs),
+    ),
+    row(
+        "notification-script",
+        "Program to run for each warning event",
+        Takes::Script(C::NotificationScript),
+        |o| C::NotificationScript(o.notification_script.clone()),
+    ),
     row(
         "client-reconfig-script",
+        "Program to run when the master's address changes",
         Takes::Script(C::ClientReconfigScript),
         |o| C::ClientReconfigScript(o.client_reconfig_script.clone()),
     ),
-    row("auth-pass", Takes::Secret(C::AuthPass), |o| {
-        C::AuthPass(o.auth_pass.clone())
-    }),
-    row("auth-user", Takes::Word(C::AuthUser), |o| {
-        C::AuthUser(o.auth_user.clone())
-    }),
+    row(
+        "auth-pass",
+        "Password for the servers. One that needs no password is still monitored",
+        Takes::Secret(C::AuthPass),
+        |o| C::AuthPass(o.auth_pass.clone()),
+    ),
+    row(
+        "auth-user",
+        "ACL user for the servers",
+        Takes::Word(C::AuthUser),
+        |o| C::AuthUser(o.auth_user.clone()),
+    ),
     OptionRow {
         also: Some("primary-reboot-down-after-period"),
         ..row(
             "master-reboot-down-after-period",
+            "A restarted master that is still loading after this time is down; 0 disables it",
             Takes::Ms(0, C::MasterRebootDownAfterMs),
             |o| C::MasterRebootDownAfterMs(o.master_reboot_down_after_ms),
         )
     },
     ours(
         "crash-down-after-milliseconds",
+        "Shorter timeout for a master that refuses connections and has lost its replicas; 0 disables it",
         Takes::Ms(0, C::CrashDownAfterMs),
         |o| C::CrashDownAfterMs(o.crash_down_after_ms),
     ),
-    ours("replica-witness", Takes::YesNo(C::ReplicaWitness), |o| {
-        C::ReplicaWitness(o.replica_witness)
-    }),
-    ours("data-grace", Takes::Ms(0, C::DataGraceMs), |o| {
-        C::DataGraceMs(o.data_grace_ms)
-    }),
-    ours("data-park", Takes::YesNo(C::DataPark), |o| {
-        C::DataPark(o.data_park)
-    }),
-    ours("auto-failover", Takes::YesNo(C::AutoFailover), |o| {
-        C::AutoFailover(o.auto_failover)
-    }),
+    ours(
+        "replica-witness",
+        "Do not fail over while replicas still receive from the master",
+        Takes::YesNo(C::ReplicaWitness),
+        |o| C::ReplicaWitness(o.replica_witness),
+    ),
+    ours(
+        "data-grace",
+        "Longest wait for an unreachable server that may have more data; 0 disables data rules 1 to 4",
+        Takes::Ms(0, C::DataGraceMs),
+        |o| C::DataGraceMs(o.data_grace_ms),
+    ),
+    ours(
+        "data-park",
+        "Make a restarted master read-only while an unreachable server may have more data",
+        Takes::YesNo(C::DataPark),
+        |o| C::DataPark(o.data_park),
+    ),
+    ours(
+        "auto-failover",
+        "With `no`, only an operator starts a failover",
+        Takes::YesNo(C::AutoFailover),
+        |o| C::AutoFailover(o.auto_failover),
+    ),
     ours(
         "forget-replicas-after",
+        "Forget unreachable replicas; 0 is never. A forgotten former master is not demoted if it returns",
         Takes::Ms(0, C::ForgetReplicasAfterMs),
         |o| C::ForgetReplicasAfterMs(o.forget_replicas_after_ms),
     ),
@@ -391,60 +441,5 @@ impl std::fmt::Debug for OptionChange {
 }
 
 #[cfg(test)]
-mod tests {
-    use sentinel_proto::command::SET_OPTIONS;
-
-    use super::*;
-
-    /// A value that is not the default.
-    fn other(takes: Takes) -> OptionChange {
-        match takes {
-            Takes::Ms(_, change) => change(77),
-            Takes::Count(change) => change(7),
-            Takes::YesNo(change) => change(change(true) == change(false)),
-            Takes::Word(change) | Takes::Secret(change) | Takes::Script(change) => {
-                change(Some("x".to_owned()))
-            }
-        }
-    }
-
-    #[test]
-    fn what_a_row_changes_is_what_it_shows() {
-        for row in &OPTIONS {
-            let mut options = GroupOptions::with_quorum(1);
-            let change = other(row.takes);
-            change.make(&mut options);
-            assert_eq!(row.of(&options), change, "{}", row.name);
-            assert_eq!(change.row().map(|row| row.name), Some(row.name));
-            let others = OPTIONS.iter().filter(|other| other.name != row.name);
-            let usual = GroupOptions::with_quorum(1);
-            assert!(
-                others.clone().all(|other| other.of(&options) == other.of(&usual)),
-                "{}",
-                row.name
-            );
-        }
-    }
-
-    #[test]
-    fn sentinel_set_knows_each_of_them_and_no_other() {
-        let named = OPTIONS
-            .iter()
-            .flat_map(|row| row.also.into_iter().chain([row.name]));
-        let mut known: Vec<&str> = named.chain(["rename-command"]).collect();
-        let mut asked = SET_OPTIONS.to_vec();
-        known.sort_unstable();
-        asked.sort_unstable();
-        assert_eq!(known, asked);
-    }
-
-    #[test]
-    fn events_show_no_password() {
-        let shown = |change: OptionChange| change.event_text();
-        assert_eq!(shown(C::AuthPass(Some("secret".to_owned()))), "auth-pass ******");
-        assert_eq!(shown(C::AuthUser(None)), "auth-user ");
-        assert_eq!(shown(C::DataPark(true)), "data-park yes");
-        let renamed = C::RenameCommand("INFO".to_owned(), "x".to_owned());
-        assert_eq!(shown(renamed), "rename-command INFO x");
-    }
-}
+#[path = "options_tests.rs"]
+mod tests;

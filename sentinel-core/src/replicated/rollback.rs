@@ -24,7 +24,7 @@ pub enum NoWayBack {
     #[error("No such master with that name")]
     NoSuchMaster,
     /// Too old, or never there.
-    #[error("the audit has no entry {0}")]
+    #[error("the audit log has no entry {0}")]
     NoSuchEntry(u64),
     /// It begins later.
     #[error("the master was not monitored before entry {0}")]

@@ -209,13 +209,13 @@ impl<'de> Visitor<'de> for Unsigned {
     type Value = Command;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a command without a signature")
+        f.write_str("a command without an author")
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Command, A::Error> {
         let (variant, content) = data.variant::<u32>()?;
         if variant == SIGNED {
-            return Err(A::Error::custom("a signature inside of a signature"));
+            return Err(A::Error::custom("a command with two authors"));
         }
         Command::deserialize(EnumAccessDeserializer::new(Seen { variant, content }))
     }

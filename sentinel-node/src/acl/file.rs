@@ -59,10 +59,16 @@ mod tests {
         let rules = ["on", ">p", "+@all", "-sentinel", "(&a +publish)"];
         users.set(b"a", &rules, &policy(false)).unwrap();
         write(&path, &users.lines()).unwrap();
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE);
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            MODE
+        );
         std::fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
         write(&path, &users.lines()).unwrap();
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o640
+        );
         assert_eq!(read(&path, &policy(false)).unwrap().lines(), users.lines());
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
         let error = write(&dir.path().join("none/users.acl"), &[]).unwrap_err();

@@ -296,7 +296,7 @@ fn say_dissolved(changes: &[Change]) {
     for change in changes {
         if let Change::Dissolved(into) = change {
             tracing::warn!(
-                "This group of sentinels was dissolved before it had settled anything: its members go over to group {into:016x}."
+                "This cluster was dissolved before it enabled failover. Its members are joining cluster {into:016x}."
             );
         }
     }

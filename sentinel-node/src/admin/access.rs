@@ -20,7 +20,7 @@ use crate::file::{AdminConfig, AdminToken, Role};
 
 use super::failure::Failure;
 
-const SEND_IT: &str = "send a token as 'Authorization: Bearer <token>'";
+const SEND_IT: &str = "set SENTINEL_ADMIN_TOKEN, or over HTTP send 'Authorization: Bearer <token>'";
 
 /// The tokens that are accepted, and whether reads go without.
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ impl Access {
                 true => Failure::new(
                     StatusCode::FORBIDDEN,
                     "this port is open to other machines (admin-bind), and no token is set",
-                    "'sentinel-node token reader NAME' makes one, and the line for the configuration file",
+                    "create a token and its configuration line with 'sentinel-node token reader NAME'",
                 ),
                 false => Failure::new(StatusCode::UNAUTHORIZED, "the token is missing or wrong", SEND_IT),
             });
@@ -83,8 +83,8 @@ impl Access {
         }
         Err(Failure::new(
             StatusCode::FORBIDDEN,
-            "the request names a host that this port does not know",
-            format!("ask for an IP address or localhost, or {SEND_IT}"),
+            "requests by host name need a token",
+            format!("use an IP address or localhost, or {SEND_IT}"),
         ))
     }
 
@@ -96,7 +96,7 @@ impl Access {
                 StatusCode::FORBIDDEN,
                 "changes over HTTP are refused: no token is set",
                 format!(
-                    "'sentinel-node token {needed} NAME' makes one, and the line for the configuration file; then {SEND_IT}"
+                    "create a token and its configuration line with 'sentinel-node token {needed} NAME', then {SEND_IT}"
                 ),
             ));
         }
@@ -105,10 +105,10 @@ impl Access {
             Some(token) => Err(Failure::new(
                 StatusCode::FORBIDDEN,
                 format!(
-                    "'{}' has the role {}: this needs {needed}",
+                    "'{}' has the role {}, but this needs {needed}",
                     token.name, token.role
                 ),
-                format!("'sentinel-node token {needed} NAME' makes a token that may do it"),
+                format!("create a suitable token with 'sentinel-node token {needed} NAME'"),
             )),
             None => Err(Failure::new(
                 StatusCode::UNAUTHORIZED,
@@ -131,8 +131,8 @@ fn same_site(headers: &HeaderMap) -> Result<(), Failure> {
     }
     Err(Failure::new(
         StatusCode::FORBIDDEN,
-        "the request comes from a web page of another site",
-        "open this port's own address in the browser, or ask without a browser",
+        "cross-site requests are refused",
+        "open the console at this port's own address",
     ))
 }
 

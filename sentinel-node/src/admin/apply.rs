@@ -96,7 +96,7 @@ pub(super) fn shown(difference: Difference) -> Declared {
 }
 
 fn bad(error: impl Into<String>) -> Failure {
-    let remedy = "send the lines of sentinel.conf that concern masters; nothing was changed";
+    let remedy = "correct the sentinel.conf lines; nothing was changed";
     Failure::new(StatusCode::BAD_REQUEST, error, remedy)
 }
 

@@ -62,6 +62,7 @@ pub(super) struct Wanted {
     /// The most entries to return.
     limit: Option<usize>,
     /// Return entries with a higher index only.
+    #[param(format = "uint64")]
     after: Option<u64>,
 }
 

@@ -101,7 +101,7 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         return Failure::new(
             StatusCode::CONFLICT,
             "another check is under way",
-            "ask again in a few seconds",
+            "try again in a few seconds",
         )
         .into_response();
     };

@@ -66,16 +66,16 @@ pub(super) async fn remove(
     let Ok(Query(DryRun { dry_run })) = query else {
         let failure = Failure::new(
             StatusCode::BAD_REQUEST,
-            "the query is not dry_run=true or dry_run=false",
-            "send no other parameter; without it the sentinel is removed",
+            "the only valid parameter is dry_run=true or dry_run=false",
+            "correct the query; without dry_run the sentinel is removed",
         );
         return failure.into_response();
     };
     let Ok(myid) = SentinelId::new(myid.as_str()) else {
         let failure = Failure::new(
             StatusCode::BAD_REQUEST,
-            "the id of a sentinel has 40 hexadecimal characters",
-            "GET /v1/members shows the ids",
+            "a sentinel ID has 40 hexadecimal characters",
+            "'sentinel-node members' shows the IDs",
         );
         return failure.into_response();
     };

@@ -35,6 +35,7 @@ pub(super) struct Wanted {
     /// The most entries to return.
     limit: Option<usize>,
     /// Return entries with a higher index only.
+    #[param(format = "uint64")]
     after: Option<u64>,
 }
 
@@ -68,8 +69,8 @@ async fn read(hub: &Hub, after: Option<u64>, limit: usize) -> Vec<Event> {
 fn bad_query() -> Response {
     Failure::new(
         StatusCode::BAD_REQUEST,
-        "the query is not limit=COUNT or after=INDEX",
-        "send no other parameter",
+        "the only valid parameters are limit=COUNT and after=INDEX",
+        "correct the query",
     )
     .into_response()
 }

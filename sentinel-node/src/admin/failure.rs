@@ -24,7 +24,7 @@ impl Failure {
         Self::new(
             StatusCode::NOT_FOUND,
             format!("no master is called '{name}'"),
-            "GET /v1/masters lists the names",
+            "'sentinel-node status' lists the names",
         )
     }
 }

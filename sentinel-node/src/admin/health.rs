@@ -15,7 +15,7 @@ pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
     if shown.gid != 0 {
         if !reader.has_majority() {
             reasons.push(format!(
-                "no contact to a Raft majority of the sentinels: {}",
+                "no contact with a Raft majority of the sentinels: {}",
                 sentinel_core::membership::recovery::NO_MAJORITY_REMEDY
             ));
         }
@@ -63,7 +63,7 @@ pub(super) fn remarked(reasons: Vec<String>, explained: &[Explanation]) -> Healt
     let more = remarks.len().saturating_sub(REMARKS);
     remarks.truncate(REMARKS);
     if more > 0 {
-        remarks.push(format!("and {more} more: GET /v1/why lists them"));
+        remarks.push(format!("and {more} more: 'sentinel-node why' lists them"));
     }
     Health {
         remarks,

@@ -56,7 +56,7 @@ type Rules = Arc<ArcSwap<ServerConfig>>;
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|error| {
         format!(
-            "Could not open the admin port {address}: {} (set admin-port, or admin-port 0 to do without)",
+            "Could not open the admin port {address}: {} (choose another admin-port, or disable it with admin-port 0)",
             os_text(&error)
         )
     })
@@ -76,7 +76,7 @@ pub async fn serve_when_free(address: SocketAddr, tls: Option<Rules>, admin: Adm
     tokio::select! {
         () = stop.cancelled() => {}
         listener = opened => {
-            tracing::info!("The admin port {address} is free now, and open");
+            tracing::info!("The admin port {address} is now open");
             serve(listener, tls, admin).await;
         }
     }

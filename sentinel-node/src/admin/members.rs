@@ -71,13 +71,13 @@ pub(super) fn by_name(shown: &MembersShown) -> BTreeMap<&MasterName, &NameShown>
 /// Why the group does not act on a name; `None` = it acts. A name that is not shown was added a moment ago.
 pub(super) fn not_acting(name: Option<&NameShown>) -> Option<String> {
     let Some(name) = name else {
-        return Some("not looked at yet".to_owned());
+        return Some("not checked yet".to_owned());
     };
     match (&name.reason, name.settled, name.suspended_for) {
         (Some(reason), _, _) => Some(reason.clone()),
         (None, true, None) => None,
-        (None, true, Some(gid)) => Some(format!("suspended: the group {} acts on it", gid_text(gid))),
-        (None, false, _) => Some("not settled yet".to_owned()),
+        (None, true, Some(gid)) => Some(format!("suspended: cluster {} manages it", gid_text(gid))),
+        (None, false, _) => Some("failover is not enabled yet".to_owned()),
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn not_acting(name: Option<&NameShown>) -> Option<String> {
 /// no reason to keep clients of the others away, and a general reason alone none either: it may be about a stranger.
 pub(super) fn why_nothing_acts(shown: &MembersShown, has_majority: bool) -> Vec<String> {
     if shown.gid == 0 && shown.members.is_empty() {
-        return vec!["the group of sentinels is not known yet: the node is starting".to_owned()];
+        return vec!["the cluster is not known yet: this sentinel is starting".to_owned()];
     }
     let lone = shown.gid == 0;
     let ill = shown
@@ -100,7 +100,7 @@ pub(super) fn why_nothing_acts(shown: &MembersShown, has_majority: bool) -> Vec<
     }
     let mut reasons = Vec::new();
     if lone {
-        reasons.push("this sentinel is lone: it is in no group, and gives no order to any server".to_owned());
+        reasons.push("this sentinel has not joined a cluster, and does not reconfigure Redis".to_owned());
     }
     reasons.extend(shown.reason.clone());
     let of_names = shown.names.iter().filter_map(|name| {
@@ -111,7 +111,7 @@ pub(super) fn why_nothing_acts(shown: &MembersShown, has_majority: bool) -> Vec<
     let more = of_names.len().saturating_sub(LISTED_NAMES);
     reasons.extend(of_names.into_iter().take(LISTED_NAMES));
     if more > 0 {
-        reasons.push(format!("and {more} more: GET /v1/members lists them"));
+        reasons.push(format!("and {more} more: 'sentinel-node members' lists them"));
     }
     reasons
 }

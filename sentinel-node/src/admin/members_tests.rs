@@ -78,7 +78,7 @@ fn the_json_is_read_back_as_it_was_written() {
         "names": [
             {"name": "m", "settled": true, "suspended_for": null, "paused": false, "classic_sentinels": 0, "reason": null},
             {"name": "n", "settled": true, "suspended_for": "00000000000000aa", "paused": false, "classic_sentinels": 2,
-             "reason": "suspended: the group 00000000000000aa acts on it"},
+             "reason": "suspended: cluster 00000000000000aa manages it"},
         ],
         "failures_tolerated": 1,
         "reason": null,
@@ -103,7 +103,10 @@ fn a_name_is_acted_on_or_says_why_not() {
         settled: false,
         ..of_name("m")
     };
-    assert_eq!(not_acting(Some(&unsettled)).as_deref(), Some("not settled yet"));
+    assert_eq!(
+        not_acting(Some(&unsettled)).as_deref(),
+        Some("failover is not enabled yet")
+    );
     let explained = NameShown {
         reason: Some("start the others".to_owned()),
         ..unsettled
@@ -145,11 +148,11 @@ fn a_node_is_ready_unless_nothing_acts() {
     unsettled.names[0].reason = Some("1 voter(s), the quorum is 2".to_owned());
     assert_eq!(
         why_nothing_acts(&unsettled, true),
-        ["m: 1 voter(s), the quorum is 2", "n: not settled yet"]
+        ["m: 1 voter(s), the quorum is 2", "n: failover is not enabled yet"]
     );
     assert_eq!(
         why_nothing_acts(&MembersShown::default(), true),
-        ["the group of sentinels is not known yet: the node is starting"]
+        ["the cluster is not known yet: this sentinel is starting"]
     );
 }
 
@@ -169,7 +172,7 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
     lone.names[0].reason = Some(general.to_owned());
     let reasons = why_nothing_acts(&lone, false);
     assert!(
-        reasons.len() == 2 && reasons[0].starts_with("this sentinel is lone"),
+        reasons.len() == 2 && reasons[0].starts_with("this sentinel has not joined"),
         "{reasons:?}"
     );
     assert_eq!(reasons[1], general);
@@ -180,5 +183,8 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
     lone.names = many.collect();
     let reasons = why_nothing_acts(&lone, false);
     assert_eq!(reasons.len(), 3 + LISTED_NAMES);
-    assert_eq!(reasons.last().unwrap(), "and 10 more: GET /v1/members lists them");
+    assert_eq!(
+        reasons.last().unwrap(),
+        "and 10 more: 'sentinel-node members' lists them"
+    );
 }

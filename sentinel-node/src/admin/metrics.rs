@@ -48,15 +48,15 @@ fn raft(page: &mut Page, status: &[(&str, String)]) {
     };
     let number = |name: &str| field(name).parse().unwrap_or(0);
     for (name, help, value) in [
-        ("raft_term", "Rises with each election.", number("term")),
+        ("raft_term", "Current Raft term.", number("term")),
         (
             "raft_is_leader",
-            "This node is the raft_leader.",
+            "This node is the Raft leader.",
             u64::from(field("role") == "leader"),
         ),
         (
             "raft_has_leader",
-            "It knows of one.",
+            "A Raft leader is known.",
             u64::from(!field("leader").is_empty()),
         ),
         ("raft_last_index", "Last stored log entry.", number("last-log")),
@@ -88,7 +88,7 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
     page.single(
         "overloaded",
         "gauge",
-        "Gets too little CPU for what it watches, and asks the servers that are well less often.",
+        "This sentinel is short of CPU and probes healthy servers less often.",
         flag(context.view.is_overloaded.load(Ordering::Relaxed)),
     );
     page.single(
@@ -125,7 +125,7 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
     page.single(
         "sentinels",
         "gauge",
-        "Members of the group.",
+        "Members of the cluster.",
         count(reader.state.members.len()),
     );
     page.single(
@@ -139,7 +139,7 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
 /// Whoever is down there is expected to be.
 fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     let groups = || reader.state.groups.values();
-    page.family("master_downtime", "gauge", "Somebody works on the master.");
+    page.family("master_downtime", "gauge", "The master is in downtime.");
     for group in groups() {
         let rests = group.downtime(&group.address, now).is_some();
         page.sample(
@@ -148,7 +148,7 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
             u64::from(rests),
         );
     }
-    page.family("instance_downtime", "gauge", "Somebody works on this server.");
+    page.family("instance_downtime", "gauge", "The server is in downtime.");
     for group in groups() {
         for (server, _) in group.resting(now) {
             // Prometheus renames `instance`, which stays for existing queries.
@@ -167,7 +167,7 @@ fn members(page: &mut Page, shown: &MembersShown) {
     page.family(
         "members",
         "gauge",
-        "Sentinels by what they are to the group; expected and lone ones are no members.",
+        "Sentinels by role; expected and lone sentinels are not members.",
     );
     for role in [Role::Voter, Role::Learner, Role::Expected, Role::Lone] {
         let count = shown.members.iter().filter(|member| member.role == role).count();
@@ -177,7 +177,7 @@ fn members(page: &mut Page, shown: &MembersShown) {
     page.single(
         "failures_tolerated",
         "gauge",
-        "Voters that may fail while a majority is left.",
+        "Voters that can fail without losing the majority.",
         shown.failures_tolerated,
     );
     let mut family = |name: &str, help: &str, value: fn(&NameShown) -> u64| {
@@ -186,18 +186,22 @@ fn members(page: &mut Page, shown: &MembersShown) {
             page.sample(name, &[("master", shown.name.as_str())], value(shown));
         }
     };
-    family("settled", "The group may act on it, unless suspended.", |name| {
-        u64::from(name.settled)
-    });
-    family("suspended", "Another settled group acts on it.", |name| {
-        u64::from(super::members::other_group(name).is_some())
-    });
-    family("paused", "An operator paused the sentinels for it.", |name| {
+    family(
+        "settled",
+        "Failover is enabled for the master, unless it is suspended.",
+        |name| u64::from(name.settled),
+    );
+    family(
+        "suspended",
+        "Another sentinel cluster manages the master.",
+        |name| u64::from(super::members::other_group(name).is_some()),
+    );
+    family("paused", "An operator has paused the master.", |name| {
         u64::from(super::members::is_paused(name))
     });
     family(
         "classic_sentinels",
-        "Classic sentinels heard on its servers.",
+        "Redis Sentinels seen on the master's servers.",
         |name| u64::from(name.classic),
     );
 }

@@ -13,7 +13,9 @@ use sentinel_proto::{HostPort, MasterName};
 use serde::Deserialize;
 
 use crate::clients::{self, accept_loss};
-use crate::write::control::{ControlError, Write};
+use crate::write::control::ControlError;
+use crate::write::control::Write;
+use sentinel_core::replicated::Rejection;
 
 use super::failure::Failure;
 use super::model::Health;
@@ -48,8 +50,8 @@ impl Wanted {
                 "leave out 'to' or 'coordinated'",
             )),
             (None, true, _) => Err(contradiction(
-                "accept_loss is about one replica",
-                "name it: to=host:port; GET /v1/masters/{name} shows the replicas",
+                "accept_loss needs a replica",
+                "add to=host:port; 'sentinel-node topology' shows the replicas",
             )),
             (None, false, true) => Ok(FailoverKind::Coordinated),
             (None, false, false) => Ok(FailoverKind::Plain),
@@ -65,8 +67,8 @@ pub(super) fn address(text: &str) -> Result<HostPort, Failure> {
     text.parse().map_err(|_| {
         Failure::new(
             StatusCode::BAD_REQUEST,
-            format!("'{text}' is no host:port"),
-            "GET /v1/masters/{name} shows the addresses of the servers",
+            format!("'{text}' is not a host:port address"),
+            "'sentinel-node topology' shows the servers' addresses",
         )
     })
 }
@@ -74,8 +76,8 @@ pub(super) fn address(text: &str) -> Result<HostPort, Failure> {
 pub(super) fn bad_query(rejected: &QueryRejection) -> Failure {
     Failure::new(
         StatusCode::BAD_REQUEST,
-        format!("a parameter is not understood: {}", rejected.body_text()),
-        "docs/ADMIN.md lists the parameters; nothing was done",
+        format!("invalid parameter: {}", rejected.body_text()),
+        "/v1/openapi.json lists the parameters; nothing was changed",
     )
 }
 
@@ -221,16 +223,16 @@ pub(super) async fn set(
             pairs.extend(form_urlencoded::parse(&body).into_owned());
         }
         if pairs.is_empty() {
-            let remedy = "say which: ?auto-failover=no; GET /v1/masters/{name} shows all options";
+            let remedy = "give at least one, such as auto-failover=no";
             return Err(Failure::new(
                 StatusCode::BAD_REQUEST,
-                "no option is named",
+                "no option was given",
                 remedy,
             ));
         }
         let changes = clients::option_changes(&admin.context, pairs);
         let bad = |error: ErrorReply| {
-            let remedy = "GET /v1/masters/{name} shows the options; nothing was changed";
+            let remedy = "the configuration reference lists the options; nothing was changed";
             Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)
         };
         Ok((name, changes.map_err(bad)?))
@@ -297,13 +299,20 @@ pub(super) async fn resume(
         Ok(name) => name,
         Err(failure) => return failure.into_response(),
     };
-    changed(
-        admin
-            .context
-            .control
-            .change(by, Command::Resume { master: name }.into())
-            .await,
-    )
+    match admin
+        .context
+        .control
+        .change(by, Command::Resume { master: name.clone() }.into())
+        .await
+    {
+        Err(ControlError::Rejected(Rejection::WrongPhase)) => Failure::new(
+            StatusCode::CONFLICT,
+            format!("{name} is not paused"),
+            "there is nothing to resume",
+        )
+        .into_response(),
+        result => changed(result),
+    }
 }
 
 /// A dry run answers with a prediction.

@@ -66,8 +66,8 @@ pub(super) async fn recover(
     let Query(DryRun { dry_run }) = query.map_err(|_| {
         Failure::new(
             StatusCode::BAD_REQUEST,
-            "the query is not dry_run=true or dry_run=false",
-            "send no other parameter",
+            "the only valid parameter is dry_run=true or dry_run=false",
+            "correct the query",
         )
     })?;
     let written = admin

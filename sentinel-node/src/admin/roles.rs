@@ -60,7 +60,7 @@ fn judge(question: Question, known: Known, most_lag: Option<u64>) -> Result<(), 
         Known { is_master: false, .. } => Err("it is not the master"),
         Known {
             is_current: false, ..
-        } => Err("it was the master, but this sentinel has no contact to a majority of the others"),
+        } => Err("it was the master, but this sentinel has lost contact with the majority"),
         Known { is_odown: true, .. } => Err("it is the master, and objectively down"),
         _ => Ok(()),
     };
@@ -72,7 +72,7 @@ fn judge(question: Question, known: Known, most_lag: Option<u64>) -> Result<(), 
         } => Err("it has no link to the master"),
         _ => match (most_lag, known.lag) {
             (Some(most), Some(lag)) if lag > most => Err("it is too far behind the master"),
-            (Some(_), None) => Err("nobody knows how far behind the master it is"),
+            (Some(_), None) => Err("its replication lag is unknown"),
             _ => Ok(()),
         },
     };
@@ -118,6 +118,7 @@ fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known>
 #[serde(deny_unknown_fields)]
 pub(super) struct Most {
     /// The largest acceptable lag, in bytes.
+    #[param(format = "uint64")]
     lag: Option<u64>,
 }
 
@@ -131,8 +132,8 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
     let Ok(Query(most)) = query else {
         let failure = Failure::new(
             StatusCode::BAD_REQUEST,
-            "the query is not lag=BYTES",
-            "send no other parameter",
+            "the only valid parameter is lag=BYTES",
+            "correct the query",
         );
         return failure.into_response();
     };
@@ -147,8 +148,8 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
     let Some(known) = found else {
         let failure = Failure::new(
             StatusCode::NOT_FOUND,
-            format!("'{server}' is no server of {name}"),
-            "GET /v1/masters/{name} lists them, as host:port",
+            format!("'{server}' is not a server of {name}"),
+            "'sentinel-node topology' lists the servers",
         );
         return failure.into_response();
     };

@@ -23,6 +23,7 @@ use super::routes::{Admin, allowed, refused};
 #[serde(deny_unknown_fields)]
 pub(super) struct Back {
     /// The index of the audit entry.
+    #[param(format = "uint64")]
     before: u64,
     /// Only report what would happen.
     #[serde(default)]
@@ -74,7 +75,10 @@ pub(super) async fn rollback(
     }
     let forgotten = way.forgotten.and_then(|option| option.row()).map(|row| {
         let option = row.name;
-        format!("{option} was another one then. Nobody remembers it, so it stays: SENTINEL SET {name} {option} <the former one>")
+        format!(
+            "{option} is unchanged because the audit log stores no passwords. To restore it: SENTINEL SET \
+         {name} {option} <previous value>"
+        )
     });
     Json(Applied {
         applied: !dry_run,
@@ -90,7 +94,7 @@ fn no_way(name: &sentinel_proto::MasterName, why: &NoWayBack) -> Failure {
         other => Failure::new(
             StatusCode::CONFLICT,
             other.to_string(),
-            "GET /v1/masters/{name}/history shows the changes that are known; nothing was changed",
+            "'sentinel-node audit' lists the changes; nothing was changed",
         ),
     }
 }

@@ -184,8 +184,8 @@ async fn without_large_body(request: Request, next: Next) -> Response {
     if length.is_some_and(|length| length > MAX_BODY_BYTES) {
         return Failure::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            "the body of the request is too large",
-            "only /v1/apply takes one, of at most 64 KiB; send the masters in parts",
+            "the request body is too large",
+            "the limit is 64 KiB; apply the masters in parts",
         )
         .into_response();
     }
@@ -223,24 +223,25 @@ pub(super) fn refused(error: &ControlError) -> Failure {
     let (status, remedy) = match error {
         ControlError::Rejected(_) => (
             StatusCode::CONFLICT,
-            "the state has changed: look at GET /v1/masters/{name} and try again if it still applies",
+            "check 'sentinel-node status', and try again if the request still applies",
         ),
-        ControlError::InProgress => (StatusCode::CONFLICT, "wait for the open plan to end"),
+        ControlError::InProgress => (StatusCode::CONFLICT, "wait for the current failover to end"),
         ControlError::NoGoodReplica => (
             StatusCode::CONFLICT,
-            "GET /v1/masters/{name} shows why each replica is refused",
+            "'sentinel-node why' shows why each replica is refused",
         ),
         ControlError::Refused(_) => (
             StatusCode::CONFLICT,
-            "GET /v1/members shows the group as this sentinel sees it",
+            "'sentinel-node members' shows the state of the cluster",
         ),
         ControlError::NoMajority(_) => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "bring back a majority of the sentinels: GET /v1/members shows who is missing. If they are lost for good, run 'sentinel-node recover'",
+            "bring back a majority of the sentinels: 'sentinel-node members' shows which are missing. If \
+             they are lost for good, run 'sentinel-node recover'",
         ),
         ControlError::Unknown(_) => (
             StatusCode::GATEWAY_TIMEOUT,
-            "it may or may not have been done: look before you repeat it",
+            "the change may have been applied: check 'sentinel-node audit' before you repeat it",
         ),
     };
     Failure::new(status, error.to_string(), remedy)

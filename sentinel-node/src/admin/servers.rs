@@ -60,6 +60,7 @@ pub(super) struct Starts {
     data: Option<bool>,
     /// Milliseconds that the server has waited so far.
     #[serde(default)]
+    #[param(format = "uint64")]
     waited: u64,
     /// The master that a new server joins.
     master: Option<String>,
@@ -167,6 +168,7 @@ pub(super) struct Work {
     #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
     /// The duration; 0 ends it.
+    #[param(format = "uint64")]
     seconds: u64,
     /// A note for other operators.
     #[serde(default)]
@@ -205,7 +207,7 @@ fn failure(error: &ControlError) -> Failure {
         ControlError::Refused(text) => Failure::new(
             StatusCode::CONFLICT,
             text,
-            "GET /v1/masters/{name} shows the servers of a master, and whether the sentinels act on it",
+            "'sentinel-node status' shows the servers, and whether failover is enabled",
         ),
         other => refused(other),
     }

@@ -96,8 +96,7 @@ pub struct Refusal {
 }
 
 /// Follows the summary.
-const OVERLOADED: &str =
-    " This sentinel gets too little CPU for what it watches: it notices a hang up to a quarter later.";
+const OVERLOADED: &str = " This sentinel gets too little CPU: detecting a hang can take 25% longer.";
 
 fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
     let forecast = &explained.forecast;
@@ -146,8 +145,8 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
     let Some(explained) = (admin.why)(name).await else {
         return Err(Failure::new(
             StatusCode::GATEWAY_TIMEOUT,
-            "this sentinel is too busy to say",
-            "ask again, or ask another sentinel; GET /v1/status is always answered",
+            "this sentinel is too busy to answer",
+            "try again, or ask another sentinel",
         ));
     };
     let reader = snapshot::reader(&admin.context);

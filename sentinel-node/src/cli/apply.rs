@@ -14,12 +14,12 @@ use super::progress::meanwhile;
 pub(super) struct ApplyArgs {
     /// 'sentinel monitor' lines and options, as in sentinel.conf
     file: PathBuf,
-    /// Only tells what differs; the exit status is 2 if something does
+    /// Only show the differences; exit with 2 if there are any
     #[arg(long)]
     dry_run: bool,
 }
 
-const SAME: &str = "All is as the file says.";
+const SAME: &str = "The configuration already matches the file.";
 
 /// The exit status is 0 when all is as the file says, 2 when a dry run found differences, 1 when it was refused.
 pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
@@ -92,6 +92,9 @@ mod tests {
         let done = "m:\n  quorum 2 -> 3\nDone. To undo it, with redis-cli:\n  SENTINEL SET m quorum 2\n";
         assert_eq!(page(&applied, SAME), done);
         applied.masters.clear();
-        assert_eq!(page(&applied, SAME), "All is as the file says.\n");
+        assert_eq!(
+            page(&applied, SAME),
+            "The configuration already matches the file.\n"
+        );
     }
 }

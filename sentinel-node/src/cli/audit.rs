@@ -13,13 +13,13 @@ use super::output::{failed, print};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct AuditArgs {
-    /// Only changes of this master's options
+    /// Show only changes of this master's options
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: Option<MasterName>,
-    /// Begins after the entry with this index
+    /// Start after the entry with this index
     #[arg(long)]
     after: Option<u64>,
-    /// At most so many
+    /// Number of entries to show
     #[arg(long, default_value_t = 100)]
     limit: usize,
 }
@@ -49,7 +49,7 @@ pub(super) fn audit(client: &Client, args: &AuditArgs) -> ExitCode {
 
 fn page(all: &[Audited]) -> String {
     match all {
-        [] => "Nobody has changed anything.\n".to_owned(),
+        [] => "The audit log is empty.\n".to_owned(),
         all => all.iter().map(entry).collect(),
     }
 }
@@ -113,6 +113,6 @@ mod tests {
             ),
             "{text}"
         );
-        assert_eq!(page(&[]), "Nobody has changed anything.\n");
+        assert_eq!(page(&[]), "The audit log is empty.\n");
     }
 }

@@ -12,7 +12,7 @@ use super::output::{failed, json, print};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct CheckArgs {
-    /// Name of the master; without it, all
+    /// Name of the master (default: all)
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: Option<MasterName>,
 }
@@ -32,7 +32,7 @@ pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
 
 fn page(findings: &[Finding]) -> String {
     if findings.is_empty() {
-        return "Nothing was found that would spoil a failover.\n".to_owned();
+        return "No problems found.\n".to_owned();
     }
     let each = findings.iter().map(|finding| {
         let Finding {

@@ -14,12 +14,12 @@ use super::output::{failed, json, print, said};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct DowntimeArgs {
-    /// The server, host:port; without it, all that is announced is shown
+    /// The server, as host:port. Omit it to list all downtimes
     #[arg(requires = "until")]
     server: Option<HostPort>,
-    /// For how long (90s, 30m, 2h, 1d) or until when (12:30, 2026-03-01T12:30); 0 ends it
+    /// A duration (90s, 30m, 2h, 1d) or an end (12:30, 2026-03-01T12:30); 0 ends it
     until: Option<String>,
-    /// What is done, for the others
+    /// A note for other operators
     #[arg(long, default_value = "")]
     reason: String,
 }
@@ -38,7 +38,8 @@ pub(super) fn downtime(client: &Client, args: &DowntimeArgs) -> ExitCode {
     };
     let Some(seconds) = seconds(until, now()) else {
         return failed(&format!(
-            "'{until}' is no time: 90s, 30m, 2h or 1d say for how long, 12:30 or 2026-03-01T12:30 until when, and 0 ends it"
+            "'{until}' is not a time: give a duration (90s, 30m, 2h, 1d), an end (12:30, \
+             2026-03-01T12:30), or 0 to end the downtime"
         ));
     };
     let (server, reason) = (encoded(&server.to_string()), encoded(&args.reason));
@@ -85,7 +86,7 @@ fn seconds(text: &str, now: DateTime<Local>) -> Option<u64> {
 fn page(all: &[&Downtime]) -> String {
     let lines: String = all.iter().copied().map(line).collect();
     match lines.is_empty() {
-        true => "Nobody works on a server.\n".to_owned(),
+        true => "No server is in downtime.\n".to_owned(),
         false => lines,
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn of_each<T: DeserializeOwned>(
     only: Option<&MasterName>,
     rest: &str,
 ) -> Result<Vec<T>, String> {
-    let progress = waiting("asking about masters");
+    let progress = waiting("querying masters");
     let names = match only {
         Some(name) => vec![name.to_string()],
         None => {

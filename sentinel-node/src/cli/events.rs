@@ -20,13 +20,13 @@ pub(super) struct HistoryArgs {
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct EventsArgs {
-    /// Goes on with what happens
+    /// Keep printing new events
     #[arg(long, short)]
     follow: bool,
-    /// Begins after the event with this index
+    /// Start after the event with this index
     #[arg(long)]
     after: Option<u64>,
-    /// So many at first
+    /// Number of past events to show
     #[arg(long, default_value_t = 100)]
     limit: usize,
 }
@@ -103,10 +103,7 @@ pub(super) fn history(client: &Client, args: &HistoryArgs) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(master) if master.history.is_empty() => {
-            print(&format!(
-                "{} has not been failed over since it is monitored.\n",
-                args.master
-            ));
+            print(&format!("{} has not been failed over yet.\n", args.master));
             ExitCode::SUCCESS
         }
         Ok(master) => {

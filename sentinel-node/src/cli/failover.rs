@@ -18,7 +18,7 @@ pub(super) struct AcceptLossArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     pub(super) master: MasterName,
-    /// The server whose data counts, host:port; without it, the master
+    /// The server to keep, as host:port (default: the master)
     pub(super) server: Option<HostPort>,
 }
 
@@ -34,16 +34,16 @@ pub(super) struct FailoverArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     pub(super) master: MasterName,
-    /// The replica to promote, host:port; without it, the best one
+    /// The replica to promote, as host:port (default: the best)
     #[arg(long, conflicts_with = "coordinated")]
     pub(super) to: Option<HostPort>,
-    /// That replica, even if it lacks data that others hold
+    /// Promote it even if it lacks data that other servers have
     #[arg(long, requires = "to")]
     pub(super) accept_loss: bool,
-    /// The master hands over by itself, as with Redis's FAILOVER
+    /// Use Redis's FAILOVER command
     #[arg(long)]
     pub(super) coordinated: bool,
-    /// Only tells who would be promoted, and what that would lose, or why nobody
+    /// Only show the chosen replica and the estimated loss
     #[arg(long)]
     pub(super) dry_run: bool,
 }
@@ -70,7 +70,7 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     print(&match &closed {
         _ if client.json => json(&closed),
         Some(closed) => last_plan(closed),
-        None => "It goes on: 'sentinel-node why' says what holds it up.\n".to_owned(),
+        None => "The failover is still in progress: run 'sentinel-node why' for the reason.\n".to_owned(),
     });
     let is_done = closed.is_some_and(|closed| closed.outcome == "done");
     ExitCode::from(if is_done { 0 } else { 2 })
@@ -159,7 +159,9 @@ pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
         .map_or_else(|| "the master".to_owned(), ToString::to_string);
     said(
         client,
-        done.map(|_| format!("What {whose} holds counts; what other servers have beside it is given up.\n")),
+        done.map(|_| {
+            format!("Keeping the data of {whose}. Conflicting writes on other servers are discarded.\n")
+        }),
     )
 }
 
@@ -170,9 +172,7 @@ pub(super) fn paused(client: &Client, args: &PauseArgs) -> ExitCode {
     said(
         client,
         done.map(|_| {
-            format!(
-                "Nothing is done about {name} until 'sentinel-node resume {name}': no failover, no repair.\n"
-            )
+            format!("{name} is paused: no failover or repair until 'sentinel-node resume {name}'.\n")
         }),
     )
 }

@@ -22,7 +22,7 @@ pub(super) struct RemoveArgs {
     /// The sentinel's ID, or at least its first eight characters
     #[arg(value_parser = id_prefix)]
     myid: String,
-    /// Only tells what it would do
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
 }
@@ -32,7 +32,7 @@ pub(super) fn members(client: &Client) -> ExitCode {
     let path = "/v1/members";
     let asked = client.get::<serde_json::Value>(path).and_then(|value| {
         let members: Members = serde_json::from_value(value.clone())
-            .map_err(|error| format!("{path}: not the expected JSON: {error}"))?;
+            .map_err(|error| format!("{path}: unexpected JSON: {error}"))?;
         let obstacles = super::why::obstacles(client).unwrap_or_else(|error| error + "\n");
         let text = match client.json {
             true => format!("{value:#}\n"),
@@ -54,7 +54,7 @@ pub(super) fn found(client: &Client) -> ExitCode {
     let done = meanwhile("founding", || client.post::<Health>("/v1/members/found"));
     said(
         client,
-        done.map(|_| "A group is founded; 'sentinel-node members' shows it.\n".to_owned()),
+        done.map(|_| "The cluster is bootstrapped; 'sentinel-node members' shows it.\n".to_owned()),
     )
 }
 
@@ -62,10 +62,7 @@ pub(super) fn found(client: &Client) -> ExitCode {
 pub(super) fn resume(client: &Client, args: &ResumeArgs) -> ExitCode {
     let name = args.master.as_str();
     let done = client.post::<Health>(&format!("/v1/masters/{}/resume", encoded(name)));
-    said(
-        client,
-        done.map(|_| format!("This group acts on {name} again.\n")),
-    )
+    said(client, done.map(|_| format!("Resumed {name}.\n")))
 }
 
 fn id_prefix(text: &str) -> Result<String, &'static str> {
@@ -99,7 +96,7 @@ pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
         return super::output::answered(client.post(&format!("{path}?dry_run={}", args.dry_run)));
     }
     let removal = |query: &str| {
-        meanwhile("asking the group", || {
+        meanwhile("waiting for the cluster", || {
             client.post::<Removal>(&format!("{path}{query}"))
         })
     };

@@ -31,9 +31,9 @@ pub(super) fn page(members: &Members) -> String {
 fn head(members: &Members) -> String {
     let Some(gid) = &members.gid else {
         if members.members.is_empty() {
-            return "the group is not known yet: this sentinel is starting\n\n".to_owned();
+            return "the cluster is not known yet: this sentinel is starting\n\n".to_owned();
         }
-        return "this sentinel is lone: it is in no group, and gives no order to any server\n\n".to_owned();
+        return "this sentinel has not joined a cluster, and does not reconfigure Redis\n\n".to_owned();
     };
     let voters = members
         .members
@@ -46,7 +46,7 @@ fn head(members: &Members) -> String {
         more => format!("{more} failures are tolerated"),
     };
     let plural = if voters == 1 { "" } else { "s" };
-    format!("group {gid}, {voters} voter{plural}, {tolerated}\n\n")
+    format!("cluster {gid}, {voters} voter{plural}, {tolerated}\n\n")
 }
 
 fn sentinels(members: &Members) -> Vec<Vec<String>> {
@@ -88,7 +88,7 @@ fn role(member: &Member) -> &str {
 fn state(member: &Member) -> &'static str {
     match (member.this, member.healthy) {
         (true, true) => "this node",
-        (true, false) => "this node, ILL",
+        (true, false) => "this node, UNHEALTHY",
         (false, true) => "up",
         (false, false) => "away",
     }
@@ -196,7 +196,7 @@ mod tests {
         let page = page(&group());
         let id = |number: &str| number.repeat(20);
         let expected = [
-            "group 00000000000000ff, 3 voters, 1 failure is tolerated",
+            "cluster 00000000000000ff, 3 voters, 1 failure is tolerated",
             "",
             "SENTINEL                                  ADDRESS         ROLE         STATE      LAST CONTACT  CONNECTED FOR  LOG  WATCHES",
             &format!(
@@ -273,7 +273,7 @@ mod tests {
         };
         let page = page(&members);
         assert!(!acts(&members));
-        assert!(page.starts_with("this sentinel is lone: "), "{page}");
+        assert!(page.starts_with("this sentinel has not joined"), "{page}");
         assert!(
             page.contains("\n-  ") && page.contains("  expected  away  "),
             "{page}"

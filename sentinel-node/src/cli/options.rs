@@ -23,9 +23,9 @@ pub(super) struct SetArgs {
 /// Whether sentinels act by themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Auto {
-    /// They replace a master that is down.
+    /// The sentinels replace a failed master.
     On,
-    /// Only an operator does.
+    /// Only an operator starts a failover.
     Off,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct AutoArgs {
 
 fn pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(option, _)| !option.is_empty());
-    let (option, value) = pair.ok_or("this is no option=value")?;
+    let (option, value) = pair.ok_or("expected option=value")?;
     Ok((option.to_owned(), value.to_owned()))
 }
 
@@ -68,10 +68,10 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
 /// Switches automatic failovers of a master on or off.
 pub(super) fn auto(client: &Client, args: &AutoArgs) -> ExitCode {
     let (value, text) = match args.auto {
-        Auto::On => ("yes", "is failed over by the sentinels when it is down"),
+        Auto::On => ("yes", "now fails over automatically"),
         Auto::Off => (
             "no",
-            "is not failed over until you say so: 'sentinel-node failover', or 'auto on'",
+            "no longer fails over automatically: use 'sentinel-node failover', or 'auto on'",
         ),
     };
     let name = args.master.as_str();

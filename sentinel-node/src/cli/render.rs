@@ -16,13 +16,13 @@ pub(super) fn page(status: &Status, masters: &[Master]) -> String {
         out.push_str(&format!("\n{}\n", master.summary.name));
         out.push_str(&table(&instances(master)));
         if let Some(why) = &master.summary.not_acting {
-            out.push_str(&format!("  not acted on: {why}\n"));
+            out.push_str(&format!("  failover disabled: {why}\n"));
         }
         for downtime in &master.summary.downtimes {
             out.push_str(&format!("  {}", super::downtime::line(downtime)));
         }
         if let Some(hold) = &master.hold {
-            out.push_str(&format!("  held back: {hold}\n"));
+            out.push_str(&format!("  failover delayed: {hold}\n"));
         }
         if let Some(plan) = &master.plan {
             out.push_str(&open_plan(plan));
@@ -43,7 +43,7 @@ fn head(status: &Status) -> String {
     let majority = if node.has_majority {
         "majority reached"
     } else {
-        "NO MAJORITY: nothing is failed over"
+        "NO MAJORITY: no failover is possible"
     };
     let tilt = node
         .tilt_ms
@@ -148,12 +148,12 @@ fn link(instance: &Instance) -> &'static str {
 
 fn open_plan(plan: &Plan) -> String {
     format!(
-        "  failover {} ({}), executor {}{}: {}\n  {}\n",
+        "  failover {} ({}), led by {}{}: {}\n  {}\n",
         plan.failover_epoch,
         plan.cause,
         short(&plan.executor),
         if plan.executor_generation > 1 {
-            " after a take-over"
+            " after a change of failover leader"
         } else {
             ""
         },
@@ -171,7 +171,7 @@ pub(super) fn finished(title: &str, closed: &ClosedPlan) -> String {
         .loss_bound_bytes
         .map_or_else(|| "unknown".to_owned(), bytes);
     format!(
-        "  {title} {} ({}): {}, {}, loss at most {loss}\n  {}\n",
+        "  {title} {} ({}): {}, {}, estimated loss {loss}\n  {}\n",
         closed.plan.failover_epoch,
         closed.plan.cause,
         way(&closed.plan),

@@ -16,9 +16,9 @@ pub(super) struct RollbackArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: MasterName,
-    /// Index of that change, as 'sentinel-node audit' shows it; all since then is taken back, too
+    /// Audit index of the first change to undo
     index: u64,
-    /// Only tells what differs; the exit status is 2 if something does
+    /// Only show the differences; exit with 2 if there are any
     #[arg(long)]
     dry_run: bool,
 }
@@ -28,7 +28,7 @@ pub(super) fn rollback(client: &Client, args: &RollbackArgs) -> ExitCode {
     let (master, index, dry_run) = (encoded(args.master.as_str()), args.index, args.dry_run);
     let path = format!("/v1/masters/{master}/rollback?before={index}&dry_run={dry_run}");
     match meanwhile("committing", || client.post::<Applied>(&path)) {
-        Ok(applied) => report(&applied, client.json, "The options are as they were."),
+        Ok(applied) => report(&applied, client.json, "The options already have those values."),
         Err(text) => failed(&text),
     }
 }

@@ -22,25 +22,25 @@ const PERIODS_PER_S: u64 = 5;
 pub(super) struct DrainArgs {
     /// The server, host:port
     server: HostPort,
-    /// Waits for so many seconds at most
+    /// Seconds to wait
     #[arg(long, default_value_t = 60)]
     timeout: u64,
-    /// Only tells what is the case
+    /// Only show whether it is safe to stop
     #[arg(long)]
     dry_run: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct BootRoleArgs {
-    /// The server, host:port, as the others reach it
+    /// The server's host:port, as other hosts reach it
     server: HostPort,
-    /// Waits until that is decided, also for the sentinel
+    /// Retry until the sentinel answers with a role
     #[arg(long)]
     wait: bool,
-    /// Its data directory; without it, what was last seen of the server counts
+    /// The server's data directory, to check whether it will start empty
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// Whom to copy, if the server is new
+    /// The master that a new server joins
     #[arg(long, value_parser = |name: &str| MasterName::new(name))]
     master: Option<MasterName>,
 }

@@ -12,7 +12,7 @@ use super::render;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct StatusArgs {
-    /// Shows it again each second
+    /// Refresh every second
     #[arg(long)]
     watch: bool,
 }
@@ -42,7 +42,9 @@ pub(super) fn run(client: &Client, args: &StatusArgs) -> ExitCode {
     print(CLEAR);
     loop {
         let text = page(client).map_or_else(|error| error, |(text, _)| text);
-        if !print(&format!("{REDRAW}{text}\n(each second; Ctrl-C ends)\n")) {
+        if !print(&format!(
+            "{REDRAW}{text}\n(refreshed every second; Ctrl-C to quit)\n"
+        )) {
             return ExitCode::SUCCESS;
         }
         pause(PERIOD);

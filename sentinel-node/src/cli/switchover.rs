@@ -23,10 +23,10 @@ pub(super) struct SwitchoverArgs {
     /// Name of the master; may be left out if there is only one
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: Option<MasterName>,
-    /// The replica to promote, host:port; without it, it is asked for
+    /// The replica to promote, as host:port (default: ask)
     #[arg(long)]
     to: Option<HostPort>,
-    /// Asks nothing: the best replica, unless --to names one
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }
@@ -64,12 +64,14 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     let predict = |wanted: &FailoverArgs| client.post::<Prediction>(&order(wanted, true));
     let mut predicted = predict(&wanted)?;
     if wanted.to.is_none() && !args.yes {
-        let best = predicted.to.as_deref().unwrap_or("the best one");
+        let best = predicted.to.as_deref().unwrap_or("the best replica");
         print(&format!("New master [{best}]: "));
         let answer = answer()?;
         if !answer.is_empty() {
             let named = answer.parse();
-            wanted.to = Some(named.map_err(|_| format!("'{answer}' is no host:port: nothing was changed"))?);
+            wanted.to = Some(
+                named.map_err(|_| format!("'{answer}' is not a host:port address: nothing was changed"))?,
+            );
             predicted = predict(&wanted)?;
         } else {
             // Until the yes another one may have become the best: it is said to this one.
@@ -83,7 +85,7 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
         "This demotes {from}, and makes {to} the master of {master}, {loss}.\n"
     ));
     if !args.yes {
-        print("Type yes to go on: ");
+        print("Type yes to continue: ");
         if answer()? != "yes" {
             return Err("nothing was changed".to_owned());
         }
@@ -102,7 +104,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
         told.clone_from(&plan.timeline);
     })?;
     let Some(closed) = ended else {
-        print("It goes on: 'sentinel-node why' says what holds it up.\n");
+        print("The failover is still in progress: run 'sentinel-node why' for the reason.\n");
         return Ok(ExitCode::from(2));
     };
     let after = whole_again(client, &master, is_whole(before));
@@ -110,7 +112,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     let after = after.map_or_else(|| client.get(&path(&master)), Ok)?;
     print(&format!("\n{}", tree(&after)));
     if closed.outcome != "done" {
-        print(&format!("\nIt was not done: {}.\n", closed.outcome));
+        print(&format!("\nThe switchover failed: {}.\n", closed.outcome));
         return Ok(ExitCode::from(2));
     }
     let remarks = remarks(&closed, is_whole);
@@ -122,7 +124,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
 
 /// The servers that were well before are to be so again; `None` = they are not in time.
 fn whole_again(client: &Client, master: &MasterName, was_whole: bool) -> Option<Master> {
-    let _progress = waiting("waiting for all servers to follow");
+    let _progress = waiting("waiting for the replicas to attach");
     within(|| {
         let after: Master = client.get(&path(master)).ok()?;
         (!was_whole || is_whole(&after)).then_some(after)
@@ -133,11 +135,11 @@ fn remarks(closed: &ClosedPlan, is_whole: bool) -> Vec<String> {
     let mut remarks = Vec::new();
     match closed.loss_bound_bytes {
         Some(0) => {}
-        Some(bytes) => remarks.push(format!("up to {bytes} bytes of writes were lost")),
-        None => remarks.push("nobody can say whether writes were lost".to_owned()),
+        Some(bytes) => remarks.push(format!("an estimated {bytes} bytes of writes were lost")),
+        None => remarks.push("it is unknown whether writes were lost".to_owned()),
     }
     if !is_whole {
-        remarks.push("not all servers follow the new master yet".to_owned());
+        remarks.push("some servers do not replicate from the new master yet".to_owned());
     }
     remarks
 }
@@ -149,7 +151,7 @@ fn the_only_one(client: &Client) -> Result<MasterName, String> {
         [] => Err("no master is monitored: SENTINEL MONITOR adds one".to_owned()),
         several => {
             let names: Vec<&str> = several.iter().map(|master| master.name.as_str()).collect();
-            Err(format!("say which master: {}", names.join(", ")))
+            Err(format!("specify a master: {}", names.join(", ")))
         }
     }
 }
@@ -158,7 +160,9 @@ fn the_only_one(client: &Client) -> Result<MasterName, String> {
 pub(super) fn answer() -> Result<String, String> {
     let mut line = String::new();
     match std::io::stdin().lock().read_line(&mut line) {
-        Ok(0) | Err(_) => Err("nobody answers, so nothing was changed: --yes asks nothing".to_owned()),
+        Ok(0) | Err(_) => {
+            Err("no confirmation was given, so nothing was changed: use --yes in scripts".to_owned())
+        }
         Ok(_) => Ok(line.trim().to_owned()),
     }
 }

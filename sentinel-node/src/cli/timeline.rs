@@ -30,10 +30,7 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
         (None, last) if client.json => json(&last),
         (Some(plan), _) => told(plan, None),
         (None, Some(closed)) => told(&closed.plan, Some(closed)),
-        (None, None) => format!(
-            "{} has not been failed over since it is monitored.\n",
-            args.master
-        ),
+        (None, None) => format!("{} has not been failed over yet.\n", args.master),
     };
     print(&text);
     ExitCode::SUCCESS
@@ -41,8 +38,8 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
 
 fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     let began = plan.started_at.map_or_else(|| "?".to_owned(), local);
-    let to = plan.to.as_deref().unwrap_or("nobody yet");
-    let how = closed.map_or("it goes on", |closed| closed.outcome.as_str());
+    let to = plan.to.as_deref().unwrap_or("not chosen yet");
+    let how = closed.map_or("in progress", |closed| closed.outcome.as_str());
     let mut text = format!("{began}: {}, {} -> {to}: {how}\n", cause(&plan.cause), plan.from);
     let steps = plan.timeline.iter().map(|step| {
         let after = format!("  +{} ms", step.offset_ms);
@@ -53,7 +50,7 @@ fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
         let observer = seen.observer.get(..8).unwrap_or(&seen.observer);
         let since = duration(seen.age_ms);
         text.push_str(&format!(
-            "  sentinel {observer} had seen for {since}: {}\n",
+            "  sentinel {observer} observed for {since}: {}\n",
             seen.evidence
         ));
     }
@@ -62,8 +59,11 @@ fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     }
     let lost = |closed: &ClosedPlan| match closed.loss_bound_bytes {
         Some(0) => "  nothing was lost\n".to_owned(),
-        Some(lost) => format!("  at most {} of writes were lost\n", bytes(lost)),
-        None => "  nobody can say how much was lost\n".to_owned(),
+        Some(lost) => format!(
+            "  estimated loss: {} (the replica's lag, plus an allowance for unseen writes)\n",
+            bytes(lost)
+        ),
+        None => "  the loss is unknown\n".to_owned(),
     };
     text.push_str(&closed.map_or_else(String::new, lost));
     text
@@ -72,7 +72,7 @@ fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
 fn cause(name: &str) -> &str {
     match name {
         "odown" => "the master was down",
-        "forced" | "named" => "an operator said so",
+        "forced" | "named" => "requested by an operator",
         "coordinated" => "the master handed over",
         other => other,
     }
@@ -81,18 +81,18 @@ fn cause(name: &str) -> &str {
 /// The console says the same.
 fn words(step: &str) -> &str {
     match step {
-        "first-miss" => "this sentinel hears of it no more",
-        "first-down" => "a sentinel finds it down",
+        "first-miss" => "the master misses its first probe",
+        "first-down" => "a sentinel marks the master down",
         "odown" => "enough sentinels agree",
         "opened" => "the failover is committed",
         "chosen" => "the replica is chosen",
         "reassigned" => "another sentinel takes over",
-        "revoked" => "the old master takes no more writes",
-        "promoted" => "the replica is a master",
+        "revoked" => "the old master stops accepting writes",
+        "promoted" => "the replica is promoted",
         "switched" => "clients are told the new address",
-        "closed" => "the other servers follow it",
-        "first-write" => "the new master is seen to take writes",
-        "loss-counted" => "what was lost is recorded",
+        "closed" => "the other servers replicate from it",
+        "first-write" => "the new master receives its first write",
+        "loss-counted" => "the loss is recorded",
         other => other,
     }
 }
@@ -117,7 +117,7 @@ mod tests {
             "?: the master was down, 10.0.0.1:6379 -> 10.0.0.2:6379: done",
             "enough sentinels agree",
             "clients are told the new address",
-            "sentinel 3fbf9a41 had seen for 120 ms: refused",
+            "sentinel 3fbf9a41 observed for 120 ms: refused",
             "not 10.0.0.3:6379: ranked-lower",
             "nothing was lost",
         ] {

@@ -9,9 +9,9 @@ use super::output::print;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TokenArgs {
-    /// What it is good for: reader, operator (also failover, reset, resume) or admin (also the group of sentinels)
+    /// reader, operator (also failovers and options) or admin (also membership and apply)
     role: Role,
-    /// Whose it is, as the log names it
+    /// The holder's name in the audit log
     name: String,
 }
 
@@ -22,7 +22,7 @@ pub(super) fn token(client: &Client, args: &TokenArgs) -> ExitCode {
         return super::output::answered(Ok(serde_json::json!({"token": token, "line": line})));
     }
     print(&format!(
-        "token, shown only now:\n  {token}\nline for the configuration file of each sentinel, which is then restarted:\n  {line}\n"
+        "Token (shown only once):\n  {token}\nAdd this line to each sentinel's configuration file, then restart it:\n  {line}\n"
     ));
     ExitCode::SUCCESS
 }

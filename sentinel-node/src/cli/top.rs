@@ -39,7 +39,7 @@ pub(super) fn top(client: &Client) -> ExitCode {
         Ok(terminal) => terminal,
         Err(error) => {
             return failed(&format!(
-                "no terminal to draw on: {error} ('status --watch' needs none)"
+                "top needs a terminal: {error}. Use 'status --watch' instead"
             ));
         }
     };
@@ -63,7 +63,7 @@ pub(super) fn top(client: &Client) -> ExitCode {
     ratatui::restore();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => failed(&format!("the terminal is gone: {error}")),
+        Err(error) => failed(&format!("terminal error: {error}")),
     }
 }
 
@@ -94,8 +94,8 @@ fn ask(client: &Client, asked: Asked, master: &str) -> Result<String, String> {
     let path = path_of(master);
     let (order, done) = match asked {
         Asked::Failover => ("failover", "is being replaced"),
-        Asked::Pause => ("pause", "is left alone until you resume it"),
-        Asked::Resume => ("resume", "is looked after again"),
+        Asked::Pause => ("pause", "is paused"),
+        Asked::Resume => ("resume", "is resumed"),
     };
     client
         .post::<Health>(&format!("{path}/{order}"))

@@ -15,7 +15,7 @@ use super::render::{bytes, duration};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TopologyArgs {
-    /// Name of the master; without it, all
+    /// Name of the master (default: all)
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: Option<MasterName>,
 }

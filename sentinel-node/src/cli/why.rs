@@ -12,7 +12,7 @@ use super::render::{ago, duration};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct WhyArgs {
-    /// Name of the master; without it, all
+    /// Name of the master (default: all)
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: Option<MasterName>,
 }
@@ -30,7 +30,7 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
             one => vec![one.clone()],
         };
         let all: Result<Vec<Why>, _> = all.into_iter().map(serde_json::from_value).collect();
-        let all = all.map_err(|error| format!("{path}: not the expected JSON: {error}"))?;
+        let all = all.map_err(|error| format!("{path}: unexpected JSON: {error}"))?;
         let text = match client.json {
             true => format!("{value:#}\n"),
             false => page(&all),
@@ -104,7 +104,7 @@ fn paragraph(why: &Why) -> String {
             let (evidence, since) = (&opinion.evidence, duration(opinion.evidence_ms));
             let _ = writeln!(
                 text,
-                "  sentinel {sentinel} says {verdict}: {evidence} for {since}, told {}",
+                "  sentinel {sentinel} says {verdict}: {evidence} for {since}, reported {}",
                 ago(opinion.age_ms)
             );
         }
@@ -173,7 +173,7 @@ mod tests {
         }];
         assert_eq!(
             page(&[healthy("a"), ill]),
-            "ill is down.\n  what to do: add one\n  sentinel 01234567 says down: refused for 2 s, told 40 ms ago\n  \
+            "ill is down.\n  what to do: add one\n  sentinel 01234567 says down: refused for 2 s, reported 40 ms ago\n  \
              not h:3: it is down: start it\n\na is healthy.\n  a hang is noticed after 1 ms; the last failover took another 9 ms\n"
         );
         assert!(page(&[]).contains("SENTINEL MONITOR"));

@@ -49,7 +49,8 @@ pub(crate) async fn run(
     let truth = master.and_then(|master| Truth::of(&master, shown));
     let Some(truth) = truth else {
         return Err(ControlError::Refused(format!(
-            "{address} does not answer as a master: name the server whose data counts, SENTINEL ACCEPT-LOSS {name} <host> <port>"
+            "{address} does not answer as a master: choose the server to keep with SENTINEL ACCEPT-LOSS \
+             {name} <host> <port>"
         )));
     };
     let command = Command::AcceptLoss {

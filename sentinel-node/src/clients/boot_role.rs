@@ -27,7 +27,7 @@ pub(crate) fn run(
     let reader = Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads);
     if reader.state.is_lone() || !reader.has_majority() {
         return Err(ControlError::NoMajority(
-            "what was decided last is not known here: ask again, or ask another Sentinel".to_owned(),
+            "this sentinel's state may be out of date: try again, or ask another sentinel".to_owned(),
         ));
     }
     let server = starting.server;
@@ -63,7 +63,7 @@ pub(crate) fn run(
 /// No group has this server.
 pub(super) fn unknown(server: &HostPort) -> ControlError {
     ControlError::Refused(format!(
-        "no master has a server at {server}: SENTINEL REPLICAS <name> shows the addresses as they are known here"
+        "no master has a server at {server}: SENTINEL REPLICAS <name> shows the known addresses"
     ))
 }
 

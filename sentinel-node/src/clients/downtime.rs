@@ -28,7 +28,7 @@ pub(crate) async fn run(
     let reader = Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads);
     if !reader.state.takes_signatures() {
         return Err(ControlError::Refused(
-            "a sentinel of an earlier build is in the group, or away, and does not know what a downtime is: update and start all of them"
+            "a sentinel is unreachable or runs an earlier build without downtimes: upgrade and start all sentinels"
                 .to_owned(),
         ));
     }

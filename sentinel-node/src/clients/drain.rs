@@ -41,8 +41,7 @@ fn look(context: &Context, server: &HostPort) -> Result<(MasterName, Drained), C
     let reader = Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads);
     if reader.state.is_lone() || !reader.has_majority() {
         return Err(ControlError::NoMajority(
-            "nobody could take the place of a master now: SENTINEL RAFT MEMBERS says who is missing"
-                .to_owned(),
+            "no failover is possible now: SENTINEL RAFT MEMBERS shows which sentinels are missing".to_owned(),
         ));
     }
     let (group, address) = reader.of_server(server).ok_or_else(|| unknown(server))?;

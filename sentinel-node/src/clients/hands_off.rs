@@ -86,7 +86,8 @@ fn suspended(context: &Context, master: &MasterName) -> Option<u64> {
 
 fn for_another_group(master: &MasterName, other: u64) -> ControlError {
     ControlError::Refused(format!(
-        "{master} is suspended, because the group {} of sentinels acts on it: SENTINEL RAFT RESUME {master} lifts that",
+        "{master} is suspended because sentinel cluster {} manages it: run SENTINEL RAFT RESUME {master} \
+         to continue",
         gid_text(other)
     ))
 }

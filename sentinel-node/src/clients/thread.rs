@@ -64,7 +64,7 @@ impl ClientThread {
     pub fn stop(self) {
         self.end.cancel();
         if self.thread.join().is_err() {
-            tracing::error!("a thread that served clients ended badly");
+            tracing::error!("a client thread panicked");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `sentinel.conf`: input, and with `sentinel rewrite-config yes` also written (docs/CONFIGURATION.md).
+//! `sentinel.conf`: input, and with `sentinel rewrite-config yes` also written (docs/reference/CONFIGURATION.md).
 //!
 //! ```text
 //! text --lines--> words per line --plain--> server directives at once, in file order (last one wins)

@@ -163,13 +163,15 @@ impl MembersHandle {
     async fn founded(self, by: Signature) -> Result<(), ControlError> {
         if self.raft.identity().gid != 0 {
             return Err(ControlError::Refused(
-                "this sentinel is in a group already: SENTINEL RAFT MEMBERS shows it. If its majority is lost for good, run 'sentinel-node recover'".to_owned(),
+                "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \
+                 is lost for good, run 'sentinel-node recover'"
+                    .to_owned(),
             ));
         }
         self.inputs.tell(News::Ask(Ask::Word(Word::Found)));
         let founded = self.until(|| self.raft.identity().gid != 0);
         let in_time = tokio::time::timeout(WITHIN, founded).await;
-        in_time.map_err(|_| ControlError::Unknown("the group is not founded yet".to_owned()))?;
+        in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;
         self.note_founder(by).await;
         Ok(())
     }
@@ -197,7 +199,7 @@ impl MembersHandle {
         let command = signed(&state, by, understand);
         if is_ready(&state) {
             if let Err(error) = self.propose(command).await {
-                tracing::warn!("Who founded the group is not in the audit: {error}");
+                tracing::warn!("Cannot record the bootstrap in the audit log: {error}");
             }
         }
     }
@@ -212,7 +214,7 @@ impl MembersHandle {
                 .is_empty()
             {
                 return Err(ControlError::Refused(
-                    "it runs: the raft_leader hears it, though this sentinel does not. Stop it first, and try again in a moment"
+                    "the Raft leader can still reach that sentinel. Stop it first, and try again in a moment"
                         .to_owned(),
                 ));
             }

@@ -210,8 +210,10 @@ impl Task {
             }
             if received.overflowed.swap(false, Ordering::AcqRel) {
                 // Something about a connection was not heard: nobody is believed to be there any more.
-                tracing::warn!("too much news of other sentinels at once: connecting to them anew");
-                self.parts.peers.close_all("too much news at once");
+                tracing::warn!("the queue of peer messages overflowed: reconnecting to the other sentinels");
+                self.parts
+                    .peers
+                    .close_all("the queue of peer messages overflowed");
             }
         }
     }
@@ -364,7 +366,7 @@ impl Task {
             Effect::AnswerJoin(key, gid, answer) => peers.answer_join(key, gid, answer),
             Effect::Found { by, base, member } => self.found(by, *member, base.understood),
             Effect::Enter { gid, rank } => {
-                tracing::info!("joining the group of sentinels {gid:016x}");
+                tracing::info!("joining cluster {gid:016x}");
                 let raft = self.parts.raft.clone();
                 self.exchange(async move { raft.enter(gid, rank).await });
             }
@@ -399,11 +401,11 @@ impl Task {
     fn found(&self, by: FoundedBy, member: Member, understood: u32) {
         let gid = random_gid();
         let how = match by {
-            FoundedBy::Meeting | FoundedBy::Complete => "other sentinels were met",
+            FoundedBy::Meeting | FoundedBy::Complete => "other sentinels were discovered",
             FoundedBy::Silence => "there is no other sentinel, and the quorum is 1",
-            FoundedBy::Word => "as an operator said",
+            FoundedBy::Word => "requested by an operator",
         };
-        tracing::info!("founding the group of sentinels {gid:016x}: {how}");
+        tracing::info!("bootstrapping cluster {gid:016x}: {how}");
         let raft = self.parts.raft.clone();
         // The settings as they are then: what was set since the core decided is in them, and was acknowledged.
         self.exchange(async move {
@@ -418,16 +420,16 @@ impl Task {
     fn leave(&self, why: LeftBecause, others: Vec<HostPort>) {
         let gid = self.core.raft().gid;
         let text = match why {
-            LeftBecause::Dissolved => "it was dissolved in favour of another one",
-            LeftBecause::HalfMade => "it was never settled, and cannot go on",
-            LeftBecause::Refounded | LeftBecause::SuccessorMet => "it was made anew without this node",
+            LeftBecause::Dissolved => "it merged into another cluster",
+            LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
+            LeftBecause::Refounded | LeftBecause::SuccessorMet => "it was rebuilt without this node",
             LeftBecause::Removed if self.core.raft().is_reverted => {
                 "this sentinel's log went backwards, so it keeps the old files and rejoins"
             }
             LeftBecause::Removed => "an operator removed this node",
-            LeftBecause::Upgraded => "its files were taken over",
+            LeftBecause::Upgraded => "its configuration was imported",
         };
-        tracing::warn!("leaving the group of sentinels {gid:016x}: {text}");
+        tracing::warn!("leaving cluster {gid:016x}: {text}");
         let raft = self.parts.raft.clone();
         self.exchange(async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await });
     }
@@ -442,7 +444,7 @@ impl Task {
         );
         let lost: Vec<String> = others.iter().map(ToString::to_string).collect();
         tracing::warn!(
-            "making the group of sentinels {old:016x} anew as {gid:016x}, without the sentinels at {}",
+            "rebuilding cluster {old:016x} as {gid:016x}, without the sentinels at {}",
             lost.join(", ")
         );
         let (raft, voters) = (self.parts.raft.clone(), self.core.raft().config.voters());
@@ -455,7 +457,7 @@ impl Task {
                     }
                     Ok(state)
                 } else {
-                    Err("the members have changed meanwhile".to_owned())
+                    Err("the membership has changed".to_owned())
                 }
             };
             raft.refound(gid, others, begin).await
@@ -504,7 +506,7 @@ impl Task {
         tokio::task::spawn_blocking(move || {
             if let Err(why) = facts.put(LINES_FACT, format!("{gid:016x}").as_bytes()) {
                 // They are proposed once more after a restart, which changes nothing.
-                tracing::warn!("the group that has the file's lines cannot be remembered: {why}");
+                tracing::warn!("cannot record which cluster imported the configuration: {why}");
             }
         });
     }
@@ -543,7 +545,7 @@ impl Task {
             if now.saturating_sub(*at) >= wait {
                 (*at, *logged) = (now, true);
                 match name {
-                    Some(name) => tracing::warn!("{name} is not acted on: {text}"),
+                    Some(name) => tracing::warn!("failover is not enabled for {name}: {text}"),
                     None => tracing::warn!("{text}"),
                 }
             }
@@ -568,7 +570,7 @@ fn random_gid() -> u64 {
 /// Asked once nothing changes any more: a Settle may have come after the core had looked.
 fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
     if why == LeftBecause::HalfMade && !held.state.membership.settled.is_empty() {
-        return Err("a name is settled in the log".to_owned());
+        return Err("failover is already enabled for a master".to_owned());
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ pub(super) fn recall(facts: &LocalFacts) -> Names {
     match facts.get(FACT) {
         Ok(bytes) => from_text(&String::from_utf8_lossy(&bytes.unwrap_or_default())),
         Err(error) => {
-            tracing::warn!("the remembered addresses of host names cannot be read: {error}");
+            tracing::warn!("cannot read the host name cache: {error}");
             Names::default()
         }
     }
@@ -34,7 +34,7 @@ pub(super) async fn remember(resolver: Resolver, facts: LocalFacts) {
             let (facts, bytes) = (facts.clone(), text.clone().into_bytes());
             let result = tokio::task::spawn_blocking(move || facts.put(FACT, &bytes)).await;
             if let Ok(Err(error)) = result {
-                tracing::debug!("the addresses of host names cannot be remembered: {error}");
+                tracing::debug!("cannot write the host name cache: {error}");
             }
             written = Some(text);
         }

@@ -116,7 +116,7 @@ fn admit(shared: &Shared, stream: &Stream, version: u32, gid: &str, auth: &[Byte
         ));
     }
     if gid != gid_text(0) && (gid.len() != 16 || !gid.bytes().all(|byte| byte.is_ascii_hexdigit())) {
-        return Err("ERR the id of the group is neither '-' nor 16 hexadecimal digits".to_owned());
+        return Err("ERR the cluster ID is neither '-' nor 16 hexadecimal digits".to_owned());
     }
     let has_certificate = shared.settings.tls_proves && stream.has_verified_certificate();
     Ok(is_user || knows_secret || has_certificate)

@@ -33,7 +33,7 @@ impl Complaints {
             self.said.insert((place.to_owned(), text.to_owned()));
             return Some(text.to_owned());
         }
-        let last = (!self.full).then(|| "more of this is not logged for some minutes".to_owned());
+        let last = (!self.full).then(|| "similar messages are suppressed for a few minutes".to_owned());
         self.full = true;
         last
     }

@@ -186,7 +186,10 @@ async fn connect(
         .map_err(|_| late("the reply"))??;
     match line.as_str() {
         "+OK" => Ok((stream, unread)),
-        other => Err(Ended::Refused(format!("it refuses it: {}", explain(other)))),
+        other => Err(Ended::Refused(format!(
+            "the handshake was refused: {}",
+            explain(other)
+        ))),
     }
 }
 
@@ -248,7 +251,7 @@ async fn read_line(stream: &mut Stream) -> Result<(String, BytesMut), Ended> {
         match stream.read_buf(&mut buf).await {
             Ok(0) if buf.starts_with(TLS_ALERT) => {
                 return Err(Ended::Refused(
-                    "it speaks TLS there: set 'tls-replication yes', or name its plain port in the 'sentinel peer' line"
+                    "that port uses TLS: set 'tls-replication yes', or give its plain port in the 'sentinel peer' line"
                         .to_owned(),
                 ));
             }

@@ -140,7 +140,7 @@ where
     };
     if !verify(&hello.key, &signed(role.other())?, &proof) {
         let reason = format!(
-            "it could not prove its key {}: if it is a sentinel, restart it, and look for what changes bytes on the way",
+            "it could not prove its key {}: restart it, and check for a proxy that alters the traffic",
             hello.key.fingerprint()
         );
         return Err(line.refuse(&reason).await);
@@ -165,8 +165,8 @@ where
 /// What is said about another process with our key.
 pub(super) fn copy_text(place: &str) -> String {
     format!(
-        "the sentinel at {place} has the same key as this one: its data directory is a copy, and neither of the two acts. \
-         Stop one of the two and remove its data directory; it then starts as a new sentinel"
+        "the sentinel at {place} has the same key as this one: its data directory is a copy, so both are \
+         disabled. Stop one of the two and remove its data directory; it then starts as a new sentinel"
     )
 }
 
@@ -219,7 +219,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Line<'_, R, W> {
         match timeout(self.patience, send(self.write, &out)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(e)) => Err(Ended::Failed(e.to_string())),
-            Err(_) => Err(Ended::Failed("the peer takes no bytes".to_owned())),
+            Err(_) => Err(Ended::Failed("the peer is not reading".to_owned())),
         }
     }
 

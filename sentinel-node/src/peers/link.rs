@@ -57,7 +57,7 @@ const NEWS: u64 = 20;
 /// One more after this long; until then the latest waits, and questions are dropped: they are repeated.
 const NEWS_EVERY_MS: u64 = 100;
 /// Answers the requests of who is not on the roll.
-const STRANGER: &str = "not in one group (yet)";
+const STRANGER: &str = "not in the same cluster";
 /// Id of messages that expect no reply.
 pub(super) const ONE_WAY: u64 = 0;
 
@@ -674,7 +674,7 @@ impl Writer {
             match timeout(self.patience, send(&mut io, &out)).await {
                 Ok(Ok(())) => out = BytesMut::new(),
                 Ok(Err(e)) => return e.to_string(),
-                Err(_) => return "the peer takes no bytes".to_owned(),
+                Err(_) => return "the peer is not reading".to_owned(),
             }
         }
     }

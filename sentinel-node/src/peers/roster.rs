@@ -230,7 +230,7 @@ impl Roster {
         }
         let is_unknown = !is_dialed && !link.secret && !self.shared.book.load().has(&link.key);
         if is_unknown && !self.unknown.take(self.shared.clock.mono()) {
-            return Verdict::Refuse("too many sentinels that are no members connect at once".to_owned());
+            return Verdict::Refuse("too many non-member sentinels are connecting at once".to_owned());
         }
         Verdict::Welcome
     }
@@ -241,7 +241,7 @@ impl Roster {
         let address = link.via.address(&connection.hello);
         let is_first = self.of_key(&key).next().is_none();
         for old in self.of_key(&key).filter(|c| c.link.boot != link.boot) {
-            old.link.close("replaced by a connection of a later start");
+            old.link.close("the peer restarted and reconnected");
         }
         // A dialed address is proven to accept connections; one guessed from an incoming connection does not replace it.
         let is_known = self.places.get(&key).is_some_and(|place| place.boot == link.boot);
@@ -302,7 +302,7 @@ impl Roster {
         let is_incoming = |c: &&Connection| c.link.via.dialed().is_none() && c.link.is_open();
         let of_key: Vec<&Connection> = self.of_key(key).filter(is_incoming).collect();
         if of_key.len() > MAX_OF_ONE_KEY {
-            of_key[0].link.close("there are later connections of this key");
+            of_key[0].link.close("a newer connection has this key");
         }
         let book = self.shared.book.load();
         for (total, all) in [(MAX_UNKNOWN, false), (MAX_STRANGERS, true)] {
@@ -315,7 +315,7 @@ impl Roster {
             if let Some(connection) = one.and_then(|id| self.connections.get(&id)) {
                 connection
                     .link
-                    .close("too many connections of sentinels that are no members");
+                    .close("too many connections from non-member sentinels");
             }
         }
     }
@@ -487,7 +487,7 @@ impl Roster {
                 .of_key(&link.key)
                 .any(|c| is_wanted(&c.link) && c.link.answers());
             if has_other || !book.has(&link.key) {
-                link.close("not dialed any more");
+                link.close("the connection is no longer needed");
             }
         }
     }

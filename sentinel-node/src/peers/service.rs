@@ -133,8 +133,8 @@ impl Peers {
         if settings.secret.is_none() && !settings.tls_proves {
             tracing::info!(
                 target: "sentinel::peers",
-                "No password is set for sentinels: one that publishes on the watched servers may join. To let in only those who \
-                 know a password, set requirepass, or sentinel-user and sentinel-pass, in every sentinel.conf"
+                "No password is set for sentinels: any process that can publish on the monitored servers \
+                 can join. Set requirepass, or sentinel-user and sentinel-pass, in every sentinel.conf"
             );
         }
         let (notes, inbox) = mpsc::channel(NOTES);
@@ -195,8 +195,8 @@ impl Peers {
             }
             Ok(frame) => tracing::error!(
                 target: "sentinel::peers",
-                "too many masters: what this sentinel would have to tell the others about them is {} bytes long, and {} are \
-                 allowed. Spread the masters over several groups of sentinels",
+                "too many masters: this sentinel's description of them takes {} bytes, and the limit is \
+                 {}. Spread the masters over several sentinel clusters",
                 size(&frame),
                 MAX_STATEMENT_BYTES
             ),

@@ -50,28 +50,25 @@ pub(crate) fn install() -> Option<PrometheusHandle> {
         .ok()?;
     describe_histogram!(
         "sentinel_raft_commit_seconds",
-        "From a proposal of this node until it is applied here."
+        "Time from a proposal on this node until it is applied here."
     );
     describe_histogram!(
         "sentinel_raft_fsync_seconds",
-        "One write of the log, with its sync."
+        "Duration of a log write, including fsync."
     );
     describe_counter!("sentinel_failovers_total", "Failovers that ended, by outcome.");
-    describe_counter!(
-        "sentinel_holds_total",
-        "Times that this raft_leader began to hold a failover back."
-    );
+    describe_counter!("sentinel_holds_total", "Failovers that this Raft leader delayed.");
     describe_counter!(
         "sentinel_mailbox_full_total",
-        "Messages that an actor could not take."
+        "Messages dropped because an actor's mailbox was full."
     );
     describe_counter!(
         "sentinel_hellos_dropped_total",
-        "Hello messages that came too fast."
+        "Hello messages dropped by the rate limit."
     );
     describe_counter!(
         "sentinel_names_refused_total",
-        "Host names that were not looked up: too many."
+        "Host name lookups skipped because of the limit."
     );
     // A series that begins with 1 has no increase.
     for mailbox in [

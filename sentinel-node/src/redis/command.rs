@@ -174,7 +174,7 @@ impl Commands {
             _ => return,
         };
         tracing::warn!(
-            "{} has another role, and its file may not say so: CONFIG REWRITE: {why}",
+            "{} changed its role, but could not save it: CONFIG REWRITE: {why}",
             current.address
         );
     }
@@ -204,7 +204,7 @@ impl Commands {
         }
         let ending = tokio::time::timeout(PUBLISH_GRACE, ended(&mut self.publishing));
         let (link, result) = ending.await.unwrap_or_else(|_| {
-            let why = "no answer before something else was to be done";
+            let why = "superseded by a newer command";
             (None, PublishResult::Unreachable(why.to_owned()))
         });
         self.published(link, result);

@@ -18,7 +18,7 @@ impl Complaint {
     pub(super) fn of_connect(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
         if failure == LinkFailure::OurFault {
             return self.news(format!(
-                "cannot be connected to by fault of this host: {text}. It is not watched, and not called down for this"
+                "is unreachable because of a fault of this host: {text}. It is not monitored, and not marked down"
             ));
         }
         if text.contains("invalid peer certificate") {
@@ -30,7 +30,8 @@ impl Complaint {
                 ". Check that the server trusts the issuer of this sentinel's certificate"
             }
             LinkFailure::Auth => {
-                ". Check 'sentinel auth-user' and 'sentinel auth-pass': it is not watched, and not called down for this"
+                ". Check 'sentinel auth-user' and 'sentinel auth-pass'. Until then it is not monitored, \
+                 and not marked down"
             }
             LinkFailure::Protocol => "",
             _ => return None,
@@ -46,7 +47,7 @@ impl Complaint {
         let text = self.said_of_login.as_deref().filter(|_| is_news)?;
         let first = text.split(". ").next().unwrap_or_default();
         Some(format!(
-            "does not take 'sentinel auth-pass', and is watched without: {}",
+            "does not accept 'sentinel auth-pass', and is monitored without a password: {}",
             first.trim_end_matches('.')
         ))
     }
@@ -110,7 +111,7 @@ mod tests {
         assert_eq!(
             said.as_deref(),
             Some(
-                "does not take 'sentinel auth-pass', and is watched without: ERR AUTH <password> called without any password"
+                "does not accept 'sentinel auth-pass', and is monitored without a password: ERR AUTH <password> called without any password"
             )
         );
         assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
@@ -125,7 +126,7 @@ mod tests {
         let text = "Too many open files (os error 24): raise the limit of open files";
         let said = complaint.of_connect(LinkFailure::OurFault, text).unwrap();
         assert!(
-            said.contains("raise the limit") && said.contains("not called down"),
+            said.contains("raise the limit") && said.contains("not marked down"),
             "{said}"
         );
         assert_eq!(complaint.of_connect(LinkFailure::OurFault, text), None);

@@ -33,7 +33,7 @@ pub(super) async fn hand_over(
                 let may_pause = queued.get(1).and_then(reply::error_text);
                 if with_pause && may_pause.is_some_and(|error| error.starts_with("NOPERM")) {
                     tracing::warn!(
-                        "{}: the user may not do CLIENT PAUSE; going on without",
+                        "{}: the user may not run CLIENT PAUSE; continuing without it",
                         settings.address
                     );
                     continue;

@@ -49,7 +49,7 @@ impl Hosts {
         });
         Box::pin(async move {
             let Ok(place) = timeout(WAIT, places.acquire()).await else {
-                return OperationResult::Denied("too many orders wait for its host".to_owned());
+                return OperationResult::Denied("too many commands are waiting for its host".to_owned());
             };
             if let Ok(result) = timeout(TURN, &mut order).await {
                 return result;

@@ -356,7 +356,7 @@ async fn reconfigure(
         }
         parts = kept;
         tracing::warn!(
-            "{}: the user may not do all of INFO, CONFIG REWRITE and CLIENT KILL; going on without",
+            "{}: the user may not run one of INFO, CONFIG REWRITE and CLIENT KILL; continuing without it",
             settings.address
         );
     }

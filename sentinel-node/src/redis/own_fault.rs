@@ -15,7 +15,7 @@ pub(super) fn remedy(error: &io::Error) -> Option<&'static str> {
         Errno::ADDRNOTAVAIL | Errno::ADDRINUSE | Errno::AGAIN => Some(
             "this host has no free port to connect from (net.ipv4.ip_local_port_range), or bind-source-addr is not its address",
         ),
-        Errno::AFNOSUPPORT => Some("this host does not speak that family of addresses"),
+        Errno::AFNOSUPPORT => Some("this host does not support that address family"),
         _ => None,
     });
     // Of an error with a text of ours only the kind is left.

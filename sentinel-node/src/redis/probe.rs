@@ -407,7 +407,7 @@ impl Probe {
             _ => (hearing, self.waits.refused),
         };
         tracing::debug!(
-            "{}: the probe hears no hellos: {why}",
+            "{}: cannot subscribe to hello messages on the probe connection: {why}",
             self.settings.load().address
         );
         self.ended_unanswered = false;

@@ -155,7 +155,7 @@ async fn refused(
         return Ok(Vec::new());
     }
     if held.as_str() != Some("QUEUED") {
-        let error = "commands behind it are not held back".to_owned();
+        let error = "later commands are not queued".to_owned();
         return Ok(vec![("MULTI".to_owned(), error)]);
     }
     let mut refused = Vec::new();

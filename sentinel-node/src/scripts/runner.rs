@@ -91,7 +91,7 @@ impl Runner {
                 }
                 ScriptEffect::Kill(job) => {
                     if let Some(Err(error)) = self.children.get_mut(&job).map(Child::kill) {
-                        tracing::warn!("a script that is out of time cannot be killed: {error}");
+                        tracing::warn!("cannot kill a script that timed out: {error}");
                     }
                 }
                 ScriptEffect::Event(event) => self.hub.publish(event),
@@ -122,7 +122,7 @@ impl Runner {
                 false
             }
             Err(error) => {
-                tracing::warn!("how a script ended is not known: {error}");
+                tracing::warn!("cannot read a script's exit status: {error}");
                 ended.push((*job, ExitStatus::default()));
                 false
             }

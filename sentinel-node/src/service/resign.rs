@@ -11,7 +11,9 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// Hands the role of raft_leader to another voter, if this node has it.
 pub async fn resign(raft: &RaftHandle) {
     if tokio::time::timeout(DEADLINE, try_each(raft)).await.is_err() {
-        tracing::info!("The role of raft_leader was not handed over in time; the others elect one");
+        tracing::info!(
+            "Raft leadership was not transferred in time; the other sentinels will hold an election"
+        );
     }
 }
 
@@ -25,10 +27,10 @@ async fn try_each(raft: &RaftHandle) {
     for to in others.difference(&status.unreachable) {
         match raft.transfer_leadership(*to).await {
             Ok(()) => {
-                tracing::info!("Handed the role of raft_leader over to {to}");
+                tracing::info!("Transferred Raft leadership to {to}");
                 return;
             }
-            Err(reason) => tracing::debug!("{to} does not take the role of raft_leader: {reason}"),
+            Err(reason) => tracing::debug!("Cannot transfer Raft leadership to {to}: {reason}"),
         }
     }
 }

@@ -24,7 +24,7 @@ pub fn stop_on_signals(stop: &CancellationToken) -> std::io::Result<()> {
                 _ = term.recv() => "SIGTERM",
                 _ = int.recv() => "SIGINT",
                 _ = hup.recv() => {
-                    tracing::debug!("Received SIGHUP, going on");
+                    tracing::debug!("Received SIGHUP, continuing");
                     continue;
                 }
             };

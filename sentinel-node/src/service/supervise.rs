@@ -53,7 +53,7 @@ impl Systemd {
         if supervisor(supervised) != Some("systemd") {
             if supervised == Supervised::Systemd {
                 tracing::warn!(
-                    "systemd supervision error: NOTIFY_SOCKET not found! Going on without: only a unit with Type=notify sets it"
+                    "systemd supervision error: NOTIFY_SOCKET not found! Continuing unsupervised; use a unit with Type=notify"
                 );
             }
             return None;
@@ -68,7 +68,7 @@ impl Systemd {
     /// Clients are served from here on.
     pub fn say_ready(&self) {
         if let Err(error) = notify(&self.socket, b"STATUS=Ready to accept connections\nREADY=1\n") {
-            tracing::warn!("systemd supervision requested, but it cannot be told: {error}");
+            tracing::warn!("systemd supervision requested, but the notification failed: {error}");
         }
     }
 
@@ -91,7 +91,7 @@ impl Systemd {
             let answers = matches!(tokio::time::timeout(period, pulse()).await, Ok(Ok(())));
             if !answers && !silent {
                 tracing::warn!(
-                    "The actors or the clients' thread do not answer; the watchdog of systemd is not told that this process lives"
+                    "An internal thread is not responding; withholding the systemd watchdog notification"
                 );
             }
             silent = !answers;

@@ -24,7 +24,7 @@ pub fn take(config: &Config) {
     if give(config, &mut command) {
         // Only returns when it fails; then the name stays.
         let error = command.exec();
-        eprintln!("the process keeps its name: {error}");
+        eprintln!("cannot set the process title: {error}");
     }
 }
 

@@ -226,9 +226,9 @@ fn decrypt(pem: &str, password: &str) -> Result<PrivateKeyDer<'static>, String> 
     let encrypted = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes()).map_err(|error| {
         format!("{error}. Convert it with 'openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD -out NEW'")
     })?;
-    let key = encrypted.decrypt(password).map_err(|_| {
-        "the password is wrong, or the key was encrypted with something else than AES".to_owned()
-    })?;
+    let key = encrypted
+        .decrypt(password)
+        .map_err(|_| "the password is wrong, or the key is not encrypted with AES".to_owned())?;
     Ok(PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(
         key.as_bytes().to_vec(),
     )))

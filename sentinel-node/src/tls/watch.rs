@@ -50,11 +50,11 @@ async fn load(tls: Tls) {
     // Reading files and decrypting a key take their time.
     let outcome = tokio::task::spawn_blocking(move || tls.reload()).await;
     match outcome {
-        Ok(Ok(())) => tracing::info!("TLS certificates loaded again: new connections use them."),
+        Ok(Ok(())) => tracing::info!("TLS certificates reloaded: new connections use them."),
         Ok(Err(error)) => {
-            tracing::warn!("TLS certificates not loaded again, those from before stay in use: {error}")
+            tracing::warn!("TLS certificates not reloaded; the previous ones stay in use: {error}")
         }
-        Err(_) => tracing::warn!("TLS certificates not loaded again, those from before stay in use."),
+        Err(_) => tracing::warn!("TLS certificates not reloaded; the previous ones stay in use."),
     }
 }
 

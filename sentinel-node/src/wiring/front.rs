@@ -71,7 +71,7 @@ impl Listeners {
                     Ok(listener) => AdminPort::Open(listener),
                     // Nobody asked for this port: a stock file must not fail because something else has it.
                     Err(reason) if config.admin.port.is_none() => {
-                        tracing::warn!("{reason}. It is tried again until it is free");
+                        tracing::warn!("{reason}. Retrying until it is free");
                         AdminPort::Taken(address)
                     }
                     Err(reason) => return Err(reason),

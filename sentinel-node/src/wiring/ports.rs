@@ -81,7 +81,7 @@ pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock)
                 OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
                 OperationResult::Refused(why) => tracing::warn!("{master}: {asked:?} was refused: {why}"),
                 OperationResult::Unfit(why) => {
-                    tracing::warn!("{master}: {instance} is left as it is: {}", why.name());
+                    tracing::warn!("{master}: {instance} was not reconfigured: {}", why.name());
                 }
                 OperationResult::Unreachable(why) | OperationResult::Unanswered(why) => {
                     tracing::debug!("{master}: {asked:?}: {why}");
@@ -151,13 +151,13 @@ fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &
 async fn permit(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
     backing.confirm().await?;
     if guard.not_after.is_some_and(|until| clock.mono() > until) {
-        return Err("it is too late for it".to_owned());
+        return Err("the command expired".to_owned());
     }
     let state = backing.state();
     match standstill(&state, &guard.master) {
         Some(why) => Err(why.to_string()),
         None if guard.permits(&state) => Ok(()),
-        None => Err("the plan is not the applied one any more".to_owned()),
+        None => Err("the failover is no longer current".to_owned()),
     }
 }
 

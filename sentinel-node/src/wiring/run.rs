@@ -59,8 +59,8 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
     // One thread: a heartbeat passes half a dozen tasks, and two workers spent more on waking each other than on those.
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
-    let clients = ClientThread::start("clients").context("cannot start the thread of the clients")?;
-    let admin = ClientThread::start("admin").context("cannot start the thread of the admin port")?;
+    let clients = ClientThread::start("clients").context("cannot start the client thread")?;
+    let admin = ClientThread::start("admin").context("cannot start the admin thread")?;
     let status = runtime.block_on(serve(config, settings, (clients.handle(), admin.handle())));
     admin.stop();
     clients.stop();
@@ -244,7 +244,7 @@ fn start_scripts(
         hub.clone(),
         Arc::clone(clock),
     );
-    Scripts::start(dir, view, hub, clock).context("cannot watch the end of scripts")
+    Scripts::start(dir, view, hub, clock).context("cannot watch for script exits")
 }
 
 async fn open_listeners(

@@ -93,7 +93,7 @@ impl Actors {
             }
         };
         let thread = std::thread::Builder::new().name("actors".to_owned()).spawn(body);
-        let thread = thread.context("cannot start the thread of the actors")?;
+        let thread = thread.context("cannot start the actor thread")?;
         let (ports, system) = started.await.context("the actors did not start")?;
         let (quorum_actor, (ask_failover, ask_why), supervisor) = ports;
         Ok(Self {
@@ -131,7 +131,7 @@ impl Actors {
         self.system.stop();
         let joined = tokio::task::spawn_blocking(move || self.thread.join()).await;
         if !matches!(joined, Ok(Ok(()))) {
-            tracing::error!("the thread of the actors ended badly");
+            tracing::error!("the actor thread panicked");
         }
     }
 }

@@ -102,7 +102,7 @@ pub fn signed(state: &State, by: Signature, command: Command) -> Command {
     }
     let author = &by.author;
     tracing::warn!(
-        "Not in the audit, because not all sentinels are of this build: {} by '{}' from {}",
+        "Not in the audit log, because some sentinels run an earlier version: {} by '{}' from {}",
         author.request,
         author.name.escape_debug(),
         author.address

@@ -218,7 +218,7 @@ impl Proposals {
             }
         }
         Err(ControlError::Rejected(Rejection::Stale(
-            "other failovers are being opened".to_owned(),
+            "other failovers are starting".to_owned(),
         )))
     }
 

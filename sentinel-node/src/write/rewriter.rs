@@ -68,8 +68,8 @@ impl Rewriter {
             Ok(Ok(saved)) if asked => saved,
             _ => {
                 tracing::warn!(
-                    "WARNING: Sentinel was not able to save the new configuration on disk!!!: its lines have not been \
-                     brought to the group yet"
+                    "WARNING: Sentinel was not able to save the new configuration on disk!!!: the file \
+                     has not been applied to the cluster yet"
                 );
                 false
             }

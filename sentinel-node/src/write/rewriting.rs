@@ -201,8 +201,8 @@ impl Writer {
             Outcome::Edited => {
                 self.said_edited = true;
                 tracing::warn!(
-                    "{} was edited while this sentinel runs: it is left alone until the next start, or until SENTINEL \
-                     FLUSHCONFIG",
+                    "{} was edited while this sentinel was running: it is not rewritten until the next \
+                     start or SENTINEL FLUSHCONFIG",
                     self.source.config.path.display()
                 );
             }

@@ -1,4 +1,4 @@
-//! Brings the file's per-master lines into the log at start (docs/CONFIGURATION.md, "Edits"; the rule itself: `file::seed`).
+//! Brings the file's per-master lines into the log at start (docs/reference/CONFIGURATION.md, "Edits"; the rule itself: `file::seed`).
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ pub async fn run(
             Some(raft.confirm_authority(PROPOSE_WITHIN).await)
         };
         if let Some(Authority::Denied(why)) = confirmed {
-            tracing::debug!("the lines of the configuration file have to wait: {why}");
+            tracing::debug!("cannot apply the configuration file yet: {why}");
             tokio::time::sleep(RETRY_AFTER).await;
             continue;
         }
@@ -123,13 +123,13 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
             false => command,
         };
         match raft.propose(command, PROPOSE_WITHIN).await {
-            Proposal::Yes { .. } if is_import => tracing::info!("{what} is taken over"),
+            Proposal::Yes { .. } if is_import => tracing::info!("imported {what}"),
             Proposal::Yes { .. } => {}
             // Lost a race against another node's file: the next round compares and warns.
             Proposal::No(Rejection::DuplicateMaster) => return false,
-            Proposal::No(reason) => tracing::warn!("{what} of the configuration file was refused: {reason}"),
+            Proposal::No(reason) => tracing::warn!("{what} in the configuration file was refused: {reason}"),
             Proposal::NoMajority(why) | Proposal::Unknown(why) => {
-                tracing::debug!("{what} of the configuration file has to wait: {why}");
+                tracing::debug!("{what} in the configuration file cannot be applied yet: {why}");
                 return false;
             }
         }
@@ -147,7 +147,7 @@ fn describe(command: &Command) -> String {
             replicas,
             ..
         } => format!(
-            "what Sentinel wrote about '{master}' (master {address} of config epoch {config_epoch}, {} replicas)",
+            "Sentinel's saved state for '{master}' (master {address} of config epoch {config_epoch}, {} replicas)",
             replicas.len()
         ),
         Command::SetOptions { master, .. } => format!("a changed option of '{master}'"),
@@ -176,7 +176,7 @@ async fn remember(facts: &LocalFacts, lines: String) {
     let written = tokio::task::spawn_blocking(move || {
         let remembered = Remembered::new(&facts);
         if let Err(why) = remembered.announce(&lines) {
-            tracing::warn!("the configuration lines cannot be remembered: {why}");
+            tracing::warn!("cannot record the applied configuration: {why}");
         }
         remembered.store(&lines);
     });
@@ -212,7 +212,7 @@ impl<'a> Remembered<'a> {
     /// These lines were applied, or written.
     pub(crate) fn store(&self, lines: &str) {
         if let Err(why) = self.put(FACT, lines) {
-            tracing::warn!("the configuration lines cannot be remembered: {why}");
+            tracing::warn!("cannot record the applied configuration: {why}");
         }
     }
 
@@ -236,7 +236,7 @@ impl<'a> Remembered<'a> {
         match self.facts.get(fact) {
             Ok(bytes) => bytes.and_then(|bytes| String::from_utf8(bytes).ok()),
             Err(error) => {
-                tracing::warn!("the remembered configuration lines cannot be read: {error}");
+                tracing::warn!("cannot read the previously applied configuration: {error}");
                 None
             }
         }

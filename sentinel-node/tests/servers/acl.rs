@@ -227,9 +227,9 @@ async fn refusals_are_counted_and_users_shown() {
     .await;
 }
 
-/// The rights that docs/CONFIGURATION.md gives to a client that only looks for masters.
+/// The rights that docs/SECURITY.md gives to a client that only looks for masters.
 fn documented_rules() -> String {
-    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/CONFIGURATION.md");
+    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/SECURITY.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let line = manual
         .lines()

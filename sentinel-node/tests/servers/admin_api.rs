@@ -393,7 +393,7 @@ async fn a_failover_is_tried_dry_and_to_a_named_replica() {
         "127.0.0.1:6380 would take the place of 127.0.0.1:6379, and nothing would be lost.\n"
     );
     assert!(server.writes.try_recv().unwrap().starts_with("would"));
-    assert!(server.writes.try_recv().is_err(), "nothing was done");
+    assert!(server.writes.try_recv().is_err(), "nothing was changed");
 }
 
 #[tokio::test]
@@ -452,7 +452,7 @@ async fn the_group_is_shown_measured_and_judged() {
     let (status, body) = http(address, "GET /readyz", "").await;
     assert_eq!(status, 503);
     assert!(
-        body.contains("lone") && body.contains("start the others"),
+        body.contains("not joined") && body.contains("start the others"),
         "{body}"
     );
     assert!(!body.contains("majority"), "a lone node has none to miss: {body}");
@@ -543,7 +543,7 @@ async fn operators_see_the_group() {
     let (status, page, _) = binary(address, &["members"], None).await;
     assert_eq!(status, Some(2), "{page}");
     assert!(page.contains("would not be replaced: it has no replica"));
-    assert!(page.starts_with("group 00000000000000ff, 3 voters, 1 failure is tolerated\n"));
+    assert!(page.starts_with("cluster 00000000000000ff, 3 voters, 1 failure is tolerated\n"));
     let (status, page, _) = binary(address, &["members", "--json"], None).await;
     assert_eq!(status, Some(2));
     assert_eq!(
@@ -565,7 +565,7 @@ async fn operators_see_the_group() {
     for expected in [
         "SETTLED",
         "m       ok      NO       127.0.0.1:6379",
-        "  not acted on: 1 voter(s): newcomers are being taken in\n",
+        "  failover disabled: 1 voter(s): newcomers are being taken in\n",
     ] {
         assert!(page.contains(expected), "'{expected}' is missing in\n{page}");
     }
@@ -580,7 +580,7 @@ async fn operators_change_the_group() {
     let (status, _, error) = binary(address, &["remove", &two], None).await;
     assert!(status == Some(1) && error.contains("token is missing"), "{error}");
     let (status, _, error) = binary(address, &["remove", &two, "--token", "a b"], token).await;
-    assert!(status == Some(1) && error.contains("blanks"), "{error}");
+    assert!(status == Some(1) && error.contains("spaces"), "{error}");
     assert!(server.writes.try_recv().is_err());
 
     let (status, page, _) = binary(address, &["remove", &two, "--dry-run"], token).await;
@@ -641,8 +641,8 @@ async fn status_prints_a_page_for_people() {
         "majority reached",
         "01010101  127.0.0.1:26379  this node",
         "127.0.0.1:6381  slave",
-        "held back: its replicas still receive from it",
-        "last failover 1 (odown): 127.0.0.1:6379 -> 127.0.0.1:6380, done, loss at most 14 B",
+        "failover delayed: its replicas still receive from it",
+        "last failover 1 (odown): 127.0.0.1:6379 -> 127.0.0.1:6380, done, estimated loss 14 B",
         "switched +18 ms",
     ] {
         assert!(page.contains(expected), "'{expected}' is missing in\n{page}");

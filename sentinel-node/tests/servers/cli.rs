@@ -69,3 +69,86 @@ fn status_of_a_sentinel_that_does_not_run_says_what_to_do() {
         "{error}"
     );
 }
+
+/// Whether `check-config` accepts the file, and what it says about it.
+fn checked(bytes: &[u8]) -> (bool, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, bytes).unwrap();
+    let output = run(&["check-config", file.path().to_str().unwrap()]);
+    (output.status.success(), text(&output.stderr))
+}
+
+#[test]
+fn files_from_any_editor_load() {
+    let sample = include_str!("../../../deploy/sentinel.conf");
+    let marked = format!("\u{feff}{}", sample.replace('\n', "\r\n"));
+    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [
+        sample.as_bytes(),
+        marked.as_bytes(),
+        &utf16,
+        b"# caf\xe9\nrequirepass #secret\n",
+    ] {
+        assert_eq!(checked(bytes), (true, String::new()));
+    }
+}
+
+#[test]
+fn mistakes_are_reported_with_their_line_and_cause() {
+    for (line, starts, cause) in [
+        (
+            "sentinel down-after-milliseconds m 5s",
+            true,
+            "'5s' is read as 5 ms",
+        ),
+        ("sentinel failover-timeout m 30,000", true, "read as 30 ms"),
+        ("sentinel monitor n 127.0.0.1 6,380 2", true, "read as 6;"),
+        ("sentinel auth-pass m secret\u{a0}", true, "no-break space"),
+        ("requirepass \u{201c}secret\u{201d}", true, "typographic quote"),
+        ("sentinel parallel-syncs\u{a0}m 1", false, "no-break space"),
+        ("sentinel parallel-syncs m 1 # one", false, "trailing comment"),
+        ("port 26379 # it's the default", false, "trailing comment"),
+        ("bind 127.0.0.1 # local", false, "trailing comment"),
+        ("include /dev/zero", false, "16 MiB"),
+        (&"\x1b".repeat(100_000), false, "???..."),
+    ] {
+        let (started, said) = checked(format!("sentinel monitor m 127.0.0.1 6379 2\n{line}\n").as_bytes());
+        assert!(
+            started == starts && said.contains("line 2") && said.contains(cause),
+            "{said}"
+        );
+        assert!(said.len() < 1000 && !said.contains("secret"), "{said}");
+    }
+}
+
+#[test]
+fn endless_input_is_refused_with_the_limit() {
+    assert!(text(&run(&["/dev/zero"]).stderr).contains("16 MiB"));
+    assert!(text(&run(&["apply", "/dev/zero"]).stderr).contains("64 KiB"));
+}
+
+#[test]
+fn checking_a_file_creates_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(checked(format!("dir {}\nlogfile log\n", dir.path().display()).as_bytes()).0);
+    assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn a_background_start_reports_a_taken_port() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    let output = run(&[
+        "/dev/null",
+        "--daemonize",
+        "yes",
+        "--bind",
+        "127.0.0.1",
+        "--port",
+        &port,
+    ]);
+    assert!(
+        !output.status.success() && text(&output.stderr).contains("Address already in use"),
+        "{output:?}"
+    );
+}

@@ -178,12 +178,14 @@ pub enum JoinRefusal {
     SameId(HostPort),
     /// The key belongs to a member that an operator removed.
     #[error(
-        "it was removed from the group by SENTINEL RAFT REMOVE: to let it join as a new sentinel, stop it and remove its data directory"
+        "it was removed from the cluster by SENTINEL RAFT REMOVE: to let it join as a new sentinel, stop \
+         it and remove its data directory"
     )]
     Removed,
     /// The name means other data there.
     #[error(
-        "its master of '{name}' is {theirs}, which is neither the group's master ({ours}) nor one of its replicas: correct the 'sentinel monitor' line, or give one of the two data sets another name"
+        "its master of '{name}' is {theirs}, which is neither the cluster's master ({ours}) nor one of \
+         its replicas: correct the 'sentinel monitor' line, or give one of the two data sets another name"
     )]
     OtherData {
         /// The name.
@@ -194,14 +196,15 @@ pub enum JoinRefusal {
         ours: HostPort,
     },
     /// The group is being dissolved.
-    #[error("its group is being dissolved")]
+    #[error("its cluster is being dissolved")]
     Dissolving,
     /// Nobody leads the group now.
     #[error(
-        "its group has no raft_leader at the moment. If the majority is lost for good, run 'sentinel-node recover' there"
+        "its cluster has no Raft leader at the moment. If the majority is lost for good, run \
+         'sentinel-node recover' there"
     )]
     NoRaftLeader,
     /// No name in common.
-    #[error("no name is watched by both")]
+    #[error("the two sentinels monitor no master in common")]
     NothingInCommon,
 }

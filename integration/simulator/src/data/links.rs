@@ -410,8 +410,8 @@ impl World {
         let denied = match () {
             () if reads => None,
             () if !authority => Some("no majority"),
-            () if !in_time => Some("it is too late for it"),
-            () if !guard.permits(&asked) => Some("the plan is not the applied one any more"),
+            () if !in_time => Some("the command expired"),
+            () if !guard.permits(&asked) => Some("the failover is no longer current"),
             () => None,
         };
         if let Some(why) = denied {

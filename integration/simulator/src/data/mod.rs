@@ -6,7 +6,7 @@
 //!                 │ as can be;  the log: `apply` (the real one), one agreed order, told late
 //! ```
 //!
-//! Membership is settled here, and never changes: the other world is about that. docs/SIMULATION.md has the rows of the model,
+//! Membership is settled here, and never changes: the other world is about that. docs/dev/SIMULATION.md describes the model,
 //! and figures.
 
 mod chaos;

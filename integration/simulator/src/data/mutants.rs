@@ -77,7 +77,7 @@ impl std::fmt::Display for Known {
     }
 }
 
-/// Name, rule, the invariants that it breaks, and where; `None` = nowhere in this world, see docs/SIMULATION.md.
+/// Name, rule, the invariants that it breaks, and where; `None` = nowhere in this world, see docs/dev/SIMULATION.md.
 type Row = (&'static str, DataMutant, &'static [Kind], Option<Known>);
 
 const fn seed(seed: u64) -> Option<Known> {

@@ -2,7 +2,7 @@
 //!
 //! A data set is a [`Point`] of a history. What a server *shows* (ids, offsets, keys) and what it *has* are kept apart, as in
 //! Redis: a promotion changes the id and not the data, an append-only file keeps the data and not the id, a replica whose load
-//! was broken off has neither and shows an old id. Everything is a row of docs/SIMULATION.md that is compared with a real server.
+//! was broken off has neither and shows an old id. Each behaviour is compared with a real server.
 //!
 //! References: Redis 7.0 replication.c (`replicationSetMaster`, `replicationUnsetMaster`, `masterTryPartialResynchronization`,
 //! `replicationAttachToNewMaster`, `replicationCron`), server.c (`loadDataFromDisk`, `genRedisInfoString`), rdb.c

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! A line is an event when it begins with a time (from the start of the deployment) or with `on` and the name of an event.
-//! docs/SIMULATION.md lists what can happen.
+//! docs/dev/SIMULATION.md lists what can happen.
 
 use super::redis::{Denied, Persistence, Settings};
 use super::schedule::{At, Fault, Profile, Schedule, Travel, Way};

@@ -13,5 +13,5 @@ function row(change) {
 
 /** The answer of GET /v1/audit: the oldest first. */
 export function changes(all) {
-  return all.length ? h("ol", null, [...all].reverse().map(row)) : h("p", null, "Nobody has changed anything.");
+  return all.length ? h("ol", null, [...all].reverse().map(row)) : h("p", null, "The audit log is empty.");
 }

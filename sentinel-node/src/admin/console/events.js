@@ -27,7 +27,7 @@ function row(event) {
 }
 
 function show() {
-  update(byId("events"), events.length ? h("ol", null, events.map(row)) : h("p", null, "Nothing has happened yet."));
+  update(byId("events"), events.length ? h("ol", null, events.map(row)) : h("p", null, "No events yet."));
 }
 
 function add(event) {

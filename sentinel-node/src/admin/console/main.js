@@ -44,7 +44,7 @@ function say(text) {
 function tellChanges(masters) {
   for (const { name, address } of masters) {
     const before = seen.status?.masters.find((master) => master.name === name);
-    if (before && before.address !== address) say(`${name}: ${address} is the master now, in the place of ${before.address}`);
+    if (before && before.address !== address) say(`${name}: ${address} is the master now, replacing ${before.address}`);
   }
 }
 
@@ -102,7 +102,7 @@ function trouble() {
   const { error, since } = failed;
   if (error.status === 401) {
     return h("div", { class: "notice warn" },
-      h("p", null, h("strong", null, token() ? "This sentinel does not know your token" : "This sentinel answers only who has a token")),
+      h("p", null, h("strong", null, token() ? "This sentinel does not know your token" : "This sentinel requires a token")),
       h("button", { type: "button", "data-do": "sign-in" }, "Enter a token"));
   }
   if (error instanceof Refused) {
@@ -112,13 +112,13 @@ function trouble() {
   return h("div", { class: "notice bad" },
     h("p", null, h("strong", null, `This sentinel has not answered since ${clock(since)}`),
       h("span", { "aria-hidden": "true" }, ` (${duration(Date.now() - since)})`)),
-    h("p", null, seen.status ? "What you see below is from then. " : "", "Another sentinel of the group shows the same: open its admin port."));
+    h("p", null, seen.status ? "The data below is from that time. " : "", "Try the console of another sentinel."));
 }
 
 function remarks({ node }) {
   return [
     node.tilt_ms !== null && h("p", { class: "notice warn" },
-      `This sentinel was stalled, and judges nothing before it has looked again (TILT for ${duration(node.tilt_ms)})`),
+      `This sentinel was stalled, and is probing the servers again before it acts (TILT for ${duration(node.tilt_ms)})`),
     node.not_acting && h("p", { class: "notice warn" }, node.not_acting),
   ];
 }
@@ -156,7 +156,7 @@ function signIn() {
     h("form", { id: "token-form" },
       h("label", { for: "token" }, "Token"),
       h("input", { id: "token", type: "password", autocomplete: "off", spellcheck: "false", required: true }),
-      h("p", { class: "quiet" }, "It is kept for this tab only. ", h("code", null, "sentinel-node token operator NAME"), " makes one."),
+      h("p", { class: "quiet" }, "It is kept for this tab only. ", h("code", null, "sentinel-node token operator NAME"), " creates one."),
       h("div", { class: "choice" },
         h("button", { type: "button", "data-do": "close" }, "Cancel"), h("button", { type: "submit", class: "main" }, "Sign in"))));
   byId("dialog").showModal();

@@ -21,7 +21,7 @@ export function judge(master, why) {
   if (why?.remarks.length > 0) return warn(4, why.state === "parked" ? "parked" : "needs a decision");
   if (why?.obstacle?.reason === "downtime") return warn(1, "downtime");
   if (why && !why.can_fail_over) return warn(3, "no successor");
-  if (master.replicas_attached + master.downtimes.length < master.replicas) return warn(2, "replica away");
+  if (master.replicas_attached + master.downtimes.length < master.replicas) return warn(2, "replica unreachable");
   return WELL;
 }
 
@@ -38,7 +38,7 @@ export function ranked(status, explained) {
 /** One sentence about all of them. */
 export function verdict(all) {
   const ill = all.filter(({ state }) => state.rank > 0);
-  if (all.length === 0) return { kind: "warn", text: "No master is watched" };
+  if (all.length === 0) return { kind: "warn", text: "No master is monitored" };
   if (ill.length === 0) {
     return { kind: "good", text: all.length === 1 ? `${all[0].master.name} is healthy` : `All ${all.length} masters are healthy` };
   }
@@ -51,7 +51,7 @@ function orders({ master }) {
   // Without keys one takes the place of the other, and the focus stays.
   const order = (what, text) => h("button", { type: "button", "data-do": what, "data-master": master.name }, text);
   const isHeld = master.paused || master.suspended_for !== null;
-  return h("div", { class: "orders", role: "group", "aria-label": `Orders for ${master.name}` },
+  return h("div", { class: "orders", role: "group", "aria-label": `Actions for ${master.name}` },
     order("switchover", "Switch over…"),
     isHeld ? order("resume", "Resume…") : order("pause", "Pause…"));
 }
@@ -65,8 +65,8 @@ function words(why, state, isOpen) {
     why.remarks.map((remark) => h("p", { class: "remedy" }, `${remark.text}. `, h("strong", null, "What to do: "), remark.remedy)),
     why.obstacle?.reason === "no-good-replica" && h("ul", { class: "reasons" },
       why.forecast.refused.map(({ replica, text }) => h("li", null, h("span", { class: "address" }, replica), `: ${text}`))),
-    isOpen && !remedy && state.text === "replica away" && h("p", { class: "remedy" },
-      h("strong", null, "What to do: "), "look after the replicas that are marked below"),
+    isOpen && !remedy && state.text === "replica unreachable" && h("p", { class: "remedy" },
+      h("strong", null, "What to do: "), "check the replicas marked below"),
   ];
 }
 
@@ -75,7 +75,7 @@ function parts(detail, sentinels, mayAct) {
   return [
     h("h4", null, "Servers"), topology(detail.instances, mayAct, detail.downtimes),
     h("h4", null, detail.plan ? "Failover under way" : "Last failover"), timeline(detail),
-    h("h4", null, "Who sees what"), sight(detail, sentinels),
+    h("h4", null, "Observations"), sight(detail, sentinels),
   ];
 }
 

@@ -7,7 +7,7 @@ function condition(member) {
   if (member.this) return ["good", "✓", "this one"];
   if (member.healthy) return ["good", "✓", "up"];
   if (member.last_contact_ms === null) return ["bad", "✕", "never seen"];
-  return ["bad", "✕", `away for ${duration(member.last_contact_ms)}`];
+  return ["bad", "✕", `unreachable for ${duration(member.last_contact_ms)}`];
 }
 
 function row(member) {
@@ -24,13 +24,13 @@ export function members(group, node) {
   const voters = group.members.filter((member) => member.role === "voter").length;
   const spare = group.failures_tolerated;
   const away = group.members.some((member) => !member.healthy && !member.this);
-  const said = !node.has_majority ? ["bad", "Most of them cannot be reached: nothing is failed over"]
+  const said = !node.has_majority ? ["bad", "The majority is unreachable: no failover is possible"]
     : spare === 0 ? ["warn", `${count(voters, "voter")}, NO failure is tolerated`]
     : ["good", `${count(voters, "voter")}, ${spare}${away ? " more" : ""} may fail`];
   return [
     h("p", { class: `tolerance ${said[0]}` }, said[1]),
     group.reason && h("p", { class: "remedy" }, group.reason),
     h("ul", { class: "members" }, group.members.map(row)),
-    away && h("p", { class: "quiet" }, "Start those that are away: a new one with the same file takes the place of one that is gone."),
+    away && h("p", { class: "quiet" }, "Start the unreachable sentinels. To replace a lost one, start a new sentinel with the same file."),
   ];
 }

@@ -51,7 +51,7 @@ export async function switchover(master, say) {
   const title = `Switch ${master.name} over`;
   const [root, ...replicas] = master.instances;
   const failover = (query) => path(["masters", master.name, "failover"], query);
-  show(title, h("p", { role: "status" }, "Asking who could take over…"), null);
+  show(title, h("p", { role: "status" }, "Checking the replicas…"), null);
   const answers = [];
   for (const replica of replicas) {
     const answer = await post(failover({ to: replica.address, dry_run: true })).catch((error) => error);
@@ -63,16 +63,16 @@ export async function switchover(master, say) {
     h("span", { class: "state" }, refused ? refused.message : condition(replica).text)));
   const possible = answers.some(({ refused }) => refused === null);
   const body = (to) => [
-    h("fieldset", null, h("legend", null, "Who is to be the master?"), options()),
-    h("p", { class: "effect", role: "status" }, !possible ? "Nobody can take over now."
+    h("fieldset", null, h("legend", null, "New master"), options()),
+    h("p", { class: "effect", role: "status" }, !possible ? "No replica can take over now."
       : !to ? `${root.address} is the master now.`
-      : `This demotes ${root.address}, and makes ${to} the master. Writes wait until it has all of them.`),
+      : `This demotes ${root.address}, and makes ${to} the master. Writes pause until it has caught up.`),
   ];
   const choose = (to) => {
     show(title, body(to), possible && (to ? `Make ${to} the master` : "Choose a replica"), { disabled: !to });
     confirmed = to && (() => send(title, failover({ to }), () => {
       close();
-      say(`${master.name}: ${to} is about to take the place of ${root.address}`);
+      say(`${master.name}: ${to} is about to replace ${root.address}`);
     }));
   };
   dialog().choose = choose;
@@ -83,10 +83,10 @@ export async function switchover(master, say) {
 export const choose = (to) => dialog().choose(to);
 
 export function pause(master, say) {
-  const title = `Pause the sentinels for ${master.name}?`;
+  const title = `Pause failover for ${master.name}?`;
   show(title, h("p", null,
-    `Nobody takes the place of ${master.address} from then on, whatever happens to it, until somebody resumes. `
-    + "Other masters are not concerned."), `Pause ${master.name}`);
+    `${master.address} will not be replaced, even if it fails, until you resume. `
+    + "Other masters are not affected."), `Pause ${master.name}`);
   confirmed = () => send(title, path(["masters", master.name, "pause"]), () => {
     close();
     say(`${master.name} is paused`);
@@ -94,12 +94,12 @@ export function pause(master, say) {
 }
 
 export function resume(master, say) {
-  const title = `Let the sentinels act on ${master.name} again?`;
-  const other = master.suspended_for && `Another group of sentinels (${master.suspended_for}) acts on it: stop that one first. `;
-  show(title, h("p", null, other, `If ${master.address} is down then, it is replaced at once.`), `Resume ${master.name}`);
+  const title = `Resume failover for ${master.name}?`;
+  const other = master.suspended_for && `Another sentinel cluster (${master.suspended_for}) manages it: stop that cluster first. `;
+  show(title, h("p", null, other, `If ${master.address} is down, it is replaced at once.`), `Resume ${master.name}`);
   confirmed = () => send(title, path(["masters", master.name, "resume"]), () => {
     close();
-    say(`The sentinels act on ${master.name} again`);
+    say(`Resumed ${master.name}`);
   });
 }
 
@@ -112,12 +112,12 @@ export function downtime(server, isResting, say) {
     say(text);
   });
   if (isResting) {
-    const title = `Is the work on ${server} done?`;
-    show(title, h("p", null, "From then on it counts like any other: if it is down, that is told, and a master is replaced."), "End the downtime");
+    const title = `End the downtime of ${server}?`;
+    show(title, h("p", null, "Alerts, promotion and automatic failover will apply to this server again."), "End the downtime");
     confirmed = order(title, 0, `The downtime of ${server} is over`);
     return;
   }
-  const title = `Work on ${server}`;
+  const title = `Downtime for ${server}`;
   const options = () => TIMES.map(([seconds, text]) => h("label", { class: "option" },
     h("input", { type: "radio", name: "seconds", value: seconds, "data-do": "choose" }), h("span", null, text)));
   const choose = (seconds) => {
@@ -125,8 +125,8 @@ export function downtime(server, isResting, say) {
     show(title, [
       h("fieldset", null, h("legend", null, "How long will it take?"), options()),
       h("p", { class: "effect", role: "status" },
-        "Until then nobody is called when it is down. A replica is not promoted, and a master is not replaced by itself."),
-    ], text ? `Announce ${text}` : "Choose a time", { disabled: !text });
+        "During the downtime the server raises no alerts. A replica is not promoted, and a master is not replaced automatically."),
+    ], text ? `Set for ${text}` : "Choose a time", { disabled: !text });
     confirmed = text ? order(title, seconds, `${server} is in downtime for ${text}`) : null;
   };
   dialog().choose = choose;
@@ -135,7 +135,7 @@ export function downtime(server, isResting, say) {
 
 /** Asks what a stop of the server would mean; if it is the master, hands over and waits until it may be stopped. */
 export function drain(server, say) {
-  const title = `Before ${server} is stopped`;
+  const title = `Drain ${server}`;
   const ask = (query) => path(["drain"], { server, ...query });
   const told = (answer) => h("p", { class: answer.may_stop ? "effect good" : "effect", role: "status" }, `${server}: ${answer.text}`);
   send(title, ask({ dry_run: true }), (answer) => {

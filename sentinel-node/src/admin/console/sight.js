@@ -16,8 +16,8 @@ function server(instance) {
 }
 
 function judgement(opinion, member) {
-  if (!member.this && !member.connected) return cell("none", "this sentinel is away");
-  if (!opinion) return cell("none", "has not said");
+  if (!member.this && !member.connected) return cell("none", "sentinel unreachable");
+  if (!opinion) return cell("none", "no report");
   if (opinion.down) return cell("bad", `down: ${evidence(opinion.evidence)}`);
   return cell(opinion.evidence === "alive" ? "good" : "warn", evidence(opinion.evidence));
 }
@@ -47,10 +47,10 @@ export function sight(master, sentinels) {
   const heads = [root, ...replicas].map((target) =>
     h("th", { scope: "col" }, target.address, h("small", null, target === root ? "master" : "replica")));
   const caption = `${master.agreeing} of ${count(sentinels.length, "sentinel")} find the master down; `
-    + `${master.odown_quorum} have to before it is replaced`;
+    + `the quorum is ${master.odown_quorum}`;
   return [
     h("p", { class: "quiet" }, caption),
-    h("div", { class: "scroll", role: "region", "aria-label": `Who sees what of ${master.name}`, tabindex: "0" },
+    h("div", { class: "scroll", role: "region", "aria-label": `Observations of ${master.name}`, tabindex: "0" },
       h("table", { class: "sight" },
         h("thead", null, h("tr", null, h("td", null, "seen from"), heads)),
         h("tbody", null,

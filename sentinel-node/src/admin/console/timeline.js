@@ -4,18 +4,18 @@ import { h, s } from "./dom.js";
 import { bytes, duration, moment } from "./words.js";
 
 const STEPS = {
-  "first-miss": "this sentinel hears of it no more",
-  "first-down": "a sentinel finds it down",
+  "first-miss": "the master misses its first probe",
+  "first-down": "a sentinel marks the master down",
   "odown": "enough sentinels agree",
   "opened": "the failover is committed",
   "chosen": "the replica is chosen",
   "reassigned": "another sentinel takes over",
-  "revoked": "the old master takes no more writes",
-  "promoted": "the replica is a master",
+  "revoked": "the old master stops accepting writes",
+  "promoted": "the replica is promoted",
   "switched": "clients are told the new address",
-  "closed": "the other servers follow it",
-  "first-write": "the new master is seen to take writes",
-  "loss-counted": "what was lost is recorded",
+  "closed": "the other servers replicate from it",
+  "first-write": "the new master receives its first write",
+  "loss-counted": "the loss is recorded",
 };
 
 /** These may come much later, and would leave no room for the others. */
@@ -23,8 +23,8 @@ const AFTERWARDS = ["first-write", "loss-counted"];
 
 const CAUSES = {
   odown: "the master was down",
-  forced: "ordered by an operator",
-  named: "ordered by an operator",
+  forced: "requested by an operator",
+  named: "requested by an operator",
   coordinated: "handed over by the master",
 };
 
@@ -48,7 +48,7 @@ function remarks(plan) {
   const said = [CAUSES[plan.cause] ?? plan.cause];
   if (plan.outcome !== undefined && plan.to) {
     const lost = plan.loss_bound_bytes;
-    said.push(lost === 0 ? "no write was lost" : lost === null ? "it is not known what was lost" : `at most ${bytes(lost)} of writes were lost`);
+    said.push(lost === 0 ? "no write was lost" : lost === null ? "the loss is unknown" : `estimated loss: ${bytes(lost)}, including an allowance for unseen writes`);
   }
   return said.join("; ");
 }
@@ -70,7 +70,7 @@ function picture(plan) {
 /** The failover that is under way, else the last one; those before it in a line each. */
 export function timeline(master) {
   const [latest, ...earlier] = master.plan ? [master.plan, ...master.history] : master.history;
-  if (!latest) return h("p", { class: "quiet" }, "There was none yet.");
+  if (!latest) return h("p", { class: "quiet" }, "No failover yet.");
   return [
     h("p", { class: "headline" }, headline(latest)),
     picture(latest),

@@ -35,7 +35,7 @@ function row(server, mayAct, downtimes) {
     h("span", { class: "role" }, server.role === "master" ? "master" : "replica"),
     h("span", { class: "state" }, text),
     mayAct && h("span", { class: "acts" },
-      button("downtime", isResting ? "Work done…" : "Downtime…", `Downtime of ${server.address}`),
+      button("downtime", isResting ? "End downtime…" : "Downtime…", `Downtime of ${server.address}`),
       server.s_down_ms === null && button("drain", "Drain…", `Drain ${server.address}`)));
 }
 

@@ -43,17 +43,17 @@ export function count(number, one, many = `${one}s`) {
 
 const EVIDENCE = {
   "alive": "answers",
-  "unknown": "not looked at yet",
+  "unknown": "not checked yet",
   "refused": "refuses connections",
   "unreachable": "cannot be reached",
   "silent": "does not answer",
   "hung": "hangs",
   "busy": "busy with a script",
-  "loading": "loads its data",
+  "loading": "is loading its data",
   "persist-fail": "cannot save its data",
   "wrong-role": "has the wrong role",
   "auth": "refuses our password",
-  "foreign": "holds foreign data",
+  "foreign": "holds unrelated data",
   "error-reply": "answers with errors",
   "our-fault": "this sentinel cannot connect",
 };

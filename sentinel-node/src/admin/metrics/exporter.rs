@@ -13,7 +13,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
     page.single(
         "scripts_queue_length",
         "gauge",
-        "Scripts that wait or run.",
+        "Queued and running scripts.",
         reader.view.scripts.load().len(),
     );
     let all: Vec<_> = reader
@@ -45,10 +45,14 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
             .filter_map(|address| reader.instance(group, address));
         views.filter(|view| is_up(view)).count()
     });
-    family("master_sentinels", "Sentinels that watch it.", &|group| {
-        info::line(reader, group).sentinels
-    });
-    family("master_ok_sentinels", "Those that answer.", &|group| {
-        reader.usable_sentinels(group)
-    });
+    family(
+        "master_sentinels",
+        "Sentinels that monitor the master.",
+        &|group| info::line(reader, group).sentinels,
+    );
+    family(
+        "master_ok_sentinels",
+        "Sentinels that monitor the master and answer.",
+        &|group| reader.usable_sentinels(group),
+    );
 }

@@ -20,7 +20,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
     page.family(
         "master_can_failover",
         "gauge",
-        "The group would get a new master if this one died now; 0 with the reason of /v1/why.",
+        "The master can fail over; if 0, the label gives the reason.",
     );
     for explained in all {
         let reason = explained.obstacle.as_ref().map(Obstacle::name);
@@ -34,7 +34,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
     page.family(
         "replica_eligible",
         "gauge",
-        "It could be promoted; 0 with the reason.",
+        "The replica can be promoted; if 0, the label gives the reason.",
     );
     for Explanation { master, forecast, .. } in all {
         // That one is said beside the reason for which a server is refused, and of the master, too.
@@ -56,7 +56,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
     page.family(
         "server_held",
         "gauge",
-        "It is parked, or left alone until an operator decides.",
+        "The server is fenced, protected or unrelated.",
     );
     for Explanation { master, remarks, .. } in all {
         for remark in remarks {
@@ -89,7 +89,7 @@ fn last(page: &mut Page, reader: &Reader<'_>) {
     page.family(
         "last_failover_phase_seconds",
         "gauge",
-        "How long each phase took.",
+        "Duration of each phase of the last failover.",
     );
     for (master, closed) in switched() {
         for (phase, from, to) in PHASES {
@@ -105,7 +105,7 @@ fn last(page: &mut Page, reader: &Reader<'_>) {
     page.family(
         "last_failover_loss_bytes",
         "gauge",
-        "What it lost at most; absent = unknown.",
+        "Estimated bytes lost in the last failover; absent if unknown.",
     );
     for (master, closed) in switched() {
         if let Some(bytes) = closed.loss_bound_bytes {

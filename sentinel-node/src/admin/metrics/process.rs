@@ -13,7 +13,7 @@ pub(super) fn write(page: &mut Page) {
         page.single("open_fds", "gauge", "Open descriptors.", open.count());
     }
     if let Some(most) = getrlimit(Resource::Nofile).current {
-        page.single("max_fds", "gauge", "Their limit.", most);
+        page.single("max_fds", "gauge", "Limit of open descriptors.", most);
     }
     if let Some(bytes) = resident_bytes() {
         page.single("resident_memory_bytes", "gauge", "Resident memory.", bytes);

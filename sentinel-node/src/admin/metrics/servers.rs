@@ -57,7 +57,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
     page.family(
         "masters_observed",
         "gauge",
-        "Servers that are up and say that they are a master.",
+        "Reachable servers that report the master role.",
     );
     for of_group in all.chunk_by(|a, b| a.group.name == b.group.name) {
         let masters = of_group
@@ -72,13 +72,13 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         }
     }
     let up = |s: &Server<'_>| Some(u8::from(is_up(&s.view)));
-    each(page, &all, "server_up", "It answers this sentinel.", up);
+    each(page, &all, "server_up", "The server answers this sentinel.", up);
     let offset = |s: &Server<'_>| Some(s.view.offset());
     each(
         page,
         &all,
         "server_offset_bytes",
-        "Its replication offset.",
+        "Replication offset of the server.",
         offset,
     );
     let trip = |s: &Server<'_>| s.view.round_trip_ms().filter(|_| is_up(&s.view)).map(seconds);
@@ -93,7 +93,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         page,
         &all,
         "replica_applied_lag_bytes",
-        "What it has not applied.",
+        "Bytes that the replica has not applied.",
         |s| s.lag,
     );
     let received = |s: &Server<'_>| Some(s.lag?.saturating_sub(unapplied(&s.view)?));
@@ -101,7 +101,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         page,
         &all,
         "replica_received_lag_bytes",
-        "What it has not received.",
+        "Bytes that the replica has not received.",
         received,
     );
 }

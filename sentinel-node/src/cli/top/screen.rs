@@ -9,6 +9,7 @@ use ratatui::widgets::{Block, Paragraph, Row, Table, TableState, Wrap};
 
 use crate::admin::model::{Event, Members};
 use crate::admin::why::Why;
+use sentinel_core::replicated::RefusalReason;
 
 use super::super::events::clock;
 
@@ -50,7 +51,7 @@ pub(super) struct Screen {
     away: Option<String>,
 }
 
-const KEYS: &str = "up/down: choose   f: switch over   p: pause   r: resume   q: end";
+const KEYS: &str = "up/down: select   f: switch over   p: pause   r: resume   q: quit";
 
 impl Screen {
     /// Takes what the sentinel says now. Without an answer the last one stays, and is said to be old.
@@ -121,11 +122,11 @@ impl Screen {
             let successor = why.and_then(|why| why.forecast.target.clone());
             return match asked {
                 Asked::Failover => format!(
-                    "Replace the master of {master} by {}? y: yes, any other key: no",
+                    "Replace the master of {master} with {}? y: yes, any other key: no",
                     successor.unwrap_or_else(|| "the best replica".to_owned())
                 ),
-                Asked::Pause => format!("Leave {master} alone, even if it dies? y: yes, any other key: no"),
-                Asked::Resume => format!("Look after {master} again? y: yes, any other key: no"),
+                Asked::Pause => format!("Pause failover for {master}? y: yes, any other key: no"),
+                Asked::Resume => format!("Resume failover for {master}? y: yes, any other key: no"),
             };
         }
         let said = self.away.as_ref().or(self.said.as_ref());
@@ -156,10 +157,7 @@ impl Screen {
         let room = usize::from(events.height.saturating_sub(2));
         let latest = seen.events.iter().rev().take(room);
         let lines: Vec<Line<'_>> = latest.map(event_line).collect();
-        frame.render_widget(
-            Paragraph::new(lines).block(block("Events, the latest first")),
-            events,
-        );
+        frame.render_widget(Paragraph::new(lines).block(block("Events, newest first")), events);
         let style = Style::new().add_modifier(Modifier::REVERSED);
         frame.render_widget(Paragraph::new(last).wrap(Wrap { trim: true }).style(style), foot);
     }
@@ -169,7 +167,7 @@ fn head_line(seen: &Seen) -> Line<'_> {
     let voters = seen.members.members.iter();
     let healthy = voters.clone().filter(|member| member.healthy).count();
     let text = format!(
-        "{}: masters: {}; {healthy} of {} sentinels are there, {} more may fail",
+        "{}: masters: {}; {healthy} of {} sentinels are up, {} more may fail",
         seen.admin,
         seen.masters.len(),
         voters.count(),
@@ -178,9 +176,19 @@ fn head_line(seen: &Seen) -> Line<'_> {
     Line::styled(text, Style::new().add_modifier(Modifier::BOLD))
 }
 
+fn lacks_replica(why: &Why) -> bool {
+    let unreachable = [RefusalReason::Down.name(), RefusalReason::Disconnected.name()];
+    why.state == "healthy"
+        && why
+            .forecast
+            .refused
+            .iter()
+            .any(|refusal| unreachable.contains(&refusal.reason.as_str()))
+}
+
 fn color(why: &Why) -> Color {
     match (why.state.as_str(), why.can_fail_over) {
-        ("healthy", true) if why.remarks.is_empty() => Color::Green,
+        ("healthy", true) if why.remarks.is_empty() && !lacks_replica(why) => Color::Green,
         ("healthy" | "suspect", _) => Color::Yellow,
         _ => Color::Red,
     }
@@ -189,16 +197,21 @@ fn color(why: &Why) -> Color {
 fn table(masters: &[Why]) -> Table<'_> {
     let rows = masters.iter().map(|why| {
         let next = match (&why.obstacle, &why.forecast.target) {
-            (Some(obstacle), _) => format!("nobody: {}", obstacle.reason),
+            (Some(obstacle), _) => format!("blocked: {}", obstacle.reason),
             (None, Some(target)) => target.clone(),
             (None, None) => "another sentinel chooses".to_owned(),
         };
-        let cells = [why.master.clone(), why.state.clone(), why.address.clone(), next];
+        let state = if lacks_replica(why) {
+            "replica unreachable"
+        } else {
+            &why.state
+        };
+        let cells = [why.master.clone(), state.to_owned(), why.address.clone(), next];
         Row::new(cells).style(Style::new().fg(color(why)))
     });
     let widths = [
         Constraint::Fill(2),
-        Constraint::Length(12),
+        Constraint::Length(19),
         Constraint::Fill(2),
         Constraint::Fill(3),
     ];

@@ -48,10 +48,10 @@ fn trouble_comes_first_with_its_remedy_and_the_cursor_stays_with_its_master() {
     let text = shown(&screen);
     assert!(text.find("ill ") < text.find("calm "), "{text}");
     for part in [
-        "nobody: no-replica",
+        "blocked: no-replica",
         "What to do: add one",
         "+sdown master a",
-        "q: end",
+        "q: quit",
         "1 more may fail",
     ] {
         assert!(text.contains(part), "{part}: {text}");
@@ -70,7 +70,7 @@ fn nothing_is_done_without_a_second_key() {
     let mut screen = Screen::default();
     screen.see(Ok(seen(vec![why("m", "healthy", None)])));
     assert_eq!(press(&mut screen, 'f'), Next::Look);
-    assert!(shown(&screen).contains("Replace the master of m by 10.0.0.2:6379?"));
+    assert!(shown(&screen).contains("Replace the master of m with 10.0.0.2:6379?"));
     assert_eq!(press(&mut screen, 'q'), Next::Look, "no, and not the end");
     assert!(shown(&screen).contains("Nothing was done."));
     press(&mut screen, 'p');
@@ -98,4 +98,15 @@ fn a_refusal_longer_than_the_line_keeps_its_remedy() {
     screen.see(Err(format!("{} set a token", "refused ".repeat(15))));
     let text = shown(&screen);
     assert!(text.contains("set a token"), "{text}");
+}
+
+#[test]
+fn a_dead_replica_shows_in_the_row() {
+    let mut master = why("m", "healthy", None);
+    master.forecast.refused =
+        serde_json::from_value(json!([{"replica": "a:1", "reason": RefusalReason::Down.name(), "text": ""}]))
+            .unwrap();
+    let mut screen = Screen::default();
+    screen.see(Ok(seen(vec![master])));
+    assert!(shown(&screen).contains("replica unreachable"));
 }

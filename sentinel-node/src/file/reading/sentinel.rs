@@ -102,7 +102,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
             let port = u16::try_from(lenient_number(value));
             if port.is_err() {
                 config.warnings.push(format!(
-                    "{}, line {}: {value} is not a port: the own port is announced",
+                    "{}, line {}: {value} is not a port: announcing the listening port instead",
                     line.file, line.number
                 ));
             }

@@ -48,7 +48,7 @@ pub(crate) fn remarks(declared: &[MasterConfig], state: &State) -> Vec<String> {
         let group = state.groups.get(&master.name)?;
         (group.address != master.address).then(|| {
             format!(
-                "{} is at {}, not at {}: the group decides about that, see SENTINEL FAILOVER",
+                "{} is at {}, not at {}: use SENTINEL FAILOVER to change the master",
                 master.name, group.address, master.address
             )
         })
@@ -121,7 +121,7 @@ fn words(option: &OptionChange) -> String {
     };
     match (option, option.row()) {
         (OptionChange::RenameCommand(old, new), _) => format!("rename-command {} {}", word(old), word(new)),
-        (_, Some(row)) if option.is_secret() => format!("{} <the former one>", row.name),
+        (_, Some(row)) if option.is_secret() => format!("{} <previous value>", row.name),
         (_, Some(row)) => format!("{} {}", row.name, word(&option.value())),
         (_, None) => option.event_text(),
     }
@@ -180,7 +180,7 @@ mod tests {
             (
                 "a",
                 "down-after-milliseconds 5000 -> 7000; auth-pass ****** -> ******",
-                "SENTINEL SET a down-after-milliseconds 5000; SENTINEL SET a auth-pass <the former one>",
+                "SENTINEL SET a down-after-milliseconds 5000; SENTINEL SET a auth-pass <previous value>",
             ),
             (
                 "c",

@@ -1,4 +1,4 @@
-//! How the file's per-master lines reach the log (docs/CONFIGURATION.md, "Edits").
+//! How the file's per-master lines reach the log (docs/reference/CONFIGURATION.md, "Edits").
 //!
 //! | The line is | and the group | then |
 //! |---|---|---|
@@ -82,7 +82,7 @@ pub fn plan_seeding(
         let gone = !current.iter().any(|master| master.name == before.name);
         if gone && state.groups.contains_key(&before.name) {
             seeding.warnings.push(format!(
-                "the file no longer has 'sentinel monitor {}', but the group still monitors it: use SENTINEL REMOVE",
+                "the file no longer has 'sentinel monitor {}', but the cluster still monitors it: use SENTINEL REMOVE",
                 before.name
             ));
         }
@@ -126,8 +126,9 @@ fn edited(
             seeding
                 .disputed
                 .push((master.name.clone(), master.address.clone()));
-            seeding.warnings.push(format!("the file now names {} as the address of {}, but the group has moved on to {} since the line was \
-                 written: the address is left alone",
+            seeding.warnings.push(format!(
+                "the file now names {} as the address of {}, but the master has since moved to {}: ignoring \
+             the file's address",
                 master.address, master.name, group.address
             ));
         }
@@ -158,7 +159,7 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
     let moves = import_effect(master, group, state) == ImportEffect::Moves;
     if !older && !moves && group.address != master.address {
         warnings.push(format!(
-            "the file says 'sentinel monitor {} {}', the group has {}: the group's value is used",
+            "the file says 'sentinel monitor {} {}', but the cluster has {}: the cluster's value is used",
             master.name, master.address, group.address
         ));
     }
@@ -175,10 +176,10 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
         );
         let used = match is_script {
             true => "the file's script is run here unless deny-scripts-reconfig is no",
-            false => "the group's value is used",
+            false => "the cluster's value is used",
         };
         warnings.push(format!(
-            "the file says '{}' for {}, the group has '{}': {used}",
+            "the file says '{}' for {}, but the cluster has '{}': {used}",
             file.event_text(),
             master.name,
             committed.event_text()

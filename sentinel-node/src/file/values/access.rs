@@ -46,7 +46,7 @@ impl FromStr for Role {
         [Self::Reader, Self::Operator, Self::Admin]
             .into_iter()
             .find(|role| role.name().eq_ignore_ascii_case(text))
-            .ok_or_else(|| format!("'{text}' is no role: use reader, operator or admin"))
+            .ok_or_else(|| format!("'{text}' is not a role: use reader, operator or admin"))
     }
 }
 
@@ -106,7 +106,7 @@ impl AdminToken {
     }
 }
 
-const MAKE_ONE: &str = "'sentinel-node token reader NAME' makes a token and prints its line";
+const MAKE_ONE: &str = "'sentinel-node token reader NAME' creates a token and prints its line";
 
 fn from_hex(text: &str) -> Option<[u8; 32]> {
     let mut bytes = [0; 32];

@@ -216,14 +216,14 @@ pub(crate) fn set_protocols(choice: &mut Choice, value: &str) -> Result<Option<S
     }
     if !tls12 && !tls13 {
         return Err(format!(
-            "{} cannot be used: these versions are broken and not part of this program. Use 'TLSv1.2' and 'TLSv1.3'.",
+            "{} cannot be used: these versions are insecure and unsupported. Use 'TLSv1.2' and 'TLSv1.3'.",
             old.join(" and ")
         ));
     }
     (choice.tls12, choice.tls13) = (tls12, tls13);
     Ok((!old.is_empty()).then(|| {
         format!(
-            "does not offer {}: these versions are broken and not part of this program",
+            "does not offer {}: these versions are insecure and unsupported",
             old.join(" and ")
         )
     }))
@@ -246,7 +246,7 @@ pub(crate) fn set_suites(choice: &mut Choice, value: &str) -> Result<Option<Stri
     if suites.is_empty() {
         let known = TLS13_SUITES.map(|(name, _)| name).join(":");
         return Err(format!(
-            "none of these cipher suites is known here. Known are {known}"
+            "none of these cipher suites is supported. Supported: {known}"
         ));
     }
     choice.suites = Some(suites);
@@ -292,7 +292,7 @@ pub(crate) fn set_ciphers(choice: &mut Choice, value: &str) -> Result<Option<Str
     }
     if list.is_empty() {
         let known = TLS12_CIPHERS.map(|cipher| cipher.name).join(":");
-        return Err(format!("leaves no cipher that is known here. Known are {known}"));
+        return Err(format!("leaves no supported cipher. Supported: {known}"));
     }
     choice.ciphers = Some(list.iter().map(|cipher| cipher.suite).collect());
     Ok(left_out(&unknown))
@@ -320,7 +320,7 @@ fn is_word(word: &str) -> bool {
 }
 
 fn left_out(unknown: &[&str]) -> Option<String> {
-    (!unknown.is_empty()).then(|| format!("leaves out what is not known here: {}", unknown.join(" ")))
+    (!unknown.is_empty()).then(|| format!("ignores unsupported names: {}", unknown.join(" ")))
 }
 
 #[cfg(test)]
@@ -365,7 +365,7 @@ mod tests {
         .unwrap();
         assert_eq!(
             told.unwrap(),
-            "leaves out what is not known here: DHE-RSA-AES128-SHA bogus"
+            "ignores unsupported names: DHE-RSA-AES128-SHA bogus"
         );
         let error = set_ciphers(&mut choice, "AES128-SHA").unwrap_err();
         assert!(error.contains("ECDHE-RSA-AES128-GCM-SHA256"), "{error}");

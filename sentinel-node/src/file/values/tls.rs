@@ -179,7 +179,7 @@ pub(in crate::file) fn finish(config: &mut Config) -> Result<(), ConfigError> {
     }
     let warnings = unusable
         .values()
-        .map(|error| format!("{error} (of no effect without TLS)"));
+        .map(|error| format!("{error} (ignored without TLS)"));
     config.warnings.extend(warnings);
     Ok(())
 }

@@ -268,7 +268,7 @@ async fn another_version_is_refused_by_name_and_so_is_a_strange_group() {
     for gid in ["x", "00000000000000", "000000000000000g", "+000000000000007"] {
         let text = rest(ask(&address, &PEER_VERSION.to_string(), gid).await).await;
         assert!(
-            String::from_utf8_lossy(&text).starts_with("-ERR the id of the group"),
+            String::from_utf8_lossy(&text).starts_with("-ERR the cluster ID"),
             "{gid}"
         );
     }

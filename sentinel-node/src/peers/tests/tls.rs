@@ -110,7 +110,7 @@ async fn a_certificate_of_another_ca_and_plain_text_are_no_way_in() {
     })
     .await;
     wait_for("plain text is told", || {
-        plain.problem(&addresses[0]).contains("it speaks TLS there")
+        plain.problem(&addresses[0]).contains("that port uses TLS")
     })
     .await;
     assert!(one.seen.borrow().met.is_empty());

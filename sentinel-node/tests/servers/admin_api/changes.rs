@@ -83,7 +83,7 @@ async fn options_are_brought_back_as_they_were() {
         status == 200 && body.contains("data-grace 6 -> 30000"),
         "{status} {body}"
     );
-    assert!(server.writes.try_recv().is_err(), "nothing was done");
+    assert!(server.writes.try_recv().is_err(), "nothing was changed");
     assert_eq!(http(address, path, RIGHT).await.0, 200);
     assert_eq!(server.writes.recv().await.unwrap(), "set m [data-grace 30000]");
 }
@@ -107,7 +107,7 @@ async fn work_on_a_server_is_announced() {
         let (status, body) = http(address, &format!("POST /v1/downtime{query}"), RIGHT).await;
         assert_eq!(status, expected, "{query}: {body}");
     }
-    assert!(server.writes.try_recv().is_err(), "nothing was done");
+    assert!(server.writes.try_recv().is_err(), "nothing was changed");
     // The recorder refuses what has certain digits in it, as a time may.
     http(address, path, RIGHT).await;
     let write = server.writes.recv().await.unwrap();

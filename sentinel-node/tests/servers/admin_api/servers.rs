@@ -44,7 +44,7 @@ async fn a_server_is_told_what_it_is_to_be() {
     assert!(format!("{reply:?}").contains("takes DATA or EMPTY"), "{reply:?}");
     server.view.freshness.end();
     let (status, _) = http(address, &format!("GET {}", role(6380, "")), "").await;
-    assert_eq!(status, 503, "what was decided last is not known");
+    assert_eq!(status, 503, "may be out of date");
 }
 
 #[tokio::test]
@@ -58,7 +58,7 @@ async fn a_server_may_be_stopped_once_it_is_no_master() {
     for (request, expected, text) in [
         (path(6380), 200, "\"may_stop\":true"),
         (format!("{}&dry_run=true", path(6379)), 200, "hands-over"),
-        (format!("{}&dryrun=true", path(6379)), 400, "nothing was done"),
+        (format!("{}&dryrun=true", path(6379)), 400, "nothing was changed"),
         (path(7000), 409, "no master has a server at 127.0.0.1:7000"),
     ] {
         let (status, body) = http(address, &request, RIGHT).await;

@@ -1,6 +1,6 @@
 //! At most one address for each config epoch, and epochs never fall.
 //!
-//! Source: docs/ARCHITECTURE.md, "A failover"; sentinel.c `sentinelProcessHelloMessage` (a later config epoch wins).
+//! Source: docs/dev/ARCHITECTURE.md; sentinel.c `sentinelProcessHelloMessage` (a later config epoch wins).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! What is done has its reason on record: a plan the evidence of those who agreed, a choice why each other replica was refused, and
 //! an order to follow an event that names the server.
 //!
-//! Source: docs/ADMIN.md, `why` and the timeline of a failover.
+//! Source: docs/MONITORING.md, `why` and the timeline of a failover.
 
 use sentinel_core::groups::GroupsEffect;
 use sentinel_core::operation::Operation;

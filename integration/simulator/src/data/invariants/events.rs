@@ -1,7 +1,7 @@
 //! Each entry is news once on each node, in the order of the log, and a switch is told with it: also after a restart, which
 //! applies again what was applied before.
 //!
-//! Source: docs/SURFACE.md, events: subscribers act on each, so none may come twice or in another order.
+//! Source: docs/COMPATIBILITY.md, events: subscribers act on each, so none may come twice or in another order.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,6 +1,6 @@
 //! Who has priority 0 is not promoted, unless an operator named it.
 //!
-//! Source: docs/CONFIGURATION.md on priorities; sentinel.c `sentinelSelectReplica`.
+//! Source: docs/reference/CONFIGURATION.md on priorities; sentinel.c `sentinelSelectReplica`.
 
 use super::super::world::World;
 use super::Kind;

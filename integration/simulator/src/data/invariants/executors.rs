@@ -1,7 +1,7 @@
 //! One executor for each generation of a plan: no two nodes give orders under the same one, and what a former one concluded changes
 //! nothing, however late it is committed.
 //!
-//! Source: docs/ARCHITECTURE.md, "A failover"; sentinel.c has one failover leader per epoch (`sentinelGetLeader`).
+//! Source: docs/dev/ARCHITECTURE.md; sentinel.c has one failover leader per epoch (`sentinelGetLeader`).
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Writes are never left paused for longer than 5 s.
 //!
-//! Source: docs/ARCHITECTURE.md, "A failover": a client that waits sees a delay, not an outage.
+//! Source: docs/dev/ARCHITECTURE.md: a client that waits sees a delay, not an outage.
 
 use super::super::world::World;
 use super::Kind;

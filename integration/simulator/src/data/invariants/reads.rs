@@ -1,7 +1,7 @@
 //! A node names the committed master, or nobody. Another server only if that was the committed master a lease ago, or was a master
 //! when the node could last verify it.
 //!
-//! Source: docs/CONFIGURATION.md, `stale-reads`; Raft, section 8 (reads by a lease).
+//! Source: docs/reference/CONFIGURATION.md, `stale-reads`; Raft, section 8 (reads by a lease).
 
 use std::collections::BTreeMap;
 

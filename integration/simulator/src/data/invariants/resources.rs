@@ -1,6 +1,6 @@
 //! Nothing grows without end, and nothing is tried again without a pause: the state, the log, orders, what waits for a connection.
 //!
-//! Source: `sentinel-core/src/replicated/limits.rs`; docs/ARCHITECTURE.md, "A failover".
+//! Source: `sentinel-core/src/replicated/limits.rs`; docs/dev/ARCHITECTURE.md.
 
 use sentinel_core::replicated::HISTORY_LENGTH;
 use sentinel_core::replicated::limits::{MAX_REPLICAS, MAX_VALUE_BYTES};

@@ -1,0 +1,161 @@
+//! The manual is complete and current, its links resolve, and its quick start runs.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use integration::harness::sentinel::Program;
+use sentinel_core::replicated::options::{GroupOptions, OPTIONS, QUORUM, Takes};
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(root().join(path)).unwrap()
+}
+
+#[test]
+fn every_alert_and_every_reason_is_explained() {
+    let alerts = read("deploy/prometheus/alerts.yml");
+    let alerts = alerts
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "));
+    let advice = read("sentinel-core/src/quorum/advice.rs");
+    let (_, names) = advice.split_once("impl Obstacle {").unwrap();
+    let (names, _) = names.split_once("/// What is the case.").unwrap();
+    // Every other part stands between quotation marks.
+    let reasons = names.split('"').skip(1).step_by(2);
+    let wanted: Vec<&str> = alerts.chain(reasons).collect();
+    assert!(wanted.len() > 20, "{wanted:?}");
+    let page = read("docs/TROUBLESHOOTING.md");
+    for word in wanted {
+        assert!(page.contains(&format!("`{word}`")), "{word} is not explained");
+    }
+}
+
+#[test]
+fn the_quick_start_works_as_written() {
+    let Program::Ours(program) = Program::built_here().unwrap() else {
+        panic!("no sentinel-node")
+    };
+    let status = Command::new(root().join("integration/install/quickstart"))
+        .arg(program.parent().unwrap())
+        .status()
+        .unwrap();
+    assert!(status.success());
+}
+
+fn anchors(page: &str) -> Vec<String> {
+    let headings = page.lines().filter(|line| line.starts_with('#'));
+    headings
+        .map(|line| {
+            line.to_lowercase()
+                .replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "")
+                .trim()
+                .replace(' ', "-")
+        })
+        .collect()
+}
+
+#[test]
+fn every_link_resolves() {
+    let files = ["", "docs", "docs/reference", "docs/dev"]
+        .into_iter()
+        .flat_map(|folder| root().join(folder).read_dir().unwrap());
+    let pages: Vec<PathBuf> = files
+        .map(|file| file.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|end| end == "md"))
+        .collect();
+    assert!(pages.len() > 12);
+    for page in &pages {
+        let text = read(page);
+        for link in text
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next())
+            .filter(|link| !link.contains("://"))
+        {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() {
+                page.clone()
+            } else {
+                page.with_file_name(file)
+            };
+            assert!(
+                target.exists()
+                    && (anchor.is_empty() || anchors(&read(&target)).contains(&anchor.to_owned())),
+                "{}: {link}",
+                page.display()
+            );
+        }
+    }
+}
+
+fn options() -> String {
+    let rows = OPTIONS
+        .iter()
+        .filter(|option| option.name != QUORUM)
+        .map(|option| {
+            let value = match option.takes {
+                Takes::Ms(..) => "MS",
+                Takes::Count(_) => "N",
+                Takes::YesNo(_) => "yes/no",
+                Takes::Word(_) | Takes::Secret(_) => "TEXT",
+                Takes::Script(_) => "PATH",
+            };
+            let default = option.of(&GroupOptions::with_quorum(1)).value();
+            format!(
+                "| `{} {value}`{} | {default} | {} |\n",
+                option.name,
+                if option.is_ours { "†" } else { "" },
+                option.help
+            )
+        });
+    "| Option | Default | Meaning |\n|---|---|---|\n".to_owned() + &rows.collect::<String>()
+}
+
+fn routes() -> String {
+    let mut text = "| Request | Purpose |\n|---|---|\n".to_owned();
+    let document = serde_json::json!(sentinel_node::admin::document(None));
+    for (path, item) in document["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            let query = operation["parameters"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|parameter| parameter["in"] == "query");
+            let query: String = query
+                .map(|parameter| format!("&{}=", parameter["name"].as_str().unwrap()))
+                .collect();
+            text += &format!(
+                "| `{} {path}{}` | {} |\n",
+                method.to_uppercase(),
+                query.replacen('&', "?", 1),
+                operation["summary"].as_str().unwrap()
+            );
+        }
+    }
+    text
+}
+
+#[test]
+fn the_references_match_the_code() {
+    const MARK: &str = "<!-- generated -->";
+    for (page, generated) in [
+        ("CLI", sentinel_node::cli::markdown()),
+        ("CONFIGURATION", options()),
+        ("API", routes()),
+    ] {
+        let path = root().join(format!("docs/reference/{page}.md"));
+        let text = read(&path);
+        let parts: Vec<&str> = text.split(MARK).collect();
+        let wanted = [parts[0], &format!("\n\n{}\n\n", generated.trim()), parts[2]].join(MARK);
+        if std::env::var_os("UPDATE_REFERENCE").is_some() {
+            std::fs::write(&path, &wanted).unwrap();
+        }
+        assert!(
+            read(&path) == wanted,
+            "{page}.md is out of date: run 'make reference'"
+        );
+    }
+}

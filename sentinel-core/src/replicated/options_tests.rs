@@ -1,0 +1,53 @@
+use sentinel_proto::command::SET_OPTIONS;
+
+use super::*;
+
+/// A value that is not the default.
+fn other(takes: Takes) -> OptionChange {
+    match takes {
+        Takes::Ms(_, change) => change(77),
+        Takes::Count(change) => change(7),
+        Takes::YesNo(change) => change(change(true) == change(false)),
+        Takes::Word(change) | Takes::Secret(change) | Takes::Script(change) => change(Some("x".to_owned())),
+    }
+}
+
+#[test]
+fn what_a_row_changes_is_what_it_shows() {
+    for row in &OPTIONS {
+        let mut options = GroupOptions::with_quorum(1);
+        let change = other(row.takes);
+        change.make(&mut options);
+        assert_eq!(row.of(&options), change, "{}", row.name);
+        assert_eq!(change.row().map(|row| row.name), Some(row.name));
+        let others = OPTIONS.iter().filter(|other| other.name != row.name);
+        let usual = GroupOptions::with_quorum(1);
+        assert!(
+            others.clone().all(|other| other.of(&options) == other.of(&usual)),
+            "{}",
+            row.name
+        );
+    }
+}
+
+#[test]
+fn sentinel_set_knows_each_of_them_and_no_other() {
+    let named = OPTIONS
+        .iter()
+        .flat_map(|row| row.also.into_iter().chain([row.name]));
+    let mut known: Vec<&str> = named.chain(["rename-command"]).collect();
+    let mut asked = SET_OPTIONS.to_vec();
+    known.sort_unstable();
+    asked.sort_unstable();
+    assert_eq!(known, asked);
+}
+
+#[test]
+fn events_show_no_password() {
+    let shown = |change: OptionChange| change.event_text();
+    assert_eq!(shown(C::AuthPass(Some("secret".to_owned()))), "auth-pass ******");
+    assert_eq!(shown(C::AuthUser(None)), "auth-user ");
+    assert_eq!(shown(C::DataPark(true)), "data-park yes");
+    let renamed = C::RenameCommand("INFO".to_owned(), "x".to_owned());
+    assert_eq!(shown(renamed), "rename-command INFO x");
+}
