@@ -42,7 +42,7 @@ const DIRECTION: [(&str, &[&str]); 5] = [
 ];
 
 /// Rooms of `sentinel-node`, each above those that it may import.
-const ROOMS: [&str; 22] = [
+const ROOMS: [&str; 23] = [
     "clock",
     "names",
     "net",
@@ -62,6 +62,7 @@ const ROOMS: [&str; 22] = [
     "clients",
     "members",
     "admin",
+    "proxy",
     "cli",
     "wiring",
     "main",
@@ -71,7 +72,7 @@ const ROOMS: [&str; 22] = [
 const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 /// The same for the modules of `sentinel-core`.
-const LAYERS_OF_CORE: &str = "time few names overload acl scripts history instance replicated standstill odown watching settle stale \
+const LAYERS_OF_CORE: &str = "time few route names overload acl scripts history instance replicated standstill odown watching settle stale \
     events boot drain preflight membership monitor operation data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];

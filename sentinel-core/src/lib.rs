@@ -31,6 +31,7 @@ pub mod overload;
 pub mod preflight;
 pub mod quorum;
 pub mod replicated;
+pub mod route;
 pub mod scripts;
 pub mod settle;
 pub mod stale;

@@ -23,6 +23,7 @@ pub mod members;
 pub mod names;
 pub mod net;
 pub mod peers;
+pub mod proxy;
 pub mod pubsub;
 pub mod read;
 pub mod redis;

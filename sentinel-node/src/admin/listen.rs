@@ -85,7 +85,16 @@ pub async fn serve_when_free(address: SocketAddr, tls: Option<Rules>, admin: Adm
 /// Serves until the context is stopped; in TLS by the rules of the moment, if there are any.
 pub async fn serve(listener: TcpListener, tls: Option<Rules>, admin: Admin) {
     let stop = admin.context.stop.clone();
-    let app = router(admin);
+    serve_routes(listener, tls, router(admin), stop).await;
+}
+
+/// Serves any routes within the limits of the admin port.
+pub(crate) async fn serve_routes(
+    listener: TcpListener,
+    tls: Option<Rules>,
+    app: Router,
+    stop: tokio_util::sync::CancellationToken,
+) {
     let mut guests = Guests::new(CONNECTIONS);
     tokio::select! {
         () = stop.cancelled() => {}

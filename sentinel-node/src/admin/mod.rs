@@ -33,6 +33,7 @@ pub mod why;
 
 pub use access::Access;
 pub use check::Surveyor;
+pub(crate) use listen::serve_routes;
 pub use listen::{bind, serve, serve_when_free};
 pub use openapi::document;
 pub use routes::Admin;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 
 use super::http::Client;
+use super::output::failed;
 use super::{
     apply, audit, check, check_config, downtime, events, failover, members, options, recovery, reference,
     rollback, servers, status, switchover, timeline, token, top, topology, why,
@@ -146,6 +147,9 @@ enum Cluster {
 
 #[derive(Subcommand)]
 enum Other {
+    /// Serve one address that always leads to the master
+    #[command(after_help = example("proxy mymaster 127.0.0.1:6380 --sentinel s1:26379 s2:26379 s3:26379"))]
+    Proxy(Box<crate::proxy::ProxyArgs>),
     /// Print a shell completion script
     #[command(after_help = example("completion bash > ~/.bash_completion"))]
     Completion(reference::CompletionArgs),
@@ -219,6 +223,11 @@ impl Cli {
             Command::Cluster(Cluster::Remove(args)) => members::remove(client, args),
             Command::Cluster(Cluster::Recover(args)) => recovery::recover(client, args),
             Command::Other(Other::Completion(args)) => reference::completion(args),
+            Command::Other(Other::Proxy(_)) if client.tls || client.cacert.is_some() => failed(
+                "--tls and --cacert are for the admin port: the proxy takes --tls-clients, --tls-servers and --tls-sentinels",
+            ),
+            Command::Other(Other::Proxy(args)) => crate::proxy::run(args)
+                .map_or_else(|error| failed(&format!("{error:#}")), |()| ExitCode::SUCCESS),
             Command::Other(Other::Man) => reference::man(),
         }
     }

@@ -1,6 +1,5 @@
 //! The global options, and requests to the admin port that they describe.
 
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,16 +9,16 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::admin::model::Problem;
 use crate::file::os_text;
+use crate::net::dial::connect;
 use crate::net::stream::Stream;
 use crate::tls;
 
-const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 /// Long enough for `check`, which waits for servers that do not answer.
 const READ_DEADLINE: Duration = Duration::from_secs(10);
 const MAX_REPLY_BYTES: usize = 64 * 1024 * 1024;
@@ -43,10 +42,10 @@ pub(super) struct Client {
     pub(super) json: bool,
     /// Connect to the admin port with TLS, trusting the CA file in SENTINEL_ADMIN_CACERT
     #[arg(long, global = true)]
-    tls: bool,
+    pub(super) tls: bool,
     /// Connect to the admin port with TLS, trusting this CA file
     #[arg(long, global = true, value_name = "FILE")]
-    cacert: Option<PathBuf>,
+    pub(super) cacert: Option<PathBuf>,
 }
 
 impl Client {
@@ -126,20 +125,6 @@ impl Client {
         }
         serde_json::from_slice(&body).map_err(|error| format!("{path}: unexpected JSON: {error}"))
     }
-}
-
-/// Tries each address of the host in turn.
-async fn connect(address: &str) -> io::Result<TcpStream> {
-    let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in lookup_host(address).await? {
-        connected = timeout(CONNECT_DEADLINE, TcpStream::connect(address))
-            .await
-            .unwrap_or_else(|late| Err(late.into()));
-        if connected.is_ok() {
-            break;
-        }
-    }
-    connected
 }
 
 async fn exchange(

@@ -44,11 +44,11 @@ const HELLO: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
 const LENGTH: usize = 12;
 
 /// Why a connection is of no use, for the judge and for the log.
-pub(super) type Failure = (LinkFailure, String);
+pub(crate) type Failure = (LinkFailure, String);
 
 /// What arrived.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Incoming {
+pub(crate) enum Incoming {
     /// The answer to the oldest question without one.
     Reply(Frame),
     /// What the server says by itself. Never an answer.
@@ -59,7 +59,7 @@ pub(super) enum Incoming {
 
 /// The connection.
 #[derive(Debug)]
-pub(super) struct Dialogue {
+pub(crate) struct Dialogue {
     stream: Stream,
     incoming: Inbox,
     output: BytesMut,
@@ -77,7 +77,7 @@ struct Inbox {
 }
 
 impl Dialogue {
-    pub(super) fn new(stream: Stream) -> Self {
+    pub(crate) fn new(stream: Stream) -> Self {
         Self {
             stream,
             incoming: Inbox::default(),
@@ -97,7 +97,7 @@ impl Dialogue {
     }
 
     /// Asks something; it is sent by the next call of [`Self::next`].
-    pub(super) fn say(&mut self, words: &[&str]) {
+    pub(crate) fn say(&mut self, words: &[&str]) {
         encode_command(words, &mut self.output);
         self.unflushed = true;
     }
@@ -109,7 +109,7 @@ impl Dialogue {
     }
 
     /// Asks something and waits for its answer; nothing else may be unanswered.
-    pub(super) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
+    pub(crate) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
         self.say(words);
         loop {
             if let Incoming::Reply(reply) = self.next().await? {
@@ -119,7 +119,7 @@ impl Dialogue {
     }
 
     /// The next thing that arrives; meanwhile what was said is sent. Nothing is lost when it is dropped.
-    pub(super) async fn next(&mut self) -> Result<Incoming, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Incoming, Failure> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 

@@ -10,7 +10,7 @@ mod command;
 mod complaint;
 mod connect;
 mod coordinated;
-mod dialogue;
+pub(crate) mod dialogue;
 #[cfg(test)]
 mod fake;
 pub mod hello;

@@ -1,0 +1,109 @@
+//! Follows one sentinel, as any client does: an event is only a reason to ask again.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use sentinel_core::route::{Mode, Route};
+use sentinel_proto::resp::Frame;
+use sentinel_proto::{HostPort, MasterName};
+use tokio::sync::watch;
+
+use crate::redis::dialogue::Dialogue;
+
+use super::upstream::{PATIENCE, Upstream, ask, next};
+
+const POLL: Duration = Duration::from_millis(500);
+
+/// Keeps `routes` current. While no sentinel answers, the last route stays.
+pub(super) async fn follow(
+    sentinels: Upstream,
+    address: String,
+    master: MasterName,
+    routes: watch::Sender<Option<Route>>,
+) {
+    let is_up = metrics::gauge!("sentinel_proxy_sentinel_up", "sentinel" => address.clone());
+    let mut logged = String::new();
+    loop {
+        let answered = || {
+            is_up.set(1);
+            logged.clear();
+        };
+        let Err(error) = listen(&sentinels, &address, master.as_str(), &routes, answered).await;
+        is_up.set(0);
+        let error = format!("{error:#}");
+        if error != logged {
+            tracing::warn!(
+                "Cannot ask the sentinel at {address} for {master}: {error}. Check --sentinel, --sentinel-password and --tls-sentinels"
+            );
+            logged = error;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+async fn listen(
+    sentinels: &Upstream,
+    address: &str,
+    master: &str,
+    routes: &watch::Sender<Option<Route>>,
+    mut answered: impl FnMut(),
+) -> Result<Infallible> {
+    let (mut queries, reached) = sentinels.log_in(address).await?;
+    let (mut events, _) = sentinels.log_in(&reached.to_string()).await?;
+    // Polling makes up for a refused subscription.
+    for channel in ["+switch-master", "+set"] {
+        ask(&mut events, &["SUBSCRIBE", channel], PATIENCE).await?;
+    }
+    let (mut previous, mut was_quiet) = (None, false);
+    loop {
+        let known = routes.borrow().clone();
+        // A step back needs a sentinel that has a majority and has had time to catch up.
+        let is_current = was_quiet
+            && previous != known
+            && ask(&mut queries, &["SENTINEL", "CKQUORUM", master], PATIENCE)
+                .await?
+                .as_error()
+                .is_none();
+        let report = route(&mut queries, master).await?;
+        answered();
+        if previous.as_ref() != Some(&report) {
+            routes.send_modify(|known| *known = Some(known.as_ref().unwrap_or(&report).advanced_by(&report)));
+        } else if is_current && *routes.borrow() == known {
+            routes.send_replace(Some(report.clone()));
+        }
+        previous = Some(report);
+        let known = routes.borrow().clone();
+        let event = tokio::time::timeout(POLL, next(&mut events))
+            .await
+            .ok()
+            .transpose()?;
+        was_quiet = event.is_none() && *routes.borrow() == known;
+    }
+}
+
+async fn route(sentinel: &mut Dialogue, master: &str) -> Result<Route> {
+    let reply = ask(sentinel, &["SENTINEL", "MASTER", master], PATIENCE).await?;
+    if let Some(error) = reply.as_error() {
+        bail!("{error}");
+    }
+    parse(&reply).context("its answer does not describe a master")
+}
+
+fn parse(reply: &Frame) -> Option<Route> {
+    let (pairs, _) = reply.elements()?.as_chunks();
+    let field = |name: &str| {
+        pairs
+            .iter()
+            .find(|[key, _]| key.as_str() == Some(name))
+            .and_then(|[_, value]| value.as_str())
+    };
+    Some(Route {
+        address: HostPort::new(field("ip")?, field("port")?.parse().ok()?),
+        config_epoch: field("config-epoch")?.parse().ok()?,
+        mode: [Mode::Async, Mode::Pending, Mode::Sync]
+            .into_iter()
+            .find(|mode| mode.field() == field("durability"))?,
+        down_after_ms: field("down-after-milliseconds")?.parse().ok()?,
+    })
+}

@@ -1,0 +1,66 @@
+//! The proxy's health checks and metrics.
+
+use std::future::ready;
+
+use axum::Router;
+use axum::http::{StatusCode, header};
+use axum::routing::get;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::master::Offer;
+
+/// Counts a client that the proxy closed.
+pub(super) fn dropped(reason: &'static str) {
+    counter!("sentinel_proxy_dropped_total", "reason" => reason).increment(1);
+}
+
+/// Starts serving, until the process ends.
+pub(super) fn serve(
+    listener: TcpListener,
+    sessions: watch::Receiver<Offer>,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let recorded = PrometheusBuilder::new().install_recorder()?;
+    describe_gauge!("sentinel_proxy_ready", "The proxy has a usable master.");
+    describe_gauge!("sentinel_proxy_barriers_enabled", "Replies wait for a barrier.");
+    describe_gauge!("sentinel_proxy_sentinel_up", "The sentinel answers.");
+    describe_gauge!(
+        "sentinel_proxy_connections",
+        "Open client connections, including held ones."
+    );
+    describe_counter!("sentinel_proxy_connections_total", "Client connections accepted.");
+    describe_counter!(
+        "sentinel_proxy_dropped_total",
+        "Client connections that the proxy closed, by reason."
+    );
+    describe_counter!("sentinel_proxy_barriers_total", "Barriers, by result.");
+    gauge!("sentinel_proxy_ready").set(0);
+    let readiness = move || {
+        ready(match &*sessions.borrow() {
+            _ if stop.is_cancelled() => (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n".to_owned()),
+            Ok(session) => (StatusCode::OK, format!("forwarding to {}\n", session.address)),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        })
+    };
+    let metrics = move || {
+        ready((
+            [(header::CONTENT_TYPE, "text/plain; version=0.0.4")],
+            recorded.render(),
+        ))
+    };
+    let routes = Router::new()
+        .route("/healthz", get("ok\n"))
+        .route("/readyz", get(readiness))
+        .route("/metrics", get(metrics));
+    tokio::spawn(crate::admin::serve_routes(
+        listener,
+        None,
+        routes,
+        CancellationToken::new(),
+    ));
+    Ok(())
+}
