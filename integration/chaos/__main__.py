@@ -1,0 +1,98 @@
+"""Runs the same random faults against Redis Sentinel, async and sync, and checks the clients' histories.
+
+Each shard is a group of three servers, three sentinels and two proxies in its own network namespaces. The
+seed fixes the faults, but not the timing of the processes.
+"""
+
+import argparse
+import json
+import math
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+import report
+from cluster import wait_for
+from network import UNSHARE
+
+FAULTS_PER_SHARD = 50
+MAX_SHARDS = 4
+
+
+def program(name: str) -> str:
+    path = shutil.which(name)
+    if not path:
+        raise argparse.ArgumentTypeError(f"{name} is not an executable program")
+    return os.path.abspath(path)
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="integration/chaos", description=__doc__)
+    add = parser.add_argument
+    add("--node", type=program, required=True, help="the sentinel-node binary")
+    add("--server", type=program, default="redis-server", help="Redis 7.0 or later, or Valkey")
+    add("--faults", type=int, default=200, help="faults per mode (default: 200)")
+    add("--seed", type=int, default=1, help="selects the faults (default: 1)")
+    add("--modes", nargs="+", choices=report.TITLES, default=list(report.TITLES))
+    add("--shards", type=int, help=f"concurrent groups per mode (default: up to {MAX_SHARDS})")
+    add("--keep", action="store_true", help="keep logs and histories even if the run passes")
+    args = parser.parse_args()
+    if args.shards is None:
+        args.shards = min(MAX_SHARDS, math.ceil(args.faults / FAULTS_PER_SHARD))
+    if not 1 <= args.shards <= args.faults:
+        parser.error("there must be at least one shard, and one fault per shard")
+    return args
+
+
+def require_namespaces() -> None:
+    try:
+        subprocess.run([*UNSHARE, "ip", "link", "add", "type", "veth"], check=True)
+    except (OSError, subprocess.CalledProcessError):
+        sys.exit("Cannot create network namespaces. Run as root on Linux, with unshare and iproute2.")
+
+
+def start(directory: Path, job: dict[str, object]) -> subprocess.Popen[bytes]:
+    directory.mkdir()
+    (directory / "job.json").write_text(json.dumps(job))
+    (directory / "outcomes.jsonl").touch()
+    script = str(Path(__file__).resolve().with_name("shard.py"))
+    command = ["setpriv", "--pdeathsig", "KILL", *UNSHARE, sys.executable, script]
+    with open(directory / "faults.log", "wb") as log:
+        return subprocess.Popen(command, cwd=directory, stdout=log, stderr=log)
+
+
+def main() -> int:
+    args = arguments()
+    require_namespaces()
+    root, began = Path(tempfile.mkdtemp(prefix="chaos-")), time.monotonic()
+    print(f"Seed {args.seed}, {args.faults} faults per mode, {args.server}; logs in {root}", flush=True)
+    totals: dict[str, Counter[str]] = {mode: Counter() for mode in args.modes}
+    shards = []
+    for mode in totals:
+        for index in range(args.shards):
+            directory = root / f"{mode}-{index}"
+            shards.append((mode, directory, start(directory, vars(args) | {"mode": mode, "shard": index})))
+    while not wait_for(lambda: all(process.poll() is not None for _, _, process in shards), 60):
+        done = sum(path.read_text().count("\n") for path in root.glob("*/outcomes.jsonl"))
+        print(f"{done} of {args.faults * len(totals)} faults done", flush=True)
+    failures = []
+    for mode, directory, process in shards:
+        if process.returncode:
+            failures.append(f"{directory.name} stopped early and is not counted; see {directory}/faults.log")
+        else:
+            totals[mode].update(report.tally(directory))
+    failures += [failure for mode, counts in totals.items() for failure in report.failures(mode, counts)]
+    print(f"\n{report.table(totals)}\n")
+    print(*failures, f"{'FAILED' if failures else 'Passed'} in {time.monotonic() - began:.0f} s", sep="\n")
+    if not failures and not args.keep:
+        shutil.rmtree(root)
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,118 @@
+"""Configures, starts and breaks the processes of one shard, each in a directory named after its host."""
+
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from network import ADDRESS, HOSTS, SERVERS, inside
+from resp import PORT, call
+from schedule import PROXIES, SENTINELS, Action
+
+NAME = "chaos"
+ADMIN_PORT = 7379
+TIMEOUTS = ("down-after-milliseconds 1000", "failover-timeout 3000")
+
+
+def wait_for(condition: Callable[[], object], seconds: float) -> bool:
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        with suppress(OSError):
+            if condition():
+                return True
+        time.sleep(0.1)
+    return False
+
+
+class Cluster:
+    def __init__(self, mode: str, node: str, server: str) -> None:
+        self.mode, self.node, self.server = mode, node, server
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def launch(self) -> None:
+        for host in SERVERS + SENTINELS if self.mode == "sentinel" else HOSTS:
+            self._configure(host)
+            self._start(host, is_restart=False)
+
+    def require_running(self) -> None:
+        for host, process in self.processes.items():
+            if process.poll() is not None:
+                raise RuntimeError(f"{host} exited by itself with status {process.returncode}")
+
+    def back_up(self) -> None:
+        """Saves the files that a stale restart returns to."""
+        for host in self.processes:
+            if host in SERVERS:
+                call(host, "SAVE")
+            with self.paused(host):
+                _replace_tree(host, f"backup/{host}")
+
+    @contextmanager
+    def paused(self, host: str) -> Iterator[None]:
+        self.processes[host].send_signal(signal.SIGSTOP)
+        yield
+        self.processes[host].send_signal(signal.SIGCONT)
+
+    @contextmanager
+    def stopped(self, host: str, action: Action) -> Iterator[None]:
+        self.require_running()
+        process = self.processes.pop(host)
+        process.send_signal(signal.SIGTERM if action == "shutdown" else signal.SIGKILL)
+        process.wait(30)
+        yield
+        if action == "stale":
+            _replace_tree(f"backup/{host}", host)
+        elif action == "empty" and host in SERVERS:
+            Path(host, "dump.rdb").unlink(missing_ok=True)
+        elif action == "empty":
+            shutil.rmtree(host)
+            self._configure(host)
+        self._start(host, is_restart=True)
+
+    def _configure(self, host: str) -> None:
+        Path(host).mkdir()
+        if host in PROXIES:
+            return
+        lines = [f"port {PORT}", "protected-mode no"]
+        first = f"{ADDRESS[SERVERS[0]]} {PORT}"
+        if host in SERVERS:
+            lines += ['save ""', "shutdown-on-sigterm save now", "repl-diskless-sync-delay 0"]
+            if host != SERVERS[0]:
+                lines.append(f"replicaof {first}")
+        else:
+            lines.append(f"sentinel monitor {NAME} {first} 2")
+            lines += ["sentinel " + option.replace(" ", f" {NAME} ") for option in TIMEOUTS]
+            lines += {
+                "sentinel": [f"sentinel myid {host[-1] * 40}"],
+                "async": [f"admin-port {ADMIN_PORT}"],
+                "sync": [f"admin-port {ADMIN_PORT}", f"sentinel durability {NAME} sync"],
+            }[self.mode]
+        Path(host, "host.conf").write_text("\n".join(lines) + "\n")
+
+    def _command(self, host: str, is_restart: bool) -> list[str]:
+        is_sync = self.mode == "sync"
+        if host in SERVERS:
+            parked = ["--replicaof", ADDRESS[host], str(PORT)] if is_sync and is_restart else []
+            return [self.server, "host.conf", *parked]
+        if host in PROXIES:
+            options = ["--sentinel", *(f"{ADDRESS[sentinel]}:{PORT}" for sentinel in SENTINELS)]
+            return [self.node, "proxy", NAME, str(PORT), *options, *(["--require-sync"] if is_sync else [])]
+        if self.mode == "sentinel":
+            return [self.server, "host.conf", "--sentinel"]
+        return [self.node, "host.conf"]
+
+    def _start(self, host: str, is_restart: bool) -> None:
+        with open(f"{host}.log", "ab") as log, inside(host):
+            command = self._command(host, is_restart)
+            self.processes[host] = subprocess.Popen(command, cwd=host, stdout=log, stderr=log)
+        if self.mode == "sentinel" and host in SENTINELS:
+            # After a pause, Redis Sentinel does nothing for 30 s. Scale that down like down-after.
+            wait_for(lambda: call(host, "SENTINEL DEBUG tilt-period 1000"), 10)
+
+
+def _replace_tree(source: str, target: str) -> None:
+    shutil.rmtree(target, ignore_errors=True)
+    shutil.copytree(source, target)
