@@ -72,7 +72,7 @@ const ROOMS: [&str; 23] = [
 const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 /// The same for the modules of `sentinel-core`.
-const LAYERS_OF_CORE: &str = "time few route names overload acl scripts history instance replicated standstill odown watching settle stale \
+const LAYERS_OF_CORE: &str = "time few route names overload acl scripts history durability instance replicated standstill odown watching settle stale \
     events boot drain preflight membership monitor operation data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];

@@ -33,6 +33,10 @@ const AUDIT: u32 = 2;
 const DOWNTIMES: u32 = 3;
 /// The protected servers of all groups.
 const PROTECTED: u32 = 4;
+/// [`Group::ledger`] of all groups.
+const LEDGERS: u32 = 5;
+
+type Ledgers = BTreeMap<MasterName, Box<sentinel_core::durability::Ledger>>;
 
 type Protected = BTreeMap<MasterName, BTreeMap<HostPort, sentinel_core::history::Protection>>;
 
@@ -100,6 +104,13 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     if !protected.is_empty() {
         parts.insert(PROTECTED, codec::encode(&protected)?);
     }
+    let ledgers: Ledgers = groups
+        .iter()
+        .filter_map(|(name, group)| Some((name.clone(), group.ledger.clone()?)))
+        .collect();
+    if !ledgers.is_empty() {
+        parts.insert(LEDGERS, codec::encode(&ledgers)?);
+    }
     for (number, part) in parts {
         let too_large = |_| CodecError::TooLarge { bytes: part.len() };
         let length = u32::try_from(part.len()).map_err(too_large)?;
@@ -140,6 +151,11 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     for (name, protected) in take::<Protected>(&mut unknown, PROTECTED)? {
         if let Some(group) = groups.get_mut(&name) {
             Arc::make_mut(&mut Arc::make_mut(group).lineage).protected = protected;
+        }
+    }
+    for (name, ledger) in take::<Ledgers>(&mut unknown, LEDGERS)? {
+        if let Some(group) = groups.get_mut(&name) {
+            Arc::make_mut(group).ledger = Some(ledger);
         }
     }
     Ok(State {

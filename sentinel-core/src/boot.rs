@@ -5,6 +5,7 @@
 //!
 //! | The server | is told |
 //! |---|---|
+//! | any, under `durability sync` | to follow its own address |
 //! | the committed master, and nobody else is known to hold data | to be the master |
 //! | ... and some that were in sync are away | to wait for them, at most `data-grace`: they may hold more, and would copy it |
 //! | ... and others that hold data are there | to follow its own address |
@@ -122,6 +123,9 @@ pub struct LiveMaster {
 #[must_use]
 pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> BootRole {
     let Starting { server, has_data, .. } = starting;
+    if group.ledger.is_some() {
+        return BootRole::ReplicaOf(server.clone());
+    }
     let records = &group.lineage.servers;
     let master = running.master.as_ref();
     let keeps = |address: &HostPort| {

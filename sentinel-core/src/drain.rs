@@ -110,8 +110,10 @@ pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> 
         true if others => Drained::NoSuccessor,
         true => Drained::OnlyServer,
         false if !seen.master => Drained::MasterAway,
+        // A stopped sync replica blocks failovers, and without any replica nothing is confirmed.
+        false if successor && group.ledger.is_some() => Drained::Alone,
         false if successor => Drained::Yes,
-        false if others => Drained::NoOther,
+        false if others || group.ledger.is_some() => Drained::NoOther,
         false => Drained::Alone,
     }
 }

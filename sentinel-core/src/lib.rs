@@ -13,6 +13,7 @@ pub mod acl;
 pub mod boot;
 pub mod data;
 pub mod drain;
+pub mod durability;
 pub mod engine;
 pub mod events;
 pub mod failover;

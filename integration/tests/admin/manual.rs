@@ -98,6 +98,7 @@ fn options() -> String {
         .map(|option| {
             let value = match option.takes {
                 Takes::Ms(..) => "MS",
+                Takes::SyncAsync(_) => "async/sync",
                 Takes::Count(_) => "N",
                 Takes::YesNo(_) => "yes/no",
                 Takes::Word(_) | Takes::Secret(_) => "TEXT",

@@ -7,6 +7,8 @@ const ADDITIONS: &[&str] = &[
     "client|setinfo",
     "sentinel|accept-loss",
     "sentinel|boot-role",
+    "sentinel|add-replica",
+    "sentinel|declare-destroyed",
     "sentinel|downtime",
     "sentinel|drain",
     "sentinel|get-primary-addr-by-name",

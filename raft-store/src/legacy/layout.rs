@@ -236,6 +236,7 @@ impl From<OldGroup> for Group {
             history: old.history,
             lineage: Arc::new(lineage),
             downtimes: BTreeMap::new(),
+            ledger: None,
         }
     }
 }

@@ -8,6 +8,7 @@ use sentinel_proto::HostPort;
 use super::GroupView;
 use super::protection::{Overwrite, is_manually_promoted, overwrite};
 use super::unrelated::is_unrelated;
+use crate::durability::{Ledger, Receipt};
 use crate::instance::{ReportedRole, Shown};
 use crate::operation::{Condition, Operation, Recheck};
 use crate::replicated::PlanCause;
@@ -24,6 +25,8 @@ pub(crate) enum RoleChange<'a> {
         /// It is the old master of a planned failover, and its clients are waiting.
         resume_writes: bool,
     },
+    /// Under `durability sync`: promotes the parked process that gave this receipt.
+    PromoteParked(&'a Receipt),
     TakeBack,
     StepDown,
     StepUp,
@@ -34,6 +37,9 @@ pub(crate) enum RoleChange<'a> {
 
 /// The operation for a role change; `None` if the rules forbid it now.
 pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>) -> Option<Operation> {
+    if let Some(ledger) = &view.group.ledger {
+        return pass_strictly(view, ledger, server, change);
+    }
     let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
     let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
     let is_allowed = match change {
@@ -90,7 +96,7 @@ pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'
             itself,
             recheck: same_process(),
         },
-        RoleChange::Unpark => Operation::Unpark {
+        RoleChange::Unpark | RoleChange::PromoteParked(_) => Operation::Unpark {
             recheck: same_process(),
         },
         RoleChange::Protect => Operation::Protect {
@@ -98,6 +104,51 @@ pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'
             recheck: same_process(),
         },
     })
+}
+
+/// Under `durability sync`: only the committed choice is promoted, and only enrolled processes are attached.
+fn pass_strictly(
+    view: &GroupView<'_>,
+    ledger: &Ledger,
+    server: &HostPort,
+    change: RoleChange<'_>,
+) -> Option<Operation> {
+    let group = view.group;
+    let of = |run_id: &str| {
+        Box::new(Recheck {
+            run_id: Some(run_id.into()),
+            condition: Condition::Strict,
+        })
+    };
+    match change {
+        RoleChange::PromoteParked(receipt)
+            if ledger.may_promote(group.plan.as_ref()?.failover_epoch, server, receipt) =>
+        {
+            let recheck = of(&receipt.run_id);
+            Some(if *server == group.address {
+                Operation::Unpark { recheck }
+            } else {
+                Operation::Promote {
+                    recheck,
+                    is_rehearsed: false,
+                }
+            })
+        }
+        RoleChange::Follow { .. } if !group.is_replacing_master() => Some(Operation::Follow {
+            master: group.address.clone(),
+            resume_writes: false,
+            recheck: of(ledger.replicas.get(server)?.run_id.as_ref()?),
+        }),
+        RoleChange::Park => {
+            let shown = view.last_shown(server)?;
+            let is_alias = shown.run_id == ledger.master && *server != group.address;
+            (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
+                itself: server.clone(),
+                recheck: of(&shown.run_id),
+            })
+        }
+        _ => None,
+    }
 }
 
 /// What must still hold for rule 4 not to apply.

@@ -13,6 +13,7 @@
 //! | 6 | The master is silent, but replicas still receive from it | Do not fail over | `witness.rs` |
 //!
 //! `gate.rs` constructs every `REPLICAOF`. `recording.rs` says what the Raft log must remember for the rules to work.
+//! Under `durability sync`, `sync.rs` replaces rules 1 to 4.
 //! `data-grace 0` turns rules 1 to 4 off. `INFO` cannot settle every case: `docs/DATA.md` lists the limits.
 
 pub(crate) mod gate;
@@ -20,6 +21,7 @@ pub(crate) mod protection;
 pub(crate) mod recording;
 pub(crate) mod restart;
 pub(crate) mod selection;
+pub(crate) mod sync;
 pub(crate) mod unrelated;
 mod view;
 pub(crate) mod witness;

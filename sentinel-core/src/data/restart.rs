@@ -38,6 +38,9 @@ impl Verdict {
 
 /// Judges the master; `None` if it is unreachable, or is the recorded process and nothing speaks against it.
 pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
+    if let Some(ledger) = &view.group.ledger {
+        return super::sync::is_deposed(view, ledger).then_some(Verdict::Stale);
+    }
     let master = &view.group.address;
     let shown = view.shown(master)?;
     let is_stale = || view.replicas().any(|replica| has_more_than_master(view, replica));

@@ -80,6 +80,9 @@ impl Selection {
 
 /// Selects the replica to promote.
 pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection {
+    if let Some(ledger) = &view.group.ledger {
+        return super::sync::selection(view, ledger);
+    }
     let mut refused = Vec::new();
     let mut refuse = |replica: &HostPort, reason| {
         refused.push(Refusal {

@@ -10,6 +10,9 @@ pub(super) const CLOCKS_APART_MS: u64 = 120_000;
 
 /// Whether the last process seen at an address is unrelated to the group.
 pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
+    if super::sync::is_accounted_for(view, server) {
+        return false;
+    }
     let is_attached = || {
         let followed = view
             .last_shown(server)

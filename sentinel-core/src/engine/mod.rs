@@ -192,10 +192,10 @@ impl GroupsCore {
                 self.take_result(operation, &instance, &guard, &result, (now, wall), effects);
                 Touched::One(guard.master)
             }
-            GroupsInput::Ask { number, wish } => {
-                let waits_for = self.question(number, wish, effects);
-                waits_for.map_or(Touched::None, Touched::One)
-            }
+            GroupsInput::Ask { number, wish } => self
+                .question(number, wish, effects)
+                .map_or(Touched::None, Touched::One),
+            GroupsInput::Surveyed(name, on, found) => self.tell(name, |soft| soft.surveyed = (on, found)),
             GroupsInput::Arm(crashes) => {
                 self.armed = crashes;
                 Touched::All

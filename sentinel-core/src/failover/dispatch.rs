@@ -58,9 +58,13 @@ impl GroupsCore {
                 self.end_attempt(name);
                 let caretaker = caretaker(&self.state, self.me, self.raft_leader, &self.connected, name);
                 if caretaker == Some(self.me) && self.has_majority {
-                    self.record_loss(&scene, effects);
-                    self.park(&scene, effects);
-                    self.shelter(&scene, effects);
+                    if group.ledger.is_some() {
+                        self.maintain_ledger(&scene, effects);
+                    } else {
+                        self.record_loss(&scene, effects);
+                        self.park(&scene, effects);
+                        self.shelter(&scene, effects);
+                    }
                     self.repair(&scene, effects);
                 }
             }

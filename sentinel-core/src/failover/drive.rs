@@ -44,13 +44,20 @@ impl GroupsCore {
             self.propose(scene, close(scene, plan, outcome, None), effects);
             return;
         }
+        if let Some(ledger) = scene.group.ledger.as_deref().filter(|_| is_before) {
+            self.drive_sync(scene, plan, ledger, effects);
+            return;
+        }
         if is_before && self.leave_it(scene, plan, effects) {
             return;
         }
         match &plan.phase {
             Phase::Opened => self.choose(scene, plan, None, effects),
             Phase::Chosen { replica } => self.promote(scene, plan, replica, effects),
-            Phase::Switched { .. } => self.reconfigure(scene, plan, effects),
+            Phase::Switched { .. } => {
+                self.reconfigure(scene, plan, effects);
+                self.maintain_ledger(scene, effects);
+            }
         }
     }
 

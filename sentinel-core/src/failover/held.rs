@@ -3,7 +3,7 @@
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::types::HostPort;
 
-use super::reconf::Need;
+use super::need::Need;
 use crate::groups::execution::{Held, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::time::MonoTime;

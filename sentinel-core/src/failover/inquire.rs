@@ -82,10 +82,12 @@ impl GroupsCore {
                 }
                 Err(NoChoice::Busy)
             }
-            (Ok(executor), _) if executor != self.me && wish.target.is_none() => Ok(Prospect {
-                executor,
-                target: None,
-            }),
+            (Ok(executor), _) if executor != self.me && wish.target.is_none() && !wish.accept_loss => {
+                Ok(Prospect {
+                    executor,
+                    target: None,
+                })
+            }
             // Whom it can promote only a sentinel knows that watches it.
             (Ok(_), _) => Err(NoChoice::NotWatched),
         };
@@ -124,6 +126,9 @@ impl GroupsCore {
 
 /// The replica that a plan of this cause would promote now.
 fn choice(soft: &GroupSoft, scene: &Scene<'_>, wish: &Wish) -> Result<HostPort, NoChoice> {
+    if let Some(ledger) = &scene.group.ledger {
+        return crate::data::sync::requested(&scene.view(soft), ledger, wish);
+    }
     if let Some(named) = &wish.target {
         return judge_named(soft, scene, named, wish.accept_loss);
     }

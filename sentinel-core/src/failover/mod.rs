@@ -36,6 +36,7 @@ mod held;
 mod inquire;
 mod loss;
 mod master_recovery;
+mod need;
 mod orders;
 mod park;
 mod protect;
@@ -45,6 +46,8 @@ mod reselection;
 mod revoke;
 mod revoked;
 mod switch;
+mod sync_failover;
+mod sync_replicas;
 mod take_over;
 
 #[cfg(test)]

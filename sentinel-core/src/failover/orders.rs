@@ -54,7 +54,8 @@ impl GroupsCore {
             return false;
         }
         self.next_operation = number.saturating_add(1);
-        let is_judged = matches!(what, Operation::Follow { .. } | Operation::Protect { .. });
+        let is_judged = scene.group.ledger.is_none()
+            && matches!(what, Operation::Follow { .. } | Operation::Protect { .. });
         let guard = Guard {
             not_after,
             remembered: is_judged.then(|| Box::new(Remembered::of(scene.group, instance))),
@@ -114,6 +115,23 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(&order.guard.master) else {
             return;
         };
+        if is_current && order.guard.ledger.is_some() {
+            let is_master = self
+                .state
+                .groups
+                .get(&order.guard.master)
+                .is_some_and(|group| group.address == *instance);
+            if super::sync_replicas::answered(
+                soft,
+                (instance, is_master),
+                (order, self.next_operation),
+                result,
+                (now, wall),
+            ) && crash
+            {
+                effects.push(GroupsEffect::Crash(Crash::AfterPromotion));
+            }
+        }
         if order.what == Operation::ReadAll {
             let report = match result {
                 OperationResult::Done { report, .. } => report.as_deref(),
@@ -122,7 +140,7 @@ impl GroupsCore {
             return super::inquire::answered(soft, instance, report, now);
         }
         // The plan went on, to another replica or another executor: what this came to is seen by probes.
-        if !is_current {
+        if !is_current || order.guard.ledger.is_some() {
             return;
         }
         if let (Operation::CutConnections { .. }, Some(attempt)) = (&order.what, &mut soft.work.attempt) {

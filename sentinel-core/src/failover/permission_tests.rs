@@ -140,6 +140,7 @@ fn a_guard_holds_only_while_the_name_may_be_acted_on() {
         plan: None,
         parked: None,
         not_after: None,
+        ledger: None,
         remembered: None,
     };
     for membership in every_membership() {

@@ -1,6 +1,5 @@
 //! Pointing replicas at the committed master: after a switch (parallel-syncs at a time), and at any other time.
 
-use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
@@ -8,12 +7,13 @@ use sentinel_proto::types::HostPort;
 use super::drive::close;
 use super::held::announce_held;
 use super::loss::is_estimate_void;
+use super::need::{Need, needs};
 use crate::data::gate::RoleChange;
-use crate::data::protection::{Overwrite, is_manually_promoted, left_alone_until, overwrite};
+use crate::data::protection::{is_manually_promoted, left_alone_until};
 use crate::data::restart::{Verdict, verdict};
 use crate::groups::execution::{Reconf, Repair, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
-use crate::instance::{InstanceFacts, ReplicationLink, Report};
+use crate::instance::InstanceFacts;
 use crate::operation::OperationResult;
 use crate::replicated::Step;
 use crate::replicated::{Plan, PlanOutcome};
@@ -33,80 +33,6 @@ const WRONG_MASTER_GRACE_MS: u64 = 200;
 
 /// A switch is usually committed within this time. A faster restart of the new master goes unnoticed.
 const RESTART_MS: u64 = 50;
-
-/// What a replica needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Need {
-    /// Follows the master, link up.
-    Nothing,
-    /// Follows the master, link not up yet.
-    Patience,
-    /// Is a master.
-    Demotion,
-    /// Follows another master.
-    Correction,
-    /// Not reachable, or nothing known since the switch.
-    Unknown,
-    /// Wrong, but still loading its data: it takes no orders until it has.
-    Loading,
-    /// Not a server of this group: it is left alone.
-    Foreign,
-    /// It would lose data that the master does not have: it is left alone until an operator says what is to be.
-    Held(&'static str),
-}
-
-pub(super) fn need(soft: &GroupSoft, replica: &HostPort, master: &HostPort, now: MonoTime) -> Need {
-    let facts = soft.instances.get(replica);
-    let Some(facts) = facts.filter(|f| f.is_reachable(now, 1_000) || f.cannot_persist()) else {
-        return Need::Unknown;
-    };
-    let of_master = soft.instances.get(master).map(|f| &f.run_id);
-    if !facts.run_id.is_empty() && of_master == Some(&facts.run_id) {
-        // The master itself under another address: it must never be told to follow itself.
-        return Need::Nothing;
-    }
-    match &facts.report {
-        Some(report) if report.at >= soft.config_since => match need_by_report(report, master) {
-            Need::Demotion | Need::Correction if facts.class == EvidenceClass::Loading => Need::Loading,
-
-            need => need,
-        },
-        _ => Need::Unknown,
-    }
-}
-
-pub(super) fn need_by_report(report: &Report, master: &HostPort) -> Need {
-    match report.role {
-        ReportedRole::Master => Need::Demotion,
-        _ => match (&report.follows, report.link) {
-            (Some(followed), _) if followed != master => Need::Correction,
-            (Some(_), ReplicationLink::Up) => Need::Nothing,
-            // Not connected yet, or the name of what it follows is being looked up.
-            _ => Need::Patience,
-        },
-    }
-}
-
-/// What each replica of the group needs, and may be given.
-pub(super) fn needs(soft: &GroupSoft, scene: &Scene<'_>) -> Vec<(HostPort, Need)> {
-    let master = &scene.group.address;
-    let replicas = scene.group.replicas.keys();
-    let wanted = replicas.map(|r| (r.clone(), need(soft, r, master, scene.now)));
-    // Mostly nobody needs anything.
-    let mut view = None;
-    let permitted = wanted.map(|(replica, need)| {
-        if !matches!(need, Need::Demotion | Need::Correction | Need::Patience) {
-            return (replica, need);
-        }
-        let need = match overwrite(view.get_or_insert_with(|| scene.view(soft)), &replica) {
-            Overwrite::Wait if need != Need::Patience => Need::Unknown,
-            Overwrite::Unrelated => Need::Foreign,
-            other => other.held().map_or(need, Need::Held),
-        };
-        (replica, need)
-    });
-    permitted.collect()
-}
 
 /// Whether the old master of a planned failover is demoted without waiting for the monitors, because its clients are waiting.
 fn may_follow_at_once(soft: &GroupSoft, scene: &Scene<'_>, old: &HostPort) -> bool {
@@ -155,7 +81,10 @@ impl GroupsCore {
         let needs = needs(soft, scene);
         announce_all(soft, scene, &needs, patience, effects);
         let releasing = handed_over && self.release(scene, plan, effects);
-        self.repoint(scene, plan, &needs, handed_over, effects);
+        match scene.group.ledger {
+            Some(_) => self.attach_enrolled(scene, &needs, effects),
+            None => self.repoint(scene, plan, &needs, handed_over, effects),
+        }
         let pending = releasing
             || needs
                 .iter()
@@ -289,6 +218,9 @@ impl GroupsCore {
         let needs = needs(soft, scene);
         soft.work.is_amiss = needs.iter().any(|(_, need)| !matches!(need, Need::Nothing));
         announce_held(soft, scene, &needs, effects);
+        if scene.group.ledger.is_some() {
+            return self.attach_enrolled(scene, &needs, effects);
+        }
         for (replica, need) in needs {
             if matches!(need, Need::Held(_)) || scene.group.lineage.protected.contains_key(&replica) {
                 self.protect(scene, &replica, effects);
@@ -342,7 +274,7 @@ impl GroupsCore {
         }
     }
 
-    fn forget_repair(&mut self, scene: &Scene<'_>, replica: &HostPort) {
+    pub(super) fn forget_repair(&mut self, scene: &Scene<'_>, replica: &HostPort) {
         if let Some(soft) = self.groups.get_mut(scene.name) {
             soft.work.repairs.remove(replica);
         }
@@ -368,7 +300,7 @@ impl GroupsCore {
         true
     }
 
-    fn follow(
+    pub(super) fn follow(
         &mut self,
         scene: &Scene<'_>,
         replica: &HostPort,

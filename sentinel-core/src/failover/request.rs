@@ -60,7 +60,10 @@ pub fn open(state: &State, wish: &Wish, executor: NodeId, at: WallTime) -> Resul
     if group.plan.is_some() {
         return Err(NoChoice::PlanOpen);
     }
-    if group.replicas.is_empty() {
+    if wish.coordinated && group.ledger.is_some() {
+        return Err(NoChoice::Coordinated);
+    }
+    if group.replicas.is_empty() && group.ledger.is_none() {
         return Err(NoChoice::NoGoodReplica);
     }
     let named = |replica: &HostPort| (replica.clone(), Vec::new());
@@ -77,7 +80,11 @@ pub fn open(state: &State, wish: &Wish, executor: NodeId, at: WallTime) -> Resul
         },
         evidence: Vec::new(),
         before: Vec::new(),
-        choice: wish.target.as_ref().map(named),
+        choice: wish
+            .target
+            .as_ref()
+            .filter(|target| group.ledger.is_none() || **target != group.address)
+            .map(named),
         at,
     })
 }

@@ -55,7 +55,7 @@ impl GroupsCore {
 }
 
 /// The switch, with the promoted process and its replication history.
-fn switch_to(
+pub(super) fn switch_to(
     soft: &GroupSoft,
     scene: &Scene<'_>,
     replica: &HostPort,

@@ -750,7 +750,7 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
             ..facts
         };
         soft.instances.insert(facts.into());
-        let need = super::reconf::need(&soft, &at(6379), &at(6380), world.now);
+        let need = super::need::need(&soft, &at(6379), &at(6380), world.now);
         assert_eq!(format!("{need:?}"), expected);
     }
 }

@@ -36,6 +36,8 @@ pub enum Hold {
     ReplicaRests(HostPort),
     /// This replica says that it is a master, and the file of another sentinel may yet say so, too.
     Unsettled(HostPort),
+    /// Under `durability sync`, no candidate can be proved to have every confirmed write.
+    Unproven(crate::durability::Blocker),
 }
 
 impl fmt::Display for Hold {
@@ -46,7 +48,8 @@ impl fmt::Display for Hold {
             }
             Self::NoGoodReplica => f.write_str("no replica can be promoted"),
             Self::Reports => f.write_str("waiting for fresh reports from the replicas"),
-            Self::Backoff => f.write_str("waiting before the next attempt"),
+            Self::Unproven(blocker) => blocker.fmt(f),
+Self::Backoff => f.write_str("waiting before the next attempt"),
             Self::NoMajority => f.write_str("no Raft majority"),
             Self::NotSettled(why) => why.fmt(f),
             Self::Awaiting(servers) => {

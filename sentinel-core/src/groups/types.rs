@@ -72,6 +72,8 @@ pub enum GroupsInput {
         /// What it wants.
         wish: Wish,
     },
+    /// What the latest survey of a `sync` group found, and whether the guarantee was in force then.
+    Surveyed(MasterName, bool, Vec<crate::preflight::Finding>),
     /// Replaces the armed crashes.
     Arm(BTreeSet<Crash>),
     /// `SENTINEL DEBUG` changed them.
@@ -203,6 +205,8 @@ pub struct GroupSoft {
     /// Since when a master that others follow has served without these, which the log has in its in-sync set.
     pub(crate) away: BTreeMap<HostPort, MonoTime>,
 
+    /// See [`GroupsInput::Surveyed`].
+    pub(crate) surveyed: (bool, Vec<crate::preflight::Finding>),
     /// What this node does for the group.
     pub(crate) work: Work,
     /// What it saw of the failovers.

@@ -116,7 +116,9 @@ pub fn forecast(state: &State, roles: &BTreeMap<MasterName, Roles>) -> String {
             ),
         }
     };
-    state.groups.values().map(line).collect()
+    let sync = state.groups.values().filter(|group| group.ledger.is_some());
+    let warnings = sync.map(|group| format!("{}: durability sync lapses until all replicas are attached; a failover before then can lose confirmed writes\n", group.name));
+    state.groups.values().map(line).chain(warnings).collect()
 }
 
 /// Corrects a survivor's state, which may have missed failovers. A master that the servers do not confirm is paused.
@@ -126,6 +128,8 @@ pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallT
     membership.expected = Arc::default();
     for group in state.groups.values_mut().map(Arc::make_mut) {
         (group.plan, group.config_epoch) = (None, state.current_epoch);
+        // The survivor may have missed enrolments and a higher floor.
+        group.ledger = None;
         match roles
             .get(&group.name)
             .and_then(|roles| real_master(group, roles))

@@ -155,6 +155,18 @@ impl Operation {
         }
     }
 
+    /// For a role change under `durability sync`, the server to replicate from, if any.
+    ///
+    /// Such a change has one form. Check the `run_id`, then ask a majority, then send `REPLICAOF`, `CLIENT KILL` and `INFO` as one
+    /// transaction on the same connection. The kill cancels every earlier command that is still on its way, so it is never left out.
+    #[must_use]
+    pub fn strict_role(&self) -> Option<Option<&HostPort>> {
+        (self.recheck()?.condition == Condition::Strict).then_some(match self {
+            Self::Follow { master, .. } | Self::Park { itself: master, .. } => Some(master),
+            _ => None,
+        })
+    }
+
     /// Changes nothing at the server: needs no authority.
     #[must_use]
     pub fn is_read(&self) -> bool {
@@ -207,6 +219,8 @@ pub struct Guard {
     pub plan: Option<PlanMark>,
     /// The process of the master that is to be read-only.
     pub parked: Option<SmolStr>,
+    /// The version of the ledger, under `durability sync`.
+    pub ledger: Option<u64>,
     /// Not sent later than this: what it rests on does not last longer.
     pub not_after: Option<MonoTime>,
     /// What an order to follow rests on: a raft_leader that has just been started may give it before it has applied all that is committed.
@@ -245,6 +259,7 @@ impl Guard {
             config_epoch: group.config_epoch,
             plan: group.plan.as_deref().map(PlanMark::of),
             parked: group.lineage.parked.clone(),
+            ledger: group.ledger.as_ref().map(|ledger| ledger.version),
             not_after: None,
             remembered: None,
         }
@@ -356,6 +371,15 @@ pub enum NoChoice {
     /// what the master was given since.
     #[error("{0} lacks some of this group's data: add ACCEPT-LOSS to promote it anyway")]
     WouldLose(HostPort),
+    /// It would break the guarantee of `durability sync`.
+    #[error("{0}: 'sentinel-node why' shows how to continue")]
+    Unproven(crate::durability::Blocker),
+    /// Redis's own hand-over bypasses the ledger.
+    #[error("COORDINATED is not possible under durability sync: use a plain failover")]
+    Coordinated,
+    /// Nothing is held, so an override would only do harm.
+    #[error("the master is serving, so there is no loss to accept: name a replica to promote it anyway")]
+    NothingHeld,
 }
 
 /// A master without an answer for this long is not reachable.

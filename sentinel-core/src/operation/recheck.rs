@@ -20,6 +20,8 @@ pub enum Condition {
     /// Any state will do.
     #[default]
     None,
+    /// Any state will do, but the change is for `durability sync`: see [`super::Operation::strict_role`].
+    Strict,
     /// It is still a replica.
     Replica,
     /// Its write counter has not moved.
@@ -78,7 +80,7 @@ impl Recheck {
         unfit_if(differ(&self.run_id, &now.run_id), Unfit::OtherProcess)?;
         let is_master = now.role == Some(ReportedRole::Master);
         match &self.condition {
-            Condition::None => Ok(()),
+            Condition::None | Condition::Strict => Ok(()),
             Condition::Replica => unfit_if(is_master, Unfit::Written),
             Condition::Unwritten(mark) => unfit_if(is_master && *mark != ChangeMark::of(now), Unfit::Written),
             Condition::Promotable {

@@ -8,6 +8,7 @@
 
 mod sentinels;
 mod servers;
+pub mod sync;
 mod whole;
 
 #[cfg(test)]
@@ -53,6 +54,8 @@ pub struct Surveyed {
     pub received_per_s: u64,
     /// Its clock is ahead of ours by so many milliseconds, or behind.
     pub clock_off_ms: i64,
+    /// Its `INFO`.
+    pub report: sentinel_proto::info::InstanceReport,
 }
 
 impl Surveyed {
@@ -69,6 +72,7 @@ impl Surveyed {
             has_config_file: true,
             received_per_s: 0,
             clock_off_ms: 0,
+            report: Default::default(),
         }
     }
 
@@ -97,7 +101,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn new(
+    pub(crate) fn new(
         code: &'static str,
         about: &impl ToString,
         what: impl Into<String>,

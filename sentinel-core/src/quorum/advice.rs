@@ -2,6 +2,7 @@
 
 use sentinel_proto::types::{HostPort, MasterName};
 
+use super::guarantee::Level;
 use super::why::{Explanation, Obstacle, Stage};
 use crate::groups::Hold;
 use crate::replicated::RefusalReason;
@@ -34,6 +35,7 @@ impl Obstacle {
                 Hold::NoGoodReplica => "no-good-replica",
                 Hold::Reports => "reports",
                 Hold::Backoff => "backoff",
+                Hold::Unproven(_) => "sync-unproven",
                 Hold::NoMajority => "no-majority",
                 Hold::NotSettled(Standstill::Lone) => "lone",
                 Hold::NotSettled(Standstill::Dissolved(_)) => "dissolved",
@@ -100,6 +102,9 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
         Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
             "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
              waiting with SENTINEL SET {master} data-grace 0"
+        ),
+        Hold::Unproven(_) => format!(
+            "bring back the missing server. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
         ),
         Hold::ByHand => {
             format!(
@@ -174,7 +179,11 @@ impl Explanation {
             Stage::Down => format!("{master} ({address}) is down."),
             Stage::FailingOver => format!("{master} ({address}) is being replaced."),
         };
-        format!("{state} {}", self.outlook())
+        let durability = self
+            .guarantee
+            .as_ref()
+            .map(|g| format!(" Durability sync is {}: {}.", g.level.name(), g.level.text()));
+        format!("{state} {}{}", self.outlook(), durability.unwrap_or_default())
     }
 
     /// What a failover to `target` that somebody asks for now would lose at most, in bytes; `None` = nobody can say. A master that
@@ -213,6 +222,13 @@ impl Explanation {
         let Some(target) = &self.forecast.target else {
             return "another sentinel would choose the new master".to_owned();
         };
+        if self
+            .guarantee
+            .as_ref()
+            .is_some_and(|guarantee| matches!(guarantee.level, Level::Healthy | Level::Degraded))
+        {
+            return format!("{target} would take its place, with every confirmed write");
+        }
         format!(
             "{target} would take its place, {}",
             loss_text(self.forecast.loss_bytes)

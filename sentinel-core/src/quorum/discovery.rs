@@ -51,7 +51,7 @@ impl GroupsCore {
                 replicas: new,
                 at: wall,
             }
-        } else if !aliases.is_empty() && group.plan.is_none() {
+        } else if !aliases.is_empty() && group.plan.is_none() && group.ledger.is_none() {
             Command::ForgetAliases {
                 master: name.clone(),
                 address: group.address.clone(),

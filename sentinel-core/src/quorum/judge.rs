@@ -94,8 +94,10 @@ impl GroupsCore {
         self.discover(name, group, now, wall, effects);
         lineage::record(self, name, group, (now, wall), effects);
         open::consider(self, name, group, now, wall, effects);
-        parking::decide(self, name, group, (now, wall), effects);
-        holding::record(self, name, group, now, effects);
+        if group.ledger.is_none() {
+            parking::decide(self, name, group, (now, wall), effects);
+            holding::record(self, name, group, now, effects);
+        }
     }
 
     /// Whether it is for this node to have in the log what the group's servers tell.

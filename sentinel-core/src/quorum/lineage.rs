@@ -8,7 +8,7 @@ use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::history::Record;
 use crate::instance::InstanceFacts;
 use crate::instance::ReportedRole;
-use crate::replicated::{Command, Group, Phase, Positions};
+use crate::replicated::{Command, Group, Positions};
 use crate::time::MonoTime;
 
 /// News that can wait is gathered for this long.
@@ -24,11 +24,7 @@ pub(super) fn record(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let is_replacing = group
-        .plan
-        .as_deref()
-        .is_some_and(|plan| !matches!(plan.phase, Phase::Switched { .. }));
-    let records = core.records(name) && !is_replacing;
+    let records = core.records(name) && !group.is_replacing_master();
     let Some(soft) = core.groups.get_mut(name) else {
         return;
     };

@@ -21,6 +21,7 @@
 mod advice;
 mod discovery;
 mod foreign;
+pub mod guarantee;
 mod holding;
 mod judge;
 mod lineage;

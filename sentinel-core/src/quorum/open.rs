@@ -228,7 +228,7 @@ fn steps_before(soft: &GroupSoft) -> Vec<(Step, WallTime)> {
 /// Says what an operator should know of a hold, once for each ODOWN and reason.
 fn announce(hold: &Hold, soft: &mut GroupSoft, group: &Group, effects: &mut Vec<GroupsEffect>) {
     match hold {
-        Hold::NoGoodReplica | Hold::ReplicaRests(_) => {
+        Hold::NoGoodReplica | Hold::ReplicaRests(_) | Hold::Unproven(_) => {
             announce_no_good_replica(soft, &group.name, group, effects)
         }
         Hold::Awaiting(servers) if soft.awaited_announced != *servers => {
@@ -298,6 +298,9 @@ pub(super) fn decide(
         Turn::Awaited => return Err(Hold::Reports),
         Turn::Since(since) => odown_since.max(since),
     };
+    if let Some(ledger) = &group.ledger {
+        return super::guarantee::decide(group, ledger, soft, council, odown_since, (now, wall));
+    }
     let replicas = soft.replicas(group);
     // One that the group's master itself follows is beyond doubt: it is the one to be chosen.
     let report = soft.instances.get(&group.address).and_then(|m| m.report.as_ref());
@@ -347,7 +350,7 @@ pub(super) fn decide(
 }
 
 /// Whether a replica that receives from the master speaks against the failover, or may do so in a moment.
-fn heed_witnesses(
+pub(super) fn heed_witnesses(
     group: &Group,
     soft: &GroupSoft,
     council: &Council<'_>,

@@ -44,6 +44,7 @@ pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: Wall
         let matter = match (overwrite(&view, server), group.lineage.protected.get(server)) {
             (Overwrite::Unrelated, _) => view.shown(server).map(|_| Matter::Foreign)?,
             (Overwrite::Wait, Some(protection)) => Matter::Held(protection.text()),
+            _ if group.ledger.is_some() => return None,
             (other, _) => Matter::Held(other.held()?),
         };
         Some(Remark {

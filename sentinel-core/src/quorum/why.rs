@@ -98,6 +98,8 @@ pub struct Explanation {
     pub forecast: Forecast,
     /// What else waits for an operator.
     pub remarks: Vec<Remark>,
+    /// The state of `durability sync`; `None` for an `async` master.
+    pub guarantee: Option<super::guarantee::Guarantee>,
 }
 
 impl Obstacle {
@@ -155,6 +157,8 @@ impl GroupsCore {
             forecast: forecast(group, subject, now, wall),
             obstacle: rules,
             until_ms,
+            guarantee: super::guarantee::guarantee(group, soft, now, wall)
+                .filter(|_| watches_here(&self.state, self.me, name)),
             remarks: remarks(group, soft, now, wall),
         })
     }
@@ -242,6 +246,7 @@ impl GroupsCore {
                 at.map(|at| at.ms_since(now))
             }
             Hold::Witness(_)
+            | Hold::Unproven(_)
             | Hold::NoGoodReplica
             | Hold::NoMajority
             | Hold::ByHand
@@ -261,6 +266,10 @@ fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
     for (_, (opinion, at)) in &mut soft.opinions {
         (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);
         *at = now;
+        // Under `durability sync`, the others counted on the master to vouch for restarted replicas.
+        if group.ledger.is_some() && soft.instances.get(&group.address).is_some() {
+            opinion.promotable_replicas = 0;
+        }
     }
     let stream = Stream::of(&soft, now);
     for (address, facts) in soft.instances.iter_mut() {

@@ -91,6 +91,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
             loss_bound_bytes,
             at,
         } => close(state, master, *failover_epoch, outcome, *loss_bound_bytes, *at),
+        Command::Ledger(master, change) => super::apply_ledger::apply_ledger(state, index, master, change),
         Command::Conclude { .. } => conclude(state, command),
         Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
         Command::Signed { by, command } => super::signed::apply_signed(state, index, by, command),

@@ -50,7 +50,7 @@ pub(super) fn apply_group(
             listed_by,
             replicas,
             at,
-        } => add_replicas(state, master, listed_by, replicas, *at),
+        } => add_replicas(state, index, master, listed_by, replicas, *at),
         Command::ForgetAliases {
             master,
             address,
@@ -93,6 +93,7 @@ fn monitor(
         history: Default::default(),
         lineage: Default::default(),
         downtimes: Default::default(),
+        ledger: None,
     });
     state.groups.insert(master.clone(), Arc::clone(&group));
     Ok(vec![Change::Monitored(group)])
@@ -110,7 +111,12 @@ fn set_options(
     }
     check_options(&options)?;
     limits::renamed_count(options.rename_commands.len())?;
-    group_mut(state, master)?.options = options;
+    if known.ledger.is_some() && !options.is_sync && known.is_replacing_master() {
+        return Err(Rejection::PlanOpen);
+    }
+    let group = group_mut(state, master)?;
+    group.ledger.take_if(|_| !options.is_sync);
+    group.options = options;
     Ok(changes
         .iter()
         .map(|c| Change::OptionSet(master.clone(), c.clone()))
@@ -163,6 +169,9 @@ fn set_address(
     }
     if address == expected {
         return Ok(Vec::new());
+    }
+    if known.ledger.is_some() {
+        return Err(Rejection::Sync);
     }
     // An address change by an operator is a new configuration: it gets an epoch of its own, so that "one address per
     // config epoch" holds and opinions about the old address no longer count.
@@ -220,10 +229,10 @@ fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
         else {
             continue;
         };
-        // No master lists a protected server, so it would never be found again.
+        // No master lists a protected or parked server, so it would never be found again.
         group
             .replicas
-            .retain(|replica, _| group.lineage.protected.contains_key(replica));
+            .retain(|replica, _| group.ledger.is_some() || group.lineage.protected.contains_key(replica));
         super::apply_members::stop_expecting(state, |e| e.master == *master);
         changes.push(Change::Reset(master.clone()));
     }
@@ -232,6 +241,7 @@ fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
 
 fn add_replicas(
     state: &mut State,
+    index: u64,
     master: &MasterName,
     listed_by: &HostPort,
     replicas: &[HostPort],
@@ -264,6 +274,10 @@ fn add_replicas(
         )?;
     }
     let group = group_mut(state, master)?;
+    if let Some(ledger) = &mut group.ledger {
+        // The master lists a replica that was never enrolled.
+        (ledger.version, ledger.alarm) = (index, new.first().cloned());
+    }
     for replica in &new {
         group.replicas.insert(replica.clone(), KnownReplica { since: at });
     }
@@ -289,6 +303,9 @@ fn forget_aliases(
             "the committed master is {}",
             known.address
         )));
+    }
+    if known.ledger.is_some() {
+        return Err(Rejection::Sync);
     }
     if aliases.iter().any(|alias| known.replicas.contains_key(alias)) {
         group_mut(state, master)?

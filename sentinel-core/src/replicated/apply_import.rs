@@ -121,6 +121,7 @@ pub(super) fn apply_import(
                 history: Default::default(),
                 lineage: Default::default(),
                 downtimes: Default::default(),
+                ledger: None,
             });
             changes.push(Change::Monitored(Arc::clone(&group)));
             changes.extend(

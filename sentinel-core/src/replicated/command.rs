@@ -352,6 +352,8 @@ pub enum Command {
         /// `None` ends the protection.
         protection: Option<crate::history::Protection>,
     },
+    /// Changes the ledger of `durability sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
+    Ledger(MasterName, Box<super::LedgerChange>),
 }
 
 /// How an executor ends a phase of its plan.
@@ -446,4 +448,7 @@ pub enum Rejection {
     /// More than the log takes: see [`super::limits`].
     #[error("{0}")]
     Limit(String),
+    /// Only a failover may change the master of a `sync` group.
+    #[error("not possible under durability sync: use SENTINEL FAILOVER, or change to async first")]
+    Sync,
 }

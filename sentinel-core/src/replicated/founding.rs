@@ -51,7 +51,13 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
         if let Some(own) = settings.groups.get_mut(&group.name) {
             Arc::make_mut(own).options = group.options.clone();
         } else if left.membership.watched_by_all.contains(&group.name) {
-            settings.groups.insert(group.name.clone(), Arc::clone(group));
+            settings.groups.insert(
+                group.name.clone(),
+                Arc::new(super::Group {
+                    ledger: None,
+                    ..super::Group::clone(group)
+                }),
+            );
             Arc::make_mut(&mut settings.membership)
                 .watched_by_all
                 .insert(group.name.clone());

@@ -23,6 +23,7 @@ pub mod apply;
 mod apply_data;
 mod apply_group;
 pub mod apply_import;
+mod apply_ledger;
 mod apply_members;
 pub mod audit;
 mod by_name;
@@ -40,6 +41,7 @@ pub mod state;
 mod stored;
 
 pub use apply::apply;
+pub use apply_ledger::LedgerChange;
 pub use apply_members::configured;
 pub use audit::{Audit, Author, Signature};
 pub use by_name::{ByName, NameSet};

@@ -52,6 +52,8 @@ pub struct GroupOptions {
     pub auto_failover: bool,
     /// `forget-replicas-after`, milliseconds: who has been gone for so long is no replica any more; 0 = never.
     pub forget_replicas_after_ms: u64,
+    /// `durability sync` is wanted. It is in force once the group has a ledger.
+    pub is_sync: bool,
 }
 impl GroupOptions {
     /// Sentinel's defaults with the given quorum argument.
@@ -74,6 +76,7 @@ impl GroupOptions {
             rename_commands: BTreeMap::new(),
             auto_failover: true,
             forget_replicas_after_ms: 0,
+            is_sync: false,
         }
     }
 }
@@ -127,6 +130,8 @@ pub enum OptionChange {
     AutoFailover(bool),
     /// `forget-replicas-after`, milliseconds; 0 = never.
     ForgetReplicasAfterMs(u64),
+    /// `durability`: whether it is `sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
+    Durability(bool),
 }
 /// What an option takes, and the change that it makes.
 #[derive(Debug, Clone, Copy)]
@@ -137,6 +142,8 @@ pub enum Takes {
     Count(fn(u32) -> OptionChange),
     /// `yes` or `no`.
     YesNo(fn(bool) -> OptionChange),
+    /// `sync` or `async`.
+    SyncAsync(fn(bool) -> OptionChange),
     /// A word; an empty one unsets it.
     Word(fn(Option<String>) -> OptionChange),
     /// The same, and nobody is shown it.
@@ -196,7 +203,7 @@ const fn ours(
 }
 
 /// All options, in the order in which Sentinel writes them.
-pub const OPTIONS: [OptionRow; 15] = [
+pub const OPTIONS: [OptionRow; 16] = [
     row(
         QUORUM,
         "Sentinels that must agree that the master is down",
@@ -290,6 +297,12 @@ pub const OPTIONS: [OptionRow; 15] = [
         Takes::Ms(0, C::ForgetReplicasAfterMs),
         |o| C::ForgetReplicasAfterMs(o.forget_replicas_after_ms),
     ),
+    ours(
+        "durability",
+        "With `sync`, no failover loses a confirmed write",
+        Takes::SyncAsync(C::Durability),
+        |o| C::Durability(o.is_sync),
+    ),
 ];
 
 /// The option that is called so, in lower case.
@@ -306,7 +319,7 @@ impl OptionRow {
     pub fn is_text(&self) -> bool {
         match self.takes {
             Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => true,
-            Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) => false,
+            Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) | Takes::SyncAsync(_) => false,
         }
     }
 
@@ -321,7 +334,9 @@ impl OptionRow {
         match self.takes {
             Takes::Ms(least, change) => least > 0 && self.of(options) == change(0),
             Takes::Count(change) => self.of(options) == change(0),
-            Takes::YesNo(_) | Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => false,
+            Takes::YesNo(_) | Takes::SyncAsync(_) | Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => {
+                false
+            }
         }
     }
 }
@@ -390,6 +405,7 @@ impl OptionChange {
             | Self::AuthPass(text)
             | Self::NotificationScript(text)
             | Self::ClientReconfigScript(text) => text.clone().unwrap_or_default(),
+            Self::Durability(is_sync) => if *is_sync { "sync" } else { "async" }.to_owned(),
             Self::RenameCommand(old, new) => format!("{old} {new}"),
         }
     }
@@ -416,6 +432,7 @@ impl OptionChange {
             Self::CrashDownAfterMs(n) => options.crash_down_after_ms = n,
             Self::ReplicaWitness(flag) => options.replica_witness = flag,
             Self::DataGraceMs(n) => options.data_grace_ms = n,
+            Self::Durability(flag) => options.is_sync = flag,
             Self::DataPark(flag) => options.data_park = flag,
             Self::AutoFailover(flag) => options.auto_failover = flag,
             Self::ForgetReplicasAfterMs(n) => options.forget_replicas_after_ms = n,

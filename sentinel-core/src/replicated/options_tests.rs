@@ -6,6 +6,7 @@ use super::*;
 fn other(takes: Takes) -> OptionChange {
     match takes {
         Takes::Ms(_, change) => change(77),
+        Takes::SyncAsync(change) => change(true),
         Takes::Count(change) => change(7),
         Takes::YesNo(change) => change(change(true) == change(false)),
         Takes::Word(change) | Takes::Secret(change) | Takes::Script(change) => change(Some("x".to_owned())),

@@ -8,6 +8,7 @@ use serde::de::value::EnumAccessDeserializer;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, Visitor};
 
 use super::BY_OPERATOR;
+use super::LedgerChange;
 use super::apply::apply_command;
 use super::audit::{Altered, Entry, Signature};
 use super::change::Change;
@@ -167,6 +168,20 @@ fn tell_order(state: &State, command: &Command) -> Option<Told> {
             let what = format!("SENTINEL DOWNTIME {} {seconds} {reason}", at(server));
             Told::of(master, what.trim_end().to_owned())
         }
+        Command::Ledger(master, change) => Told::of(
+            master,
+            match &**change {
+                LedgerChange::Add(server, _) => format!("SENTINEL ADD-REPLICA {master} {}", at(server)),
+                LedgerChange::Destroy(server) => {
+                    format!("SENTINEL DECLARE-DESTROYED {master} {}", at(server))
+                }
+                LedgerChange::Enable(..) => {
+                    let server = state.groups.get(master)?.ledger.as_ref()?.alarm.as_ref()?;
+                    format!("SENTINEL SET {master} durability sync (clears the alarm about {server})")
+                }
+                _ => return None,
+            },
+        ),
         Command::Resume { master } => Told::of(master, format!("SENTINEL RESUME {master}")),
         _ => return None,
     })

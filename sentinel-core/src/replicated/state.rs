@@ -14,6 +14,7 @@ use super::downtime::Downtime;
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
 use crate::history::Lineage;
+use crate::route::Mode;
 
 /// Finished plans kept per group.
 pub const HISTORY_LENGTH: usize = 16;
@@ -124,6 +125,12 @@ impl State {
         self.is_lone() || self.understood >= SIGNATURES_SINCE
     }
 
+    /// Whether every member can read the entries of `durability sync`.
+    #[must_use]
+    pub fn takes_durability(&self) -> bool {
+        self.is_lone() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
+    }
+
     /// Whether an order may be given, or a failover opened, for this name: the one permission to act.
     #[must_use]
     pub fn may_act(&self, master: &MasterName) -> bool {
@@ -205,6 +212,9 @@ pub struct Group {
     /// Servers on which somebody works, see [`Self::downtime`]: some may be over. Stored apart from the group.
     #[serde(skip)]
     pub downtimes: BTreeMap<HostPort, Downtime>,
+    /// Present while `durability sync` is in force. Stored apart from the group.
+    #[serde(skip)]
+    pub ledger: Option<Box<crate::durability::Ledger>>,
 }
 
 /// What is replicated about a replica.
@@ -215,6 +225,24 @@ pub struct KnownReplica {
 }
 
 impl Group {
+    /// A plan is open, and has not switched yet.
+    #[must_use]
+    pub fn is_replacing_master(&self) -> bool {
+        self.plan
+            .as_deref()
+            .is_some_and(|plan| !matches!(plan.phase, super::Phase::Switched { .. }))
+    }
+
+    /// Its durability, as clients are told.
+    #[must_use]
+    pub fn mode(&self) -> Mode {
+        match (&self.ledger, self.options.is_sync) {
+            (Some(_), _) => Mode::Sync,
+            (None, true) => Mode::Pending,
+            (None, false) => Mode::Async,
+        }
+    }
+
     /// Its master, then its replicas.
     pub fn servers(&self) -> impl Iterator<Item = &HostPort> + Clone {
         std::iter::once(&self.address).chain(self.replicas.keys())

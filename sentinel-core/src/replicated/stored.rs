@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::options::GroupOptions;
 
 const AUTO_FAILOVER: &str = "auto-failover";
+const DURABILITY: &str = "durability";
 const FORGET_REPLICAS_AFTER: &str = "forget-replicas-after";
 
 /// The fields are positional: none may be added, moved or left out.
@@ -36,6 +37,7 @@ impl From<Stored> for GroupOptions {
     fn from(stored: Stored) -> Self {
         let mut rename_commands = stored.rename_commands;
         let auto = rename_commands.remove(AUTO_FAILOVER);
+        let is_sync = rename_commands.remove(DURABILITY).is_some();
         let forget = rename_commands.remove(FORGET_REPLICAS_AFTER);
         Self {
             odown_quorum: stored.odown_quorum,
@@ -52,6 +54,7 @@ impl From<Stored> for GroupOptions {
             client_reconfig_script: stored.client_reconfig_script,
             master_reboot_down_after_ms: stored.master_reboot_down_after_ms,
             rename_commands,
+            is_sync,
             auto_failover: auto.is_none_or(|value| value != "no"),
             forget_replicas_after_ms: forget.and_then(|ms| ms.parse().ok()).unwrap_or(0),
         }
@@ -61,6 +64,9 @@ impl From<Stored> for GroupOptions {
 impl From<GroupOptions> for Stored {
     fn from(options: GroupOptions) -> Self {
         let mut rename_commands = options.rename_commands;
+        if options.is_sync {
+            rename_commands.insert(DURABILITY.to_owned(), "sync".to_owned());
+        }
         if !options.auto_failover {
             rename_commands.insert(AUTO_FAILOVER.to_owned(), "no".to_owned());
         }

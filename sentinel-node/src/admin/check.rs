@@ -138,7 +138,13 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
                     remedy: obstacle.remedy(&group.name),
                 }),
         );
-        let found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
+        let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
+        found.extend(
+            explained
+                .into_iter()
+                .filter_map(|explained| explained.guarantee)
+                .flat_map(|guarantee| guarantee.findings),
+        );
         findings.extend(found.into_iter().map(|finding| Finding {
             master: group.name.to_string(),
             code: finding.code.to_owned(),

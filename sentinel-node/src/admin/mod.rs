@@ -22,6 +22,7 @@ mod openapi;
 mod orders;
 mod plan;
 pub(crate) mod recovery;
+mod replicas;
 mod roles;
 mod rollback;
 mod routes;

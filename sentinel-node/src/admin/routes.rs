@@ -18,6 +18,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::recovery;
+use super::replicas;
 use crate::actors::why::WhyPort;
 use crate::clients::Context;
 use crate::file::Role;
@@ -74,6 +75,8 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(rollback::rollback))
         .routes(routes!(orders::pause))
         .routes(routes!(orders::resume))
+        .routes(routes!(replicas::add))
+        .routes(routes!(replicas::destroy))
         .routes(routes!(servers::drain))
         .routes(routes!(servers::downtime))
         .routes(routes!(apply::apply))

@@ -33,6 +33,9 @@ pub struct Boot {
     pub line: Option<String>,
     /// For what it waits.
     pub reason: Option<String>,
+    /// The server is new to a master with durability sync, and needs `add-replica`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_adding: bool,
 }
 
 /// `POST /v1/drain`.
@@ -110,6 +113,7 @@ fn boot(told: clients::Told) -> Boot {
         of: of.map(|of| of.to_string()),
         line,
         reason,
+        needs_adding: told.needs_adding,
     }
 }
 

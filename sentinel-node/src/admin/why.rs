@@ -40,12 +40,28 @@ pub struct Why {
     /// What else waits for an operator.
     #[serde(default)]
     pub remarks: Vec<Remark>,
+    /// Null for an `async` master. The remarks say why it is not healthy.
+    #[serde(default)]
+    pub durability: Option<Durability>,
+}
+
+/// The state of `durability sync`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Durability {
+    /// `pending`, `healthy`, `degraded`, `held` or `void`.
+    pub state: String,
+    /// What that means.
+    pub text: String,
+    /// The offset that every future master must have reached; null while pending.
+    pub floor: Option<u64>,
+    /// The servers that may acknowledge writes.
+    pub sync_replicas: Vec<String>,
 }
 
 /// A parked master, or a server that is left alone until somebody decides.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Remark {
-    /// `data-parked`, `data-held` or `foreign-instance`.
+    /// `data-parked`, `data-held`, `foreign-instance`, `sync-degraded`, `sync-unsuitable` or `sync-void`.
     pub reason: String,
     /// Its address.
     pub server: String,
@@ -106,6 +122,16 @@ fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
         text: remark.text(),
         remedy: remark.remedy(&explained.master),
     });
+    let guarantee = explained.guarantee.as_ref();
+    let findings = guarantee
+        .iter()
+        .flat_map(|guarantee| &guarantee.findings)
+        .map(|finding| Remark {
+            reason: finding.code.to_owned(),
+            server: finding.about.clone(),
+            text: format!("{}: {}", finding.about, finding.what),
+            remedy: finding.remedy.clone(),
+        });
     Why {
         master: explained.master.to_string(),
         address: explained.address.to_string(),
@@ -136,7 +162,13 @@ fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
         agreeing: explained.agreeing,
         odown_quorum: explained.odown_quorum,
         opinions,
-        remarks: remarks.collect(),
+        remarks: remarks.chain(findings).collect(),
+        durability: guarantee.map(|guarantee| Durability {
+            state: guarantee.level.name().to_owned(),
+            text: guarantee.level.text().to_owned(),
+            floor: guarantee.floor,
+            sync_replicas: guarantee.replicas.iter().map(ToString::to_string).collect(),
+        }),
     }
 }
 

@@ -8,7 +8,7 @@ use super::http::Client;
 use super::output::failed;
 use super::{
     apply, audit, check, check_config, downtime, events, failover, members, options, recovery, reference,
-    rollback, servers, status, switchover, timeline, token, top, topology, why,
+    replicas, rollback, servers, status, switchover, timeline, token, top, topology, why,
 };
 
 const USAGE: &str = "sentinel-node /path/to/sentinel.conf [--directive value ...] [-]\n       sentinel-node [OPTIONS] <COMMAND>";
@@ -96,6 +96,12 @@ enum Maintain {
     /// Keep one server's data and permanently discard conflicting writes elsewhere
     #[command(after_help = example("accept-loss mymaster 10.0.0.2:6379"))]
     AcceptLoss(failover::AcceptLossArgs),
+    /// Add a parked server to a master with durability sync, replacing its data
+    #[command(after_help = example("add-replica mymaster 10.0.0.4:6379"))]
+    AddReplica(replicas::ReplicaArgs),
+    /// Forget a replica that will never run again, so that it stops blocking failovers
+    #[command(after_help = example("declare-destroyed mymaster 10.0.0.3:6379"))]
+    DeclareDestroyed(replicas::ReplicaArgs),
     /// Stop all failovers and repairs of a master
     #[command(after_help = example("pause mymaster"))]
     Pause(failover::PauseArgs),
@@ -209,6 +215,8 @@ impl Cli {
             Command::Maintain(Maintain::Downtime(args)) => downtime::downtime(client, args),
             Command::Maintain(Maintain::BootRole(args)) => servers::boot_role(client, args),
             Command::Maintain(Maintain::AcceptLoss(args)) => failover::accept_loss(client, args),
+            Command::Maintain(Maintain::AddReplica(args)) => replicas::add(client, args),
+            Command::Maintain(Maintain::DeclareDestroyed(args)) => replicas::destroy(client, args),
             Command::Maintain(Maintain::Pause(args)) => failover::paused(client, args),
             Command::Maintain(Maintain::Resume(args)) => members::resume(client, args),
             Command::Configure(Configure::CheckConfig(args)) => check_config::check_config(client, args),

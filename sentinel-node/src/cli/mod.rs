@@ -26,6 +26,7 @@ mod progress;
 mod recovery;
 mod reference;
 mod render;
+mod replicas;
 mod rollback;
 mod servers;
 mod status;

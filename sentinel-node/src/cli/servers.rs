@@ -95,6 +95,10 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
     let progress = waiting("waiting for a role");
     loop {
         let asked = client.get::<Boot>(&format!("{path}&waited={waited_ms}"));
+        let asked = asked.and_then(|boot| match boot.needs_adding {
+            true => super::replicas::post(client, "add-replica", &boot.master, &args.server).map(|_| boot),
+            false => Ok(boot),
+        });
         let is_last = |boot: &&Boot| client.json && (boot.line.is_some() || !args.wait);
         if let Some(boot) = asked.as_ref().ok().filter(is_last) {
             progress.suspend(|| print(&json(boot)));

@@ -35,7 +35,11 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
             true => format!("{value:#}\n"),
             false => page(&all),
         };
-        Ok((text, all.iter().all(|why| why.can_fail_over)))
+        Ok((
+            text,
+            all.iter()
+                .all(|why| why.can_fail_over && weak_durability(why).is_none()),
+        ))
     });
     match asked {
         Ok((text, good)) => {
@@ -62,8 +66,23 @@ pub(super) fn obstacle(why: &Why) -> Option<String> {
     Some(format!(
         "{}\n  what to do: {}\n",
         why.summary,
-        why.obstacle.as_ref()?.remedy
+        why.obstacle
+            .as_ref()
+            .map(|obstacle| obstacle.remedy.as_str())
+            .or(weak_durability(why))?
     ))
+}
+
+/// The remedy, if `durability sync` is configured and not healthy.
+fn weak_durability(why: &Why) -> Option<&str> {
+    why.durability
+        .as_ref()
+        .filter(|durability| durability.state != "healthy")?;
+    Some(
+        why.remarks
+            .first()
+            .map_or("wait a few seconds", |remark| &remark.remedy),
+    )
 }
 
 /// Trouble first.
@@ -140,6 +159,7 @@ mod tests {
             odown_quorum: 2,
             opinions: Vec::new(),
             remarks: Vec::new(),
+            durability: None,
         }
     }
 

@@ -27,6 +27,9 @@ pub(crate) async fn run(
     let Some(group) = state.groups.get(&name) else {
         return Err(ControlError::Rejected(Rejection::NoSuchMaster));
     };
+    if group.ledger.is_some() {
+        return context.control.change(by, Write::Override(name, server)).await;
+    }
     let address = group.address.clone();
     if let Some(target) = server.filter(|named| !context.view.names.same(&address, named)) {
         let accept_loss = true;

@@ -16,6 +16,8 @@ use crate::read::instances::Reader;
 pub(crate) struct Told {
     pub(crate) master: MasterName,
     pub(crate) role: BootRole,
+    /// It is new and starts parked, so no master will list it.
+    pub(crate) needs_adding: bool,
 }
 
 /// `master`: whom a server is to copy that is not known yet.
@@ -56,6 +58,7 @@ pub(crate) fn run(
     };
     Ok(Told {
         master: group.name.clone(),
+        needs_adding: group.ledger.is_some() && !group.has_server(&server),
         role: boot_role(group, starting, &running),
     })
 }

@@ -37,6 +37,7 @@ mod open_files;
 mod pause;
 mod pool;
 mod rates;
+pub(crate) mod replicas;
 mod sentinel;
 mod session;
 mod set;

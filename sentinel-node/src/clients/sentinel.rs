@@ -98,6 +98,8 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
         | R::Remove(_)
         | R::Failover { .. }
         | R::AcceptLoss { .. }
+        | R::AddReplica(..)
+        | R::DeclareDestroyed(..)
         | R::Set { .. }
         | R::Reset(_)
         | R::Pause(_)
@@ -187,6 +189,14 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             }
             Deferred::Write(Write::Failover(name, kind))
         }
+        SentinelRequest::AddReplica(master, server) => {
+            Deferred::Write(super::replicas::add(context, existing(context, &master)?, server))
+        }
+        SentinelRequest::DeclareDestroyed(master, server) => Deferred::Write(super::replicas::destroy(
+            context,
+            existing(context, &master)?,
+            server,
+        )),
         SentinelRequest::AcceptLoss { master, server } => {
             Deferred::AcceptLoss(existing(context, &master)?, server?)
         }

@@ -62,6 +62,11 @@ fn change(pair: &SetPair, scripts: Option<&dyn Fn(&str) -> bool>) -> Result<Opti
             let count = number().and_then(|count| u32::try_from(count).ok());
             count.filter(|count| *count > 0).map(change).ok_or_else(invalid)
         }
+        Takes::SyncAsync(change) => match pair.value.to_ascii_lowercase().as_str() {
+            "sync" => Ok(change(true)),
+            "async" => Ok(change(false)),
+            _ => Err(invalid()),
+        },
         Takes::YesNo(change) => match pair.value.to_ascii_lowercase().as_str() {
             "yes" => Ok(change(true)),
             "no" => Ok(change(false)),

@@ -331,6 +331,7 @@ fn state_of(masters: &[MasterConfig]) -> State {
             plan: None,
             lineage: Default::default(),
             downtimes: Default::default(),
+            ledger: None,
             history: std::collections::VecDeque::new(),
         };
         state.groups.insert(master.name.clone(), Arc::new(group));

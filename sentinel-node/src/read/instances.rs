@@ -208,6 +208,7 @@ impl<'a> Reader<'a> {
             role_reported,
             role_reported_ms,
             config_epoch: group.config_epoch,
+            durability: group.mode().field(),
             num_replicas: group.replicas.len(),
             num_other_sentinels: self.other_sentinels(group),
             odown_quorum: group.options.odown_quorum,

@@ -272,10 +272,13 @@ async fn prepare(
     what: &Operation,
     permit: &Permit,
 ) -> Result<(), OperationResult> {
-    let both = async { tokio::join!(permit(), look(connection, settings, what)) };
-    if let Ok((permitted, looked)) = tokio::time::timeout(AT_ONCE, both).await {
-        permitted.map_err(OperationResult::Denied)?;
-        return looked;
+    // A strict change needs a permit that was requested after the server answered on this connection.
+    if what.strict_role().is_none() {
+        let both = async { tokio::join!(permit(), look(connection, settings, what)) };
+        if let Ok((permitted, looked)) = tokio::time::timeout(AT_ONCE, both).await {
+            permitted.map_err(OperationResult::Denied)?;
+            return looked;
+        }
     }
     // A server that stands still answers when it wakes: by then somebody else may be the one who gives orders.
     tokio::time::timeout(OPERATION_LIMIT, look(connection, settings, what))

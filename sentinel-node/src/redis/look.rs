@@ -52,7 +52,11 @@ pub(super) async fn look(
             report: Some(report), ..
         } => recheck.judge(&report).map_err(OperationResult::Unfit),
         // Without the right to INFO there is nothing to be judged.
-        OperationResult::Refused(error) if error.starts_with("NOPERM") => Ok(()),
+        OperationResult::Refused(error)
+            if error.starts_with("NOPERM") && recheck.condition != Condition::Strict =>
+        {
+            Ok(())
+        }
         other => Err(other),
     }
 }

@@ -23,4 +23,5 @@ mod operate;
 mod own_fault;
 pub mod probe;
 mod reply;
+mod strict;
 pub(crate) mod survey;

@@ -12,7 +12,7 @@ use sentinel_proto::role::RoleReport;
 use super::channel::Channel;
 pub(super) use super::channel::send;
 use super::link::LinkSettings;
-use super::{coordinated, reply};
+use super::{coordinated, reply, strict};
 
 /// After how long the file is to be rewritten, where the order itself leaves that out because clients wait.
 pub(super) fn file_after(what: &Operation) -> Option<Duration> {
@@ -35,6 +35,11 @@ pub(super) async fn operate(
     settings: &LinkSettings,
     what: &Operation,
 ) -> OperationResult {
+    if let Some(master) = what.strict_role() {
+        return strict::change_role(commands, settings, master)
+            .await
+            .unwrap_or_else(|error| OperationResult::Unanswered(error.to_string()));
+    }
     let may_be_blocked = matches!(what, Operation::PauseWrites { .. } | Operation::HandOver { .. });
     if may_be_blocked && let Err(error) = abort_failover(commands, settings).await {
         return OperationResult::Unreachable(error.to_string());
@@ -271,7 +276,7 @@ async fn release(commands: &mut Channel, settings: &LinkSettings, demoted: bool)
 }
 
 /// What follows SLAVEOF in the transaction, and a restricted user may be refused without harm: clients are sent away, ...
-const AWAY: [&[&str]; 2] = [
+pub(super) const AWAY: [&[&str]; 2] = [
     &["CLIENT", "KILL", "TYPE", "normal"],
     &["CLIENT", "KILL", "TYPE", "pubsub"],
 ];
@@ -284,8 +289,8 @@ const AWAY_FILE: [&[&str]; 3] = [AWAY[0], AWAY[1], REWRITE];
 const AWAY_WRITES_FILE: [&[&str]; 4] = [AWAY[0], AWAY[1], UNPAUSE, REWRITE];
 
 const REWRITE: &[&str] = &["CONFIG", "REWRITE"];
-const REPLICAS_AWAY: &[&str] = &["CLIENT", "KILL", "TYPE", "slave"];
-const UNPAUSE: &[&str] = &["CLIENT", "UNPAUSE"];
+pub(super) const REPLICAS_AWAY: &[&str] = &["CLIENT", "KILL", "TYPE", "slave"];
+pub(super) const UNPAUSE: &[&str] = &["CLIENT", "UNPAUSE"];
 
 /// What a transaction changes.
 #[derive(Clone, Copy)]
@@ -391,7 +396,7 @@ pub(super) fn first_error_text(replies: &[Value]) -> Option<String> {
 ///
 /// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The parts are then sent bare, and their replies are returned
 /// in the same shape.
-async fn transact(
+pub(super) async fn transact(
     commands: &mut Channel,
     settings: &LinkSettings,
     parts: &[&[&str]],

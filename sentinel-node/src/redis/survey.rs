@@ -44,6 +44,7 @@ const OPTIONS: &[&str] = &[
     "min-replicas-to-write",
     "min-replicas-max-lag",
     "replica-read-only",
+    "repl-diskless-load",
     "replica-priority",
     "maxmemory",
     "repl-timeout",
@@ -98,6 +99,7 @@ async fn ask(
     }
     let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
     let report = InstanceReport::parse(&info);
+    surveyed.report = report.clone();
     surveyed.version = report.valkey_version.or(report.version).unwrap_or_default();
     surveyed.has_config_file = report.config_file.is_none_or(|file| !file.is_empty());
     surveyed.received_per_s = received_per_s(&info);

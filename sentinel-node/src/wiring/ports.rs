@@ -20,12 +20,16 @@ use crate::actors::quorum::{AskFailover, ExecutePort};
 use crate::clock::SharedClock;
 use crate::members::Inputs;
 use crate::names::Resolver;
+use crate::net::outgoing::Outgoing;
 use crate::pubsub::Hub;
 use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 use crate::redis::hello::{HelloHeard, HelloNews, HelloSink};
+use crate::redis::link::LinkSettings;
+use crate::redis::survey::survey;
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::write::backing::Backing;
+use crate::write::durability::SurveyPort;
 use crate::write::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
 
 /// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
@@ -149,7 +153,10 @@ fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &
 
 /// A Raft majority stands behind this node, and what it has applied since still wants the operation.
 async fn permit(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
-    backing.confirm().await?;
+    match guard.ledger {
+        Some(_) => backing.confirm_afresh().await?,
+        None => backing.confirm().await?,
+    }
     if guard.not_after.is_some_and(|until| clock.mono() > until) {
         return Err("the command expired".to_owned());
     }
@@ -234,6 +241,9 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
             let answer = tokio::time::timeout(CHOICE_WITHIN, asked?).await;
             let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
             let Prospect { executor, target } = answer?;
+            if wish.accept_loss {
+                wish.target = wish.target.or(target.clone());
+            }
             Ok(ForcedChoice {
                 executor,
                 wish,
@@ -251,7 +261,22 @@ fn spelled_as_known(view: &NodeView, master: &MasterName, target: HostPort) -> H
         .groups
         .get(master)
         .into_iter()
-        .flat_map(|g| g.replicas.keys());
+        .flat_map(|g| g.replicas.keys().chain([&g.address]));
     let known = replicas.find(|replica| view.names.same(replica, &target));
     known.cloned().unwrap_or(target)
+}
+
+/// Surveys of a group's servers, over connections of their own.
+pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock) -> SurveyPort {
+    let (myid, outgoing, clock) = (view.myid.clone(), outgoing.clone(), Arc::clone(clock));
+    Arc::new(move |group| {
+        let each = group.servers().map(|address| {
+            let (settings, clock) = (
+                LinkSettings::new(address.clone(), &group.options, &myid, &outgoing),
+                Arc::clone(&clock),
+            );
+            async move { survey(&settings, || clock.wall()).await }
+        });
+        futures::future::join_all(each).boxed()
+    })
 }

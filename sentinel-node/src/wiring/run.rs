@@ -40,6 +40,7 @@ use crate::service::signals::stop_on_signals;
 use crate::service::supervise::{Pulse, Systemd};
 use crate::tls::Tls;
 use crate::write::backing::Backing;
+use crate::write::durability;
 use crate::write::proposals::{MembersPort, Proposals, propose_port};
 use crate::write::rewriter::{Requests, Rewriter};
 use crate::write::rewriting::Source;
@@ -87,7 +88,6 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (bridge, news) = PeerBridge::new();
     let members = Members::new();
     let settings_of_peers = peer_settings(&config, &dir, outgoing.clone())?;
-    let (for_checks, for_seeding) = (outgoing.clone(), outgoing.clone());
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
     let base = lone_settings(&config, clock.wall());
@@ -110,7 +110,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
         reconfigured: ports::reconfigured(scripts, names.clone()),
         propose: propose_port(raft.clone(), backing.clone()),
         execute: ports::execute(backing.clone(), Arc::clone(&view), Arc::clone(&clock)),
-        outgoing,
+        outgoing: outgoing.clone(),
         kill_script: ports::kill_script(backing, Handle::current()),
         members: members.inputs(),
     };
@@ -118,23 +118,23 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     peers.serve_raft(Arc::new(raft.clone()));
     let group = (own, raft.clone(), peers.clone());
     let membership = members.start(members_parts(&config, group, &view, &clock, &actors, &facts));
-    let control = proposals(&actors, membership.handle.clone().port(), &view, &raft, &clock);
+    let changes = membership.handle.clone().port();
+    let (control, surveys) = proposals(&actors, changes, &view, &raft, &clock, &outgoing);
 
-    let (clients, _) = runtimes;
-    let pulse = ClientThread::pulse(clients, actors.pulse());
+    let (clients, pulse) = (runtimes.0, ClientThread::pulse(runtimes.0, actors.pulse()));
     let say_ready = watch_over(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);
     let shown = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, &config, shown, control, &peers, shared, clients);
     let asked = (actors.explain(&context.view), peers.sight_port());
-    listeners.serve(&context, &config, counted::install(), asked, for_checks);
+    listeners.serve(&context, &config, counted::install(), asked, outgoing.clone());
     say_ready();
     let lines = source(config, &raft, context, facts);
-    let seeding = tokio::spawn(seed(lines, requests, for_seeding, clock)).abort_handle();
+    let seeding = tokio::spawn(seed(lines, requests, outgoing, clock)).abort_handle();
     let [failure, fresh] = watch_log(&raft, view);
     stop.cancelled().await;
     membership.handle.finish_change().await;
-    let tasks = [seeding, failure, fresh, membership.task];
+    let tasks = [seeding, failure, fresh, surveys, membership.task];
     end(&tasks, actors, &peers, &raft, pidfile).await;
     Ok(ExitCode::SUCCESS)
 }
@@ -212,15 +212,23 @@ async fn end(
     tracing::warn!("Sentinel is now ready to exit, bye bye...");
 }
 
-/// Where the writes of clients go.
+/// Where the writes of clients go, and the task that surveys `sync` groups.
 fn proposals(
     actors: &Actors,
     members: MembersPort,
     view: &Arc<NodeView>,
     raft: &RaftHandle,
     clock: &SharedClock,
-) -> Proposals {
-    Proposals {
+    outgoing: &Outgoing,
+) -> (Proposals, AbortHandle) {
+    let survey = ports::surveys(view, outgoing, clock);
+    let surveys = tokio::spawn(durability::watch(
+        raft.clone(),
+        Arc::clone(&survey),
+        actors.quorum_actor.clone(),
+    ));
+    let proposals = Proposals {
+        survey,
         raft: raft.clone(),
         main: Handle::current(),
         clock: Arc::clone(clock),
@@ -229,7 +237,8 @@ fn proposals(
         simulate: ports::simulate(actors.quorum_actor.clone()),
         heard: ports::heard(actors.quorum_actor.clone()),
         members,
-    }
+    };
+    (proposals, surveys.abort_handle())
 }
 
 fn start_scripts(

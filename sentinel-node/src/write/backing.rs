@@ -68,17 +68,25 @@ impl Backing {
     /// Text that says what is missing.
     pub async fn confirm(&self) -> Result<(), String> {
         let mut until = self.until.subscribe();
-        let asked = Moment::now();
         tokio::select! {
             biased;
             Ok(_) = until.wait_for(counts) => Ok(()),
-            answer = self.raft.confirm_authority(WITHIN) => match answer {
-                Authority::Denied(why) => Err(why),
-                Authority::Granted { .. } => {
-                    self.heard(asked);
-                    Ok(())
-                }
-            },
+            answer = self.confirm_afresh() => answer,
+        }
+    }
+
+    /// Like [`Self::confirm`], but relies on no earlier answer, and so on no clock.
+    ///
+    /// # Errors
+    /// Text that says what is missing.
+    pub async fn confirm_afresh(&self) -> Result<(), String> {
+        let asked = Moment::now();
+        match self.raft.confirm_authority(WITHIN).await {
+            Authority::Denied(why) => Err(why),
+            Authority::Granted { .. } => {
+                self.heard(asked);
+                Ok(())
+            }
         }
     }
 }

@@ -44,6 +44,9 @@ impl From<NoChoice> for ControlError {
             | NoChoice::ForeignMaster(_)
             | NoChoice::NotAReplica(_)
             | NoChoice::Unreachable(_)
+            | NoChoice::Unproven(_)
+            | NoChoice::Coordinated
+            | NoChoice::NothingHeld
             | NoChoice::WouldLose(_) => Self::Refused(why.to_string()),
         }
     }
@@ -58,6 +61,8 @@ pub enum Write {
     Monitor(MasterName, HostPort, Box<GroupOptions>),
     /// `SENTINEL FAILOVER`: opens a forced plan, or one in which the master itself hands over.
     Failover(MasterName, FailoverKind),
+    /// `SENTINEL ACCEPT-LOSS` under `durability sync`: promotes this server, or else the fullest, without proof.
+    Override(MasterName, Option<HostPort>),
     /// About the group of sentinels itself.
     Members(MembersWrite),
 }

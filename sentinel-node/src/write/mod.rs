@@ -7,6 +7,7 @@
 
 pub mod backing;
 pub mod control;
+pub mod durability;
 pub mod proposals;
 pub mod rewriter;
 pub mod rewriting;

@@ -23,6 +23,7 @@ use crate::actors::quorum::ProposePort;
 use crate::clock::{Moment, SharedClock};
 use crate::write::backing::Backing;
 use crate::write::control::{Answer, Control, ControlError, MembersWrite, Write, signed};
+use crate::write::durability::{self, SurveyPort};
 
 /// Deadline of a proposal: longer than an election takes, and `-NOQUORUM` is promised within 2 s.
 pub const PROPOSE_WITHIN: Duration = Duration::from_millis(1_600);
@@ -79,6 +80,8 @@ pub struct Proposals {
     pub heard: HeardPort,
     /// Changes the group of sentinels.
     pub members: MembersPort,
+    /// Asks the servers before `durability sync` is enabled or a replica is declared destroyed.
+    pub survey: SurveyPort,
 }
 
 /// The port of the actors: `Some` = applied at that index. They drop no proposal, so it runs on their thread.
@@ -156,7 +159,11 @@ impl Proposals {
         match write {
             Write::Commit(command) => {
                 let is_reset = matches!(&*command, Command::Reset { masters } if !masters.is_empty());
+                let enable = durability::admit(&self.raft.state(), &self.survey, &command).await?;
                 self.commit(by.clone(), *command).await?;
+                if let Some(enable) = enable {
+                    ask(&self.raft, enable).await?;
+                }
                 if is_reset
                     && self.raft.state().members.len() > 1
                     && let Err(why) = (self.members)(by, MembersWrite::ForgetAbsent).await
@@ -172,14 +179,24 @@ impl Proposals {
                     options: *options,
                     at: self.clock.wall(),
                 };
+                durability::admit(&self.raft.state(), &self.survey, &monitor).await?;
                 self.commit(by, monitor).await?;
                 // A name that no file has is watched by every sentinel.
                 ask(&self.raft, Command::WatchByAll { master }).await?;
             }
             // Answered at once: a sentinel that is to crash (SIMULATE-FAILURE) does so when the plan is shown.
             Write::Failover(master, kind) => {
-                within(FAILOVER_WITHIN, self.failover(by, master, kind)).await?;
+                within(FAILOVER_WITHIN, self.failover(by, wish(master, kind))).await?;
                 return Ok(words);
+            }
+            Write::Override(master, target) => {
+                let wish = Wish {
+                    master,
+                    target,
+                    accept_loss: true,
+                    coordinated: false,
+                };
+                within(FAILOVER_WITHIN, self.failover(by, wish)).await?;
             }
             Write::Members(write) => {
                 words = within(MEMBERS_WITHIN, self.on_main((self.members)(by, write))).await?
@@ -197,13 +214,8 @@ impl Proposals {
             .map(drop)
     }
 
-    async fn failover(
-        &self,
-        by: Signature,
-        master: MasterName,
-        kind: FailoverKind,
-    ) -> Result<(), ControlError> {
-        let ForcedChoice { executor, wish, .. } = self.choose(master, kind).await?;
+    async fn failover(&self, by: Signature, wish: Wish) -> Result<(), ControlError> {
+        let ForcedChoice { executor, wish, .. } = (self.forced_choice)(wish).await?;
         for attempt in 0..EPOCH_ATTEMPTS {
             let (state, at) = (self.raft.state(), self.clock.wall());
             let command = request::open(&state, &wish, executor, at).map_err(ControlError::from)?;
@@ -222,27 +234,26 @@ impl Proposals {
         )))
     }
 
-    async fn choose(&self, master: MasterName, kind: FailoverKind) -> Result<ForcedChoice, ControlError> {
-        let coordinated = kind == FailoverKind::Coordinated;
-        let (target, accept_loss) = match kind {
-            FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
-            FailoverKind::Plain | FailoverKind::Coordinated => (None, false),
-        };
-        let wish = Wish {
-            master,
-            target,
-            accept_loss,
-            coordinated,
-        };
-        (self.forced_choice)(wish).await
-    }
-
     /// The checks of a failover without the failover: those of its opening, too.
     async fn try_dry(self, master: MasterName, kind: FailoverKind) -> Result<Option<HostPort>, ControlError> {
-        let chosen = self.choose(master, kind).await?;
+        let chosen = (self.forced_choice)(wish(master, kind)).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
         request::open(&state, &chosen.wish, chosen.executor, at).map_err(ControlError::from)?;
         Ok(chosen.target)
+    }
+}
+
+fn wish(master: MasterName, kind: FailoverKind) -> Wish {
+    let coordinated = kind == FailoverKind::Coordinated;
+    let (target, accept_loss) = match kind {
+        FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
+        FailoverKind::Plain | FailoverKind::Coordinated => (None, false),
+    };
+    Wish {
+        master,
+        target,
+        accept_loss,
+        coordinated,
     }
 }
 

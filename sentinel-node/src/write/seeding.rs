@@ -23,6 +23,8 @@ const NEXT: &str = "config-lines-next";
 const PROPOSE_WITHIN: Duration = Duration::from_secs(2);
 /// Pause after a round that did not go through.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// A new or upgraded cluster needs a moment to commit its version.
+const VERSION_TRIES: u32 = 20;
 
 /// Runs until the file is applied, in the name of `by`; a node without a group or a majority tries again until it has them.
 pub async fn run(
@@ -37,6 +39,7 @@ pub async fn run(
     let remembered = recall(masters, facts).await;
     masters.iter().for_each(|master| names.want(&master.address.host));
     let mut warned = Vec::new();
+    let masters = &readable_by_all(masters, raft).await;
     loop {
         wait_for_majority(raft).await;
         // Compare with everything committed so far, not with what happened to be on this disk.
@@ -98,6 +101,23 @@ fn spelled(
             master.address = group.address.clone();
         }
     }
+    masters
+}
+
+/// Leaves out `durability sync` while a member could not read it. The next start applies it.
+async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<MasterConfig> {
+    let mut masters = masters.to_vec();
+    wait_for_majority(raft).await;
+    for _ in 0..VERSION_TRIES {
+        if raft.state().takes_durability() || !masters.iter().any(|master| master.options.is_sync) {
+            return masters;
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    tracing::warn!("{}, then restart this sentinel", super::durability::NEEDS_UPGRADE);
+    masters
+        .iter_mut()
+        .for_each(|master| master.options.is_sync = false);
     masters
 }
 

@@ -48,6 +48,7 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         until_ms: None,
         forecast: Forecast::default(),
         remarks: Vec::new(),
+        guarantee: None,
     }]
 }
 

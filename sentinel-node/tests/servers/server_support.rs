@@ -62,6 +62,7 @@ fn group(master: u16) -> Group {
         plan: None,
         lineage: Default::default(),
         downtimes: Default::default(),
+        ledger: None,
         history: VecDeque::new(),
     }
 }
@@ -274,6 +275,7 @@ impl Control for Recorder {
             Write::Members(other @ (MembersWrite::ForgetAbsent | MembersWrite::Recover { .. })) => {
                 format!("{other:?}")
             }
+            Write::Override(master, server) => format!("override {master} {server:?}"),
             Write::Members(MembersWrite::Found) => "found".to_owned(),
             Write::Members(MembersWrite::Remove { myid, dry_run }) => {
                 return self.remove_sentinel(myid, dry_run);

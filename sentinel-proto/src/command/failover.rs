@@ -121,3 +121,23 @@ pub(super) fn accept_loss(words: &[Bytes]) -> Parsed {
         server,
     })
 }
+
+pub(super) fn add_replica(words: &[Bytes]) -> Parsed {
+    match rest(words, 2) {
+        [name, host, port] => request(SentinelRequest::AddReplica(
+            String::from_utf8_lossy(name).into_owned(),
+            server(host, port)?,
+        )),
+        _ => Err(ErrorReply::wrong_arity("sentinel|add-replica")),
+    }
+}
+
+pub(super) fn declare_destroyed(words: &[Bytes]) -> Parsed {
+    match rest(words, 2) {
+        [name, host, port] => request(SentinelRequest::DeclareDestroyed(
+            String::from_utf8_lossy(name).into_owned(),
+            server(host, port)?,
+        )),
+        _ => Err(ErrorReply::wrong_arity("sentinel|declare-destroyed")),
+    }
+}

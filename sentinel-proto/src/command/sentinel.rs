@@ -70,6 +70,10 @@ pub enum SentinelRequest {
     Resume(Option<String>),
     /// DRAIN (ours): this server is to be stopped.
     Drain(HostPort),
+    /// ADD-REPLICA (ours): introduces a parked server.
+    AddReplica(String, HostPort),
+    /// DECLARE-DESTROYED (ours): this replica will never run again.
+    DeclareDestroyed(String, HostPort),
     /// DOWNTIME (ours) without an address: all of them.
     Downtimes,
     /// DOWNTIME (ours): somebody works on this server.
@@ -184,6 +188,7 @@ pub const SET_OPTIONS: &[&str] = &[
     "down-after-milliseconds",
     "failover-timeout",
     "parallel-syncs",
+    "durability",
     "quorum",
     "notification-script",
     "client-reconfig-script",

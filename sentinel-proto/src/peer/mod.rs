@@ -36,7 +36,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 5 | [`PeerBody::Digest`]; the log is as before |
 /// | 6 | the positions of many groups in one entry |
 /// | 7 | protected servers; Raft requests that name their receiver |
-pub const LOG_VERSION: u32 = 7;
+/// | 8 | `durability sync` |
+pub const LOG_VERSION: u32 = 8;
+
+/// The first [`LOG_VERSION`] with the `durability` option.
+pub const DURABILITY_SINCE: u32 = 8;
 
 /// The first [`LOG_VERSION`] that can protect a server.
 pub const PROTECTION_SINCE: u32 = 7;

@@ -152,6 +152,8 @@ pub struct MasterDescription {
     pub notification_script: Option<String>,
     /// `client-reconfig-script`, when set.
     pub client_reconfig_script: Option<String>,
+    /// `durability`, unless it is `async`.
+    pub durability: Option<&'static str>,
 }
 
 /// One element of `SENTINEL REPLICAS`.
@@ -261,6 +263,7 @@ impl From<&MasterDescription> for Frame {
         fields.number("parallel-syncs", master.parallel_syncs);
         fields.optional("notification-script", master.notification_script.as_deref());
         fields.optional("client-reconfig-script", master.client_reconfig_script.as_deref());
+        fields.optional("durability", master.durability);
         Self::Map(fields.0)
     }
 }

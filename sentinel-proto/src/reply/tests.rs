@@ -52,6 +52,7 @@ fn master() -> MasterDescription {
         parallel_syncs: 1,
         notification_script: None,
         client_reconfig_script: None,
+        durability: None,
     }
 }
 

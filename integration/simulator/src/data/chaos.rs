@@ -214,8 +214,7 @@ impl World {
         }
     }
 
-    pub(crate) fn start_server(&mut self, server: usize) {
-        self.servers.start(server);
+    pub(crate) fn start_server(&mut self, server: usize) { if self.is_sync() { self.servers.list[server].disk.follows = Some(server); } self.servers.start(server);
         self.say(|| match self.servers.process(server) {
             None => format!("R{server} does not start"),
             Some(p) => {
@@ -378,7 +377,7 @@ impl World {
         Wish {
             master: self.master.clone(),
             target: named.then(|| self.servers.list[server].address.clone()),
-            accept_loss: named && self.rng.chance(3_000),
+            accept_loss: named && self.rng.chance(3_000) && !self.is_sync(),
             coordinated,
         }
     }
@@ -414,7 +413,7 @@ impl World {
         self.say(|| "== healed".to_owned());
         let now = self.now;
         self.healed_at = Some(now);
-        self.at(now + COMES_AFTER_MS, Event::Operator);
+        if !self.is_sync() { self.at(now + COMES_AFTER_MS, Event::Operator); }
         self.net.heal();
         for server in 0..self.servers.list.len() {
             if std::mem::take(&mut self.servers.cut[server]) != 0 {

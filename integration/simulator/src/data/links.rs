@@ -305,6 +305,7 @@ impl World {
             plan: None,
             parked: None,
             not_after: None,
+            ledger: None,
             remembered: None,
         }
     }

@@ -31,7 +31,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         down_after: 1_000,
         failover_timeout: 10_000,
         witness: true,
-        data_grace: None,
+        data_grace: None, durability: super::Durability::Async,
         park: false,
         snapshots: false,
         clients: Vec::new(),

@@ -1,7 +1,7 @@
 //! The data simulator's share of the tests: that no invariant is broken, that everything occurs, that rules out of force are
 //! noticed, and that a seed means the same each time.
 
-use simulator::data::{DataMutant, Options, noticed_where_known, run, run_many};
+use simulator::data::{Durability, InvariantKind, DataMutant, Options, noticed_where_known, run, run_many};
 
 /// `make sim` runs 20,000.
 const HISTORIES: u64 = 2_000;
@@ -51,4 +51,16 @@ fn a_seed_is_one_history() {
         let (one, other) = (run(seed, &[], &all), run(seed, &[], &all));
         assert_eq!((one.digest, one.failures), (other.digest, other.failures));
     }
+}
+
+#[test]
+fn sync_keeps_the_confirmed_writes_that_async_loses() {
+    let under = |durability| Options {
+        durability,
+        ..Options::default()
+    };
+    let sync = run_many(1..501, threads(), &under(Durability::Sync));
+    assert_eq!(sync.failures, []);
+    let control = run_many(1..101, threads(), &under(Durability::Control));
+    assert!(control.broken.contains_key(&InvariantKind::Confirmed));
 }

@@ -19,17 +19,21 @@ mod chosen;
 mod handover;
 mod pausing;
 mod promoting;
+mod sync;
 
 pub(crate) use attempt::{Attempt, Releases, Tenure};
 use chosen::Chosen;
 pub(crate) use handover::{Claim, Handover, Pause, Revoke};
 pub(crate) use pausing::{Pausing, Unknown, pausing};
 pub(crate) use promoting::{OldMaster, Promoting};
+pub(crate) use sync::{Catchup, SyncWork};
 
 /// What this node does, or has seen, for one group. What only a failover needs is boxed: nearly all groups have none.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Work {
     pub(crate) attempt: Option<Box<Attempt>>,
+    /// Present while the group has a ledger.
+    pub(crate) sync: Option<Box<SyncWork>>,
     /// Operations on their way.
     pub(crate) on_the_way: BTreeMap<HostPort, Order>,
     /// The chosen replica as it looked then, whoever executes the plan.
@@ -131,6 +135,7 @@ pub enum Reconf {
 impl GroupSoft {
     /// What changed of the plan of a known group.
     pub(crate) fn follow_plan(&mut self, group: &Group, now: MonoTime) {
+        self.work.follow_ledger(group);
         let failover_epoch = group.plan.as_deref().map(|plan| plan.failover_epoch);
         let seen = self
             .work

@@ -13,11 +13,14 @@ export function judge(master, why) {
   const bad = (rank, text) => ({ rank, kind: "bad", sign: "✕", text });
   const warn = (rank, text) => ({ rank, kind: "warn", sign: "!", text });
   if (why?.obstacle?.reason === "no-majority") return bad(7, "no majority");
+  const sync = why?.durability?.state;
+  if (sync === "void" || sync === "held") return bad(6, `sync ${sync}`);
   if (master.downtimes.some((downtime) => downtime.server === master.address)) return warn(1, "downtime");
   if (why?.state === "down" || master.status === "odown") return bad(6, "down");
   if (why?.state === "failing-over") return bad(5, "failing over");
   if (why?.state === "suspect") return warn(4, "suspect");
   if (master.paused) return warn(1, "paused");
+  if (sync && sync !== "healthy") return warn(4, `sync ${sync}`);
   if (why?.remarks.length > 0) return warn(4, why.state === "parked" ? "parked" : "needs a decision");
   if (why?.obstacle?.reason === "downtime") return warn(1, "downtime");
   if (why && !why.can_fail_over) return warn(3, "no successor");

@@ -68,7 +68,28 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
             page.sample("server_held", &labels, 1);
         }
     }
+    durability(page, all);
     last(page, reader);
+}
+
+fn durability(page: &mut Page, all: &[Explanation]) {
+    page.family(
+        "durability_state",
+        "gauge",
+        "The state of durability sync; absent for an async master.",
+    );
+    for Explanation {
+        master, guarantee, ..
+    } in all
+    {
+        if let Some(guarantee) = guarantee {
+            page.sample(
+                "durability_state",
+                &[("master", master.as_str()), ("state", guarantee.level.name())],
+                1,
+            );
+        }
+    }
 }
 
 /// 1, or 0 with the reason as a label.

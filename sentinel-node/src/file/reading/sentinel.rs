@@ -238,6 +238,11 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
         Some(Takes::Ms(least, change)) => change(milliseconds(line, value, least)?),
         // Sentinel takes any number here; below 1 no replica would ever be pointed at a new master.
         Some(Takes::Count(change)) => change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX)),
+        Some(Takes::SyncAsync(change)) => match value.to_ascii_lowercase().as_str() {
+            "sync" => change(true),
+            "async" => change(false),
+            _ => return Err(line.error("durability must be 'sync' or 'async'.")),
+        },
         Some(Takes::YesNo(change)) => change(yes_no(line, value, &format!("{sub} option"))?),
         Some(Takes::Word(change) | Takes::Secret(change) | Takes::Script(change)) => change(text()),
         None if sub == "rename-command" => {

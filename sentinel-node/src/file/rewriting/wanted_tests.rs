@@ -33,6 +33,7 @@ fn state(names: &[&str]) -> State {
             plan: None,
             lineage: Default::default(),
             downtimes: Default::default(),
+            ledger: None,
             history: [].into(),
         };
         state.groups.insert(name, Arc::new(group));

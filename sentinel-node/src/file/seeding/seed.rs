@@ -254,7 +254,7 @@ fn option_line(name: &str, change: &OptionChange) -> Option<String> {
     let row = change.row().filter(|row| row.name != QUORUM)?;
     let value = match row.takes {
         Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => quoted(&change.value()),
-        Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) => change.value(),
+        Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) | Takes::SyncAsync(_) => change.value(),
     };
     Some(format!("sentinel {} {name} {value}\n", row.name))
 }

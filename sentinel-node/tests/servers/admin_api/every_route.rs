@@ -17,7 +17,7 @@ fn request(method: &str, path: &str, (master, myid): (&str, &str)) -> String {
         at(6379)
     };
     let query = match path.rsplit('/').next().unwrap() {
-        "boot-role" | "drain" => "server=127.0.0.1:6380",
+        "boot-role" | "drain" | "add-replica" | "declare-destroyed" => "server=127.0.0.1:6380",
         "downtime" => "server=127.0.0.1:6380&seconds=5",
         "options" => "quorum=1",
         "rollback" => "before=1",

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod audit;
+mod confirmed;
 mod convergence;
 mod events;
 mod excluded;
@@ -61,11 +62,12 @@ pub enum Kind {
     Resources,
     /// What is done has its reason on record.
     Audit,
-}
+/// Under `durability sync`, no confirmed write is lost.
+Confirmed, }
 
 impl Kind {
     /// All, with their names.
-    pub const ALL: [(&'static str, Self); 15] = [
+    pub const ALL: [(&'static str, Self); 16] = [
         ("executors", Self::Executors),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
@@ -80,7 +82,7 @@ impl Kind {
         ("reads", Self::Reads),
         ("unanswered", Self::Unanswered),
         ("resources", Self::Resources),
-        ("audit", Self::Audit),
+        ("audit", Self::Audit), ("confirmed", Self::Confirmed),
     ];
 
     /// By its name.
@@ -215,7 +217,7 @@ impl World {
         self.note_switch();
         self.note_masters();
         self.judge_opening();
-        self.judge_reasons();
+        self.judge_reasons(); self.judge_confirmed();
     }
 
     /// What became of data since the last look.
@@ -242,6 +244,6 @@ impl World {
         self.watch_holds();
         self.watch_reads();
         self.watch_resources();
-        self.watch_convergence();
+        self.judge_confirmed(); self.watch_sync(); self.watch_convergence();
     }
 }

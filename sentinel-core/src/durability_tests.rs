@@ -1,0 +1,91 @@
+use super::*;
+
+fn at(port: u16) -> HostPort {
+    HostPort::new("h", port)
+}
+
+fn receipt(run_id: &str, id: &str, offset: u64) -> Receipt {
+    Receipt {
+        run_id: run_id.into(),
+        position: Position {
+            id: id.into(),
+            offset,
+        },
+        fork: None,
+        priority: 100,
+        keys: 1,
+    }
+}
+
+/// Servers by port, with their process, replication ID and offset.
+fn parked(servers: &[(u16, &str, &str, u64)]) -> Receipts {
+    servers
+        .iter()
+        .map(|(port, run_id, id, offset)| (at(*port), receipt(run_id, id, *offset)))
+        .collect()
+}
+
+fn enabled() -> Ledger {
+    Ledger::new(
+        &receipt("a", "x", 100),
+        &parked(&[(2, "b", "x", 100), (3, "c", "x", 100)]),
+    )
+}
+
+#[test]
+fn the_floor_rises_to_the_furthest_sync_replica() {
+    let servers = parked(&[(2, "b", "x", 200), (3, "c", "x", 201)]);
+    let ledger = enabled().released(&servers, false).unwrap();
+    assert!(ledger.replicas.is_empty());
+    assert!(!ledger.is_at_floor(&servers[&at(2)]) && ledger.is_at_floor(&servers[&at(3)]));
+}
+
+#[test]
+fn a_replica_that_cannot_say_what_it_acknowledged_blocks_the_release() {
+    for (third, blocker) in [
+        ((4, "d", "x", 900), Blocker::Unreachable(at(3))),
+        ((3, "c2", "x", 900), Blocker::Restarted(at(3))),
+        ((3, "c", "other", 900), Blocker::Unexplained(at(3))),
+    ] {
+        assert_eq!(
+            enabled().released(&parked(&[(2, "b", "x", 200), third]), false),
+            Err(blocker)
+        );
+    }
+}
+
+#[test]
+fn only_the_committed_master_process_vouches_for_a_restarted_replica() {
+    let restarted = parked(&[(3, "c2", "new", 0)]);
+    assert_eq!(enabled().maintained(&receipt("a2", "x", 300), &restarted), None);
+    let ledger = enabled().maintained(&receipt("a", "x", 300), &restarted).unwrap();
+    assert!(ledger.floor_offset() == 300 && ledger.is_enrolled(&at(3), "c2"));
+}
+
+#[test]
+fn a_diverged_server_counts_only_until_the_new_master_confirms_something() {
+    let servers = parked(&[(1, "a", "x", 900), (2, "b", "x", 200), (3, "c", "x", 200)]);
+    let ledger = enabled()
+        .released(&servers, false)
+        .unwrap()
+        .switched(&receipt("b", "y", 200), &servers);
+    for (offset, counts) in [(200, true), (250, false)] {
+        let ledger = ledger
+            .released(&parked(&[(1, "a", "x", 900), (3, "c", "y", offset)]), false)
+            .unwrap();
+        assert_eq!(
+            (ledger.floor_offset(), ledger.is_at_floor(&servers[&at(1)])),
+            (offset, counts)
+        );
+    }
+}
+
+#[test]
+fn writes_made_without_a_backlog_are_not_mistaken_for_none() {
+    let ledger = enabled()
+        .maintained(&receipt("a", "y", 100), &Receipts::new())
+        .unwrap();
+    let servers = parked(&[(2, "b", "x", 100), (3, "c", "y", 100)]);
+    let ledger = ledger.released(&servers, false).unwrap();
+    assert!(!ledger.is_at_floor(&servers[&at(2)]) && ledger.is_at_floor(&servers[&at(3)]));
+}

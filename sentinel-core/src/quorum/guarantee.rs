@@ -1,0 +1,185 @@
+//! Whether a `sync` group can fail over, and whether its guarantee holds.
+
+use sentinel_proto::types::{HostPort, WallTime};
+
+use crate::data::{GroupView, sync};
+use crate::durability::Ledger;
+use crate::groups::{GroupSoft, Hold};
+use crate::preflight::Finding;
+use crate::replicated::Group;
+use crate::time::MonoTime;
+use crate::watching::{best_sighted, counts};
+
+use super::open::{Council, Decision, heed_witnesses, is_just_back};
+
+/// A plan is opened only if it is likely to succeed: parking some replicas in vain could stop a live master's confirmations.
+pub(super) fn decide(
+    group: &Group,
+    ledger: &Ledger,
+    soft: &GroupSoft,
+    council: &Council<'_>,
+    odown_since: MonoTime,
+    (now, wall): (MonoTime, WallTime),
+) -> Result<Decision, Hold> {
+    let view = soft.view(group, now, wall);
+    if !sync::is_deposed(&view, ledger) {
+        heed_witnesses(group, soft, council, odown_since, now)?;
+        if is_just_back(group, soft, now) {
+            return Err(Hold::Reports);
+        }
+    }
+    let Err(blocker) = sync::forecast(&view, ledger) else {
+        return Ok((council.me, None));
+    };
+    // Another sentinel may reach more servers. What it said while the master was up does not count.
+    let is_eligible = |node| {
+        let is_informed = soft.opinions.get(&node).is_some_and(|(opinion, _)| opinion.down);
+        is_informed
+            && node != council.me
+            && council.connected.contains(&node)
+            && counts(council.state, council.me, node, &group.name)
+    };
+    let other = best_sighted(&soft.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
+    other.map(|(node, _)| (node, None)).ok_or(Hold::Unproven(blocker))
+}
+
+/// The state of `durability sync`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Level {
+    /// Configured, but the group has not been suitable yet.
+    Pending,
+    /// The group survives the failure of any one server unattended.
+    Healthy,
+    /// Another failure may stop the group.
+    Degraded,
+    /// The master is down, and no candidate is proven.
+    Held,
+    /// An assumption is broken.
+    Void,
+}
+
+impl Level {
+    /// For programs and metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Held => "held",
+            Self::Void => "void",
+        }
+    }
+
+    /// What it means for confirmed writes.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Pending => "the guarantee is NOT in force yet",
+            Self::Healthy => "the guarantee holds",
+            Self::Degraded => "the guarantee holds, but another failure may stop the group",
+            Self::Held => "the guarantee holds, and blocks the failover",
+            Self::Void => "confirmed writes may be lost",
+        }
+    }
+}
+
+/// The state of the guarantee, with its causes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Guarantee {
+    /// The state.
+    pub level: Level,
+    /// What keeps it from being healthy.
+    pub findings: Vec<Finding>,
+    /// The floor, once the guarantee is in force.
+    pub floor: Option<u64>,
+    /// The sync replicas.
+    pub replicas: Vec<HostPort>,
+}
+
+/// `None` for an `async` group.
+pub(super) fn guarantee(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Guarantee> {
+    let (was_in_force, surveyed) = group.options.is_sync.then_some(&soft.surveyed)?;
+    let mut findings = if *was_in_force == group.ledger.is_some() {
+        surveyed.clone()
+    } else {
+        Vec::new()
+    };
+    let Some(ledger) = &group.ledger else {
+        return Some(Guarantee {
+            level: Level::Pending,
+            findings,
+            floor: None,
+            replicas: Vec::new(),
+        });
+    };
+    findings.extend(ledger.alarm.iter().map(|server| Finding::new("sync-void", server, "it did not start parked, or was attached by someone else", Level::Void.text(),
+        format!("start every server through boot-role and check your data, then clear this alarm with SENTINEL SET {} durability sync", group.name))));
+    let (view, is_void) = (soft.view(group, now, wall), !findings.is_empty());
+    findings.extend(weaknesses(&view, group, ledger));
+    let level = if is_void {
+        Level::Void
+    } else if soft.odown_since.is_some() && sync::forecast(&view, ledger).is_err() {
+        Level::Held
+    } else if findings.is_empty() && sync::is_serving(&view, ledger) && !group.is_replacing_master() {
+        Level::Healthy
+    } else {
+        Level::Degraded
+    };
+    Some(Guarantee {
+        level,
+        findings,
+        floor: Some(ledger.floor_offset()),
+        replicas: ledger.replicas.keys().cloned().collect(),
+    })
+}
+
+fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Finding> {
+    let (servers, name) = (sync::reported(view), &group.name);
+    let finding = |about: &dyn ToString, what: &str, remedy: String| {
+        Finding::new(
+            "sync-degraded",
+            &about.to_string(),
+            what,
+            "another failure may stop the group",
+            remedy,
+        )
+    };
+    let of_replica = |server: &HostPort| {
+        let (what, remedy) = match servers.get(server) {
+            None => (
+                "this sync replica is unreachable, which blocks every failover",
+                format!(
+                    "start it. If it will never run again: sentinel-node declare-destroyed {name} {server}"
+                ),
+            ),
+            Some(receipt) if receipt.priority == 0 => (
+                "it has priority 0, but may be the only replica with a confirmed write",
+                "CONFIG SET replica-priority 100".to_owned(),
+            ),
+            Some(_) if sync::exclusion(view, &servers, server).is_some() => (
+                "it is in downtime, but may be the only replica with a confirmed write",
+                format!("sentinel-node downtime {server} 0"),
+            ),
+            Some(receipt) if sync::is_attached(view, ledger, server, receipt) => return None,
+            Some(_) => (
+                "this sync replica is not attached and caught up",
+                "if this lasts, check its log and its link to the master".to_owned(),
+            ),
+        };
+        Some(finding(server, what, remedy))
+    };
+    let too_few = (ledger.replicas.len() < 2).then(|| {
+        finding(
+            name,
+            "it has fewer than two sync replicas",
+            format!("start the missing server, or add one: sentinel-node add-replica {name} <host:port>"),
+        )
+    });
+    ledger
+        .replicas
+        .keys()
+        .filter_map(of_replica)
+        .chain(too_few)
+        .collect()
+}

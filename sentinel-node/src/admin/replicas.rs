@@ -1,0 +1,69 @@
+//! `POST /v1/masters/{name}/add-replica` and `declare-destroyed`.
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::HeaderMap;
+use axum::response::Response;
+use sentinel_core::replicated::Signature;
+use sentinel_proto::HostPort;
+use serde::Deserialize;
+
+use super::failure::Failure;
+use super::model::Health;
+use super::orders::{address, bad_query};
+use super::routes::{Admin, allowed, changed};
+use crate::clients::replicas;
+
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Replica {
+    /// The Redis server.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
+    server: String,
+}
+
+fn server(query: Result<Query<Replica>, QueryRejection>) -> Result<HostPort, Failure> {
+    address(&query.map_err(|rejected| bad_query(&rejected))?.server)
+}
+
+#[utoipa::path(
+    post,
+    path = "/v1/masters/{name}/add-replica",
+    operation_id = "replicas_add",
+    summary = "Add a parked server, replacing its data",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Replica),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn add(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<Replica>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let write = replicas::add(&admin.context, allowed(&admin, &name, &headers)?, server(query)?);
+    Ok(changed(admin.context.control.change(by, write).await))
+}
+
+#[utoipa::path(
+    post,
+    path = "/v1/masters/{name}/declare-destroyed",
+    operation_id = "replicas_destroy",
+    summary = "Forget a replica that will never run again",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Replica),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn destroy(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<Replica>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let write = replicas::destroy(&admin.context, allowed(&admin, &name, &headers)?, server(query)?);
+    Ok(changed(admin.context.control.change(by, write).await))
+}
