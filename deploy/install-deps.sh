@@ -8,6 +8,7 @@
 #   deploy/install-deps.sh tools      haproxy and prometheus, to try the samples of this folder (test)
 #   deploy/install-deps.sh browser    chromium, to use the console of the admin port         (console-test)
 #   deploy/install-deps.sh lint       shellcheck                                     (check)
+#   deploy/install-deps.sh python     python3 with venv                              (check, chaos, bench-proxy)
 #   deploy/install-deps.sh package    dpkg-dev                                       (dist)
 #   deploy/install-deps.sh network    iproute2, for network namespaces               (test)
 #   deploy/install-deps.sh bench      redis-sentinel and redis-benchmark             (bench)
@@ -176,12 +177,14 @@ ruby_works() {
     have ruby && ruby -e "require 'redis'" >/dev/null 2>&1
 }
 
+need_python() {
+    python_works && return 0
+    say "python3 with venv is missing, installing it"
+    install "python3 python3-venv" python3 "python3 py3-pip" python3
+}
+
 need_clients() {
-    if ! python_works; then
-        say "python3 with venv is missing, installing it"
-        install "python3 python3-venv" python3 "python3 py3-pip" python3 || true
-        python_works || say "python3 with venv could not be installed: redis-py and valkey-py will be skipped"
-    fi
+    need_python || say "python3 with venv could not be installed: redis-py and valkey-py will be skipped"
     if ! { have node && have npm; }; then
         say "node with npm is missing, installing it"
         install "nodejs npm" "nodejs npm" "nodejs npm" node || true
@@ -216,11 +219,12 @@ for what in "$@"; do
         browser) need_browser ;;
         bench) need_bench ;;
         lint) need_lint ;;
+        python) need_python ;;
         package) need_package ;;
         network) need_network ;;
         clients) need_clients ;;
         *)
-            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint, package, network or clients)"
+            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint, python, package, network or clients)"
             exit 2
             ;;
     esac

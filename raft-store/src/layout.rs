@@ -248,6 +248,15 @@ mod tests {
     }
 
     #[test]
+    fn the_ledger_is_stored() {
+        let mut state = with(&monitor());
+        let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());
+        group.options.is_sync = true;
+        group.ledger.get_or_insert_default().alarm = Some(HostPort::new("10.0.0.2", 6379));
+        assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
+    }
+
+    #[test]
     fn protection_is_stored() {
         let mut state = with(&monitor());
         let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());

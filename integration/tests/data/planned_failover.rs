@@ -176,11 +176,8 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         Fault::None | Fault::TargetStops => {}
     }
     let written = finish(cluster, writer)?;
-    let name = format!(
-        "{}{}, round {round}",
-        case.name,
-        if coordinated { " coordinated" } else { "" }
-    );
+    let kind = if coordinated { " coordinated" } else { "" };
+    let name = format!("{}{kind}, round {round}", case.name);
     judge(cluster, &name, old, &written)
 }
 

@@ -22,7 +22,8 @@ use crate::replicated::{Command, Conclusion, LedgerChange, Plan, PlanCause, Plan
 use super::drive::close;
 use super::switch::switch_to;
 
-const PAUSE_MS: u64 = 4_500;
+/// Short, because a successor pauses again. If it runs out, the old master is ahead when it is parked, and is promoted again.
+const PAUSE_MS: u64 = 1_500;
 /// All replicas get this long to catch up, so that priority can decide between them.
 const ALL_CAUGHT_UP_MS: u64 = 100;
 const ONE_CAUGHT_UP_MS: u64 = 1_000;

@@ -49,7 +49,7 @@ impl fmt::Display for Hold {
             Self::NoGoodReplica => f.write_str("no replica can be promoted"),
             Self::Reports => f.write_str("waiting for fresh reports from the replicas"),
             Self::Unproven(blocker) => blocker.fmt(f),
-Self::Backoff => f.write_str("waiting before the next attempt"),
+            Self::Backoff => f.write_str("waiting before the next attempt"),
             Self::NoMajority => f.write_str("no Raft majority"),
             Self::NotSettled(why) => why.fmt(f),
             Self::Awaiting(servers) => {

@@ -73,17 +73,10 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::Reassign {
             master,
             failover_epoch,
-            executor_generation,
+            executor_generation: generation,
             executor,
             at,
-        } => reassign(
-            state,
-            master,
-            *failover_epoch,
-            *executor_generation,
-            *executor,
-            *at,
-        ),
+        } => reassign(state, master, *failover_epoch, *generation, *executor, *at),
         Command::Close {
             master,
             failover_epoch,

@@ -57,12 +57,9 @@ pub(super) fn apply_ledger(
 ) -> Result<Vec<Change>, Rejection> {
     let group = group_mut(state, master)?;
     let current = group.ledger.as_deref().cloned().ok_or_else(stale);
-    let replaced = |next: &Ledger| {
-        current
-            .as_ref()
-            .ok()
-            .filter(|current| current.version == next.version)
-            .ok_or_else(stale)
+    let replaced = |next: &Ledger| match &current {
+        Ok(current) if current.version == next.version => Ok(current),
+        _ => Err(stale()),
     };
     let (next, changes) = match change {
         LedgerChange::Choose {
@@ -72,10 +69,8 @@ pub(super) fn apply_ledger(
             at,
         } => {
             replaced(ledger)?;
-            (
-                ledger.clone(),
-                choose(group, ledger, *executor_generation, refused, *at)?,
-            )
+            let changes = choose(group, ledger, *executor_generation, refused, *at)?;
+            (ledger.clone(), changes)
         }
         LedgerChange::Conclude {
             ledger,
@@ -108,10 +103,8 @@ pub(super) fn apply_ledger(
             (next, Vec::new())
         }
         LedgerChange::Destroy(server) => {
-            group
-                .replicas
-                .remove(server)
-                .ok_or_else(|| Rejection::NotAReplica(server.clone()))?;
+            let removed = group.replicas.remove(server);
+            removed.ok_or_else(|| Rejection::NotAReplica(server.clone()))?;
             let Ok(mut next) = current else {
                 return Ok(Vec::new());
             };

@@ -15,6 +15,7 @@ use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
 use sentinel_proto::{HostPort, MasterName, glob};
 
+use super::replicas;
 use crate::read::tuning::Tuning;
 use crate::write::control::{MembersWrite, Write};
 
@@ -182,21 +183,18 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
         SentinelRequest::Monitor(args) => monitor(context, &args)?,
         SentinelRequest::Remove(name) => of_master(context, &name, |master| Command::Remove { master })?,
         SentinelRequest::Failover { master, kind } => {
-            let name = existing(context, &master)?;
-            let kind = kind?;
+            let (name, kind) = (existing(context, &master)?, kind?);
             if kind == FailoverKind::Coordinated && !hands_over(context, &name) {
                 return Err(ErrorReply::no_good_primary());
             }
             Deferred::Write(Write::Failover(name, kind))
         }
         SentinelRequest::AddReplica(master, server) => {
-            Deferred::Write(super::replicas::add(context, existing(context, &master)?, server))
+            Deferred::Write(replicas::add(context, existing(context, &master)?, server))
         }
-        SentinelRequest::DeclareDestroyed(master, server) => Deferred::Write(super::replicas::destroy(
-            context,
-            existing(context, &master)?,
-            server,
-        )),
+        SentinelRequest::DeclareDestroyed(master, server) => {
+            Deferred::Write(replicas::destroy(context, existing(context, &master)?, server))
+        }
         SentinelRequest::AcceptLoss { master, server } => {
             Deferred::AcceptLoss(existing(context, &master)?, server?)
         }

@@ -214,7 +214,11 @@ impl World {
         }
     }
 
-    pub(crate) fn start_server(&mut self, server: usize) { if self.is_sync() { self.servers.list[server].disk.follows = Some(server); } self.servers.start(server);
+    pub(crate) fn start_server(&mut self, server: usize) {
+        if self.is_sync() {
+            self.servers.list[server].disk.follows = Some(server);
+        }
+        self.servers.start(server);
         self.say(|| match self.servers.process(server) {
             None => format!("R{server} does not start"),
             Some(p) => {
@@ -413,7 +417,9 @@ impl World {
         self.say(|| "== healed".to_owned());
         let now = self.now;
         self.healed_at = Some(now);
-        if !self.is_sync() { self.at(now + COMES_AFTER_MS, Event::Operator); }
+        if !self.is_sync() {
+            self.at(now + COMES_AFTER_MS, Event::Operator);
+        }
         self.net.heal();
         for server in 0..self.servers.list.len() {
             if std::mem::take(&mut self.servers.cut[server]) != 0 {

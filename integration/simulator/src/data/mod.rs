@@ -49,5 +49,5 @@ pub use outcomes::Outcomes;
 pub use redis::Persistence;
 pub use run::{Failure, History, Many, Options, run, run_many, shrink};
 pub use side_by_side::ModelServers;
-pub use transcript::Scenario;
 pub use sync::Durability;
+pub use transcript::Scenario;

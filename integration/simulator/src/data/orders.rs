@@ -125,7 +125,11 @@ impl Servers {
         if let Some(came) = recheck.and_then(|recheck| self.looks_other(server, recheck)) {
             return came;
         }
-        if let Some(master) = what.strict_role() { return self.change_role_strictly(server, master, sending); } match what { Operation::CutConnections { .. } => answer(NOTHING),
+        if let Some(master) = what.strict_role() {
+            return self.change_role_strictly(server, master, sending);
+        }
+        match what {
+            Operation::CutConnections { .. } => answer(NOTHING),
             Operation::PauseWrites { ms, .. } => self.pause_writes(server, *ms),
             Operation::ResumeWrites => {
                 if let Some(error) = self.error_to(server, Asked::Pause) {
@@ -183,15 +187,27 @@ impl Servers {
     }
 
     /// MULTI, SLAVEOF, CLIENT KILL, CLIENT UNPAUSE, INFO, EXEC.
-fn change_role_strictly(&mut self, server: usize, master: Option<&HostPort>, sending: Sending) -> Came {
-if let Some(error) = self.error_to(server, Asked::ReplicaOf) { return refused(error); }
-self.drop_replicas(server, 0);
-match master.and_then(|master| self.number_of(master)) { Some(master) => self.follow(server, master, By::Order(sending.number)), None => self.no_one(server) }
-self.resume_writes(server);
-let report = self.info(server, true).map(InstanceReport::parse);
-Came::Answer { result: OperationResult::Done { role: report.as_ref().and_then(role_of), report: report.map(Box::new) }, clients_cut: true } }
+    fn change_role_strictly(&mut self, server: usize, master: Option<&HostPort>, sending: Sending) -> Came {
+        if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
+            return refused(error);
+        }
+        self.drop_replicas(server, 0);
+        match master.and_then(|master| self.number_of(master)) {
+            Some(master) => self.follow(server, master, By::Order(sending.number)),
+            None => self.no_one(server),
+        }
+        self.resume_writes(server);
+        let report = self.info(server, true).map(InstanceReport::parse);
+        Came::Answer {
+            result: OperationResult::Done {
+                role: report.as_ref().and_then(role_of),
+                report: report.map(Box::new),
+            },
+            clients_cut: true,
+        }
+    }
 
-fn kill_script(&mut self, server: usize) -> Came {
+    fn kill_script(&mut self, server: usize) -> Came {
         if let Some(error) = self.error_to(server, Asked::ScriptKill) {
             return refused(error);
         }

@@ -44,7 +44,8 @@ pub(crate) struct Servers {
     /// At any time, however short.
     pub(crate) have_been_masters: BTreeSet<usize>,
     /// The furthest data sets that a replica has acknowledged to a master.
-pub(crate) confirmed: Vec<Point>, next_id: u64,
+    pub(crate) confirmed: Vec<Point>,
+    next_id: u64,
     rng: Rng,
 }
 
@@ -60,7 +61,8 @@ impl Servers {
             now: 0,
             news: Vec::new(),
             have_been_masters: BTreeSet::new(),
-            confirmed: Vec::new(), next_id: 0xa000,
+            confirmed: Vec::new(),
+            next_id: 0xa000,
             rng,
         }
     }
@@ -528,16 +530,26 @@ impl Servers {
         if !self.serves(replica, upstream.master) {
             return;
         }
-        self.receive(replica, u64::MAX, false); self.acknowledge(replica, upstream.master); }
+        self.receive(replica, u64::MAX, false);
+        self.acknowledge(replica, upstream.master);
+    }
 
-/// Any byte that the master has written since its promotion could be a barrier.
-fn acknowledge(&mut self, replica: usize, master: usize) -> Option<()> {
-let (replica, master) = (self.process(replica)?, self.process(master)?);
-let confirms = master.is_master() && master.former.is_none_or(|(_, first)| replica.offset >= first);
-let (data, history) = (replica.data, &self.history);
-if confirms && !self.confirmed.iter().any(|known| *known == data || history.excess(data, *known).0 == 0) {
-self.confirmed.retain(|known| history.excess(*known, data).0 > 0); self.confirmed.push(data); }
-Some(()) }
+    /// Any byte that the master has written since its promotion could be a barrier.
+    fn acknowledge(&mut self, replica: usize, master: usize) -> Option<()> {
+        let (replica, master) = (self.process(replica)?, self.process(master)?);
+        let confirms = master.is_master() && master.former.is_none_or(|(_, first)| replica.offset >= first);
+        let (data, history) = (replica.data, &self.history);
+        if confirms
+            && !self
+                .confirmed
+                .iter()
+                .any(|known| *known == data || history.excess(data, *known).0 == 0)
+        {
+            self.confirmed.retain(|known| history.excess(*known, data).0 > 0);
+            self.confirmed.push(data);
+        }
+        Some(())
+    }
 
     fn copy(&mut self, replica: usize, upstream: Upstream, mut copying: Copying) {
         let (now, master) = (self.now, upstream.master);

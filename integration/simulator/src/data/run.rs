@@ -21,8 +21,8 @@ pub struct Options {
     pub variation: u64,
     /// `data-grace` in milliseconds, if not the default.
     pub data_grace: Option<u64>,
-/// The rules in force.
-pub durability: super::Durability,
+    /// The rules in force.
+    pub durability: super::Durability,
 }
 
 impl Options {
@@ -64,7 +64,11 @@ pub struct History {
 #[must_use]
 pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
     let mut schedule = Schedule::draw(seed);
-    schedule.data_grace = options.data_grace; schedule.durability = options.durability; if options.durability != super::Durability::Async { schedule.meet_assumptions(); }
+    schedule.data_grace = options.data_grace;
+    schedule.durability = options.durability;
+    if options.durability != super::Durability::Async {
+        schedule.meet_assumptions();
+    }
     let mut number = 0;
     schedule.events.retain(|_| {
         number += 1;

@@ -202,7 +202,8 @@ pub(crate) struct Schedule {
     /// `data-park`.
     pub(crate) park: bool,
     /// `data-grace`, if not the default.
-    pub(crate) data_grace: Option<u64>, pub(crate) durability: super::Durability,
+    pub(crate) data_grace: Option<u64>,
+    pub(crate) durability: super::Durability,
     /// A node that is several entries behind gets a snapshot in their place.
     pub(crate) snapshots: bool,
     /// Milliseconds between writes of each client.
@@ -259,7 +260,8 @@ impl Schedule {
             down_after,
             failover_timeout: rng.pick(&[5_000, 10_000, 30_000]),
             witness: !rng.chance(1_000),
-            data_grace: None, durability: super::Durability::Async,
+            data_grace: None,
+            durability: super::Durability::Async,
             park: false,
             snapshots: false,
             clients: vec![busy, busy * 3],

@@ -269,7 +269,8 @@ impl World {
 
     fn happen(&mut self, event: Event) {
         match event {
-            Event::Tick => self.tick(), Event::Fault(_) | Event::Heal if self.is_enabling() => self.at(self.now + 5_000, event),
+            Event::Tick => self.tick(),
+            Event::Fault(_) | Event::Heal if self.is_enabling() => self.at(self.now + 5_000, event),
             Event::Fault(number) => self.fault(self.schedule.events[number].1),
             Event::Now(fault) => self.fault(fault),
             Event::Heal => self.heal(),
@@ -721,7 +722,8 @@ fn first_state(
     options.down_after_ms = schedule.down_after;
     options.failover_timeout_ms = schedule.failover_timeout;
     options.replica_witness = schedule.witness;
-    options.is_sync = schedule.durability == super::Durability::Sync; options.data_park = schedule.park;
+    options.is_sync = schedule.durability == super::Durability::Sync;
+    options.data_park = schedule.park;
     options.data_grace_ms = schedule.data_grace.unwrap_or(options.data_grace_ms);
     if let Some(mutant) = mutant {
         mutant.change_options(&mut options);

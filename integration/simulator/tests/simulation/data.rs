@@ -1,7 +1,7 @@
 //! The data simulator's share of the tests: that no invariant is broken, that everything occurs, that rules out of force are
 //! noticed, and that a seed means the same each time.
 
-use simulator::data::{Durability, InvariantKind, DataMutant, Options, noticed_where_known, run, run_many};
+use simulator::data::{DataMutant, Durability, InvariantKind, Options, noticed_where_known, run, run_many};
 
 /// `make sim` runs 20,000.
 const HISTORIES: u64 = 2_000;

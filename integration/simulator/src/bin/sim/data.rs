@@ -1,8 +1,8 @@
 //! Histories of data and failovers (`--data`): `--seed N [--trace] [--without 1,2]`, `--histories N`, `--mutants LIMIT`, with
 //! `--invariants a,b` for some of what must hold.
 
-use simulator::data::{Durability, 
-    DataMutant, Failure, InvariantKind, Many, Options, Scenario, first_noticed, median_seeds,
+use simulator::data::{
+    DataMutant, Durability, Failure, InvariantKind, Many, Options, Scenario, first_noticed, median_seeds,
     noticed_where_known, run, run_many, shrink,
 };
 
@@ -26,7 +26,8 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
         mutant,
         trace: arguments.trace,
         variation: arguments.variation,
-        data_grace: arguments.data_grace, durability: arguments.durability,
+        data_grace: arguments.data_grace,
+        durability: arguments.durability,
     })
 }
 
@@ -111,7 +112,13 @@ fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
             let (without, left) = shrink(seed, *kind, options);
             println!(
                 "  {left} events are enough: --data{} --seed {seed} --variation {} --invariants {} --trace{}",
-                match options.durability { Durability::Async => "", Durability::Sync => " --sync", Durability::Control => " --sync-control" }, options.variation, kind.name(),
+                match options.durability {
+                    Durability::Async => "",
+                    Durability::Sync => " --sync",
+                    Durability::Control => " --sync-control",
+                },
+                options.variation,
+                kind.name(),
                 super::without_option(&without)
             );
         }
@@ -126,7 +133,10 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
         println!("{what:45} {count}");
     }
     // The expected coverage includes faults that `sync` rules out.
-let missing = match options.durability { Durability::Async => sum.coverage.missing(arguments.histories), _ => Vec::new() };
+    let missing = match options.durability {
+        Durability::Async => sum.coverage.missing(arguments.histories),
+        _ => Vec::new(),
+    };
     for what in &missing {
         println!("MISSING {what}");
     }

@@ -62,8 +62,9 @@ pub enum Kind {
     Resources,
     /// What is done has its reason on record.
     Audit,
-/// Under `durability sync`, no confirmed write is lost.
-Confirmed, }
+    /// Under `durability sync`, no confirmed write is lost.
+    Confirmed,
+}
 
 impl Kind {
     /// All, with their names.
@@ -82,7 +83,8 @@ impl Kind {
         ("reads", Self::Reads),
         ("unanswered", Self::Unanswered),
         ("resources", Self::Resources),
-        ("audit", Self::Audit), ("confirmed", Self::Confirmed),
+        ("audit", Self::Audit),
+        ("confirmed", Self::Confirmed),
     ];
 
     /// By its name.
@@ -217,7 +219,8 @@ impl World {
         self.note_switch();
         self.note_masters();
         self.judge_opening();
-        self.judge_reasons(); self.judge_confirmed();
+        self.judge_reasons();
+        self.judge_confirmed();
     }
 
     /// What became of data since the last look.
@@ -244,6 +247,8 @@ impl World {
         self.watch_holds();
         self.watch_reads();
         self.watch_resources();
-        self.judge_confirmed(); self.watch_sync(); self.watch_convergence();
+        self.judge_confirmed();
+        self.watch_sync();
+        self.watch_convergence();
     }
 }
