@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::{POSITIONS_SINCE, PROTECTION_SINCE, SIGNATURES_SINCE};
+use sentinel_proto::peer::{DURABILITY_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, SIGNATURES_SINCE};
 use sentinel_proto::types::NodeId;
 
 use super::core::MembershipCore;
@@ -15,7 +15,12 @@ use crate::replicated::Command;
 use crate::time::MonoTime;
 
 /// The versions that changed the log, the latest first.
-const VERSIONS: [u32; 3] = [PROTECTION_SINCE, POSITIONS_SINCE, SIGNATURES_SINCE];
+const VERSIONS: [u32; 4] = [
+    DURABILITY_SINCE,
+    PROTECTION_SINCE,
+    POSITIONS_SINCE,
+    SIGNATURES_SINCE,
+];
 
 impl MembershipCore {
     pub(super) fn understand(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {

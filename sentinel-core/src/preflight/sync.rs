@@ -16,7 +16,8 @@ const NEEDED: [&str; 6] = [
     "CLIENT UNPAUSE",
 ];
 
-fn finding(about: &impl ToString, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
+/// A reason why a group is unsuitable.
+pub fn finding(about: &impl ToString, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
     Finding::new(
         "sync-unsuitable",
         about,

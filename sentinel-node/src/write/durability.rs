@@ -126,12 +126,16 @@ async fn review(
     let found = match enable(&group, &surveyed) {
         _ if group.ledger.is_some() => sync::faults(&surveyed),
         Err(found) => found,
+        Ok(_) if !raft.state().takes_durability() => vec![sync::finding(
+            name,
+            "a sentinel runs an earlier version",
+            "upgrade it",
+        )],
         Ok(command) => {
             let state = raft.state();
             let is_pending = state.groups.get(name).is_some_and(|group| group.ledger.is_none());
             if is_pending
                 && state.may_act(name)
-                && state.takes_durability()
                 && let Proposal::Yes { .. } = raft.propose(command, ROUND).await
             {
                 tracing::info!("{name}: durability sync is in force");
