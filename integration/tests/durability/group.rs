@@ -1,0 +1,377 @@
+//! Three servers, three sentinels, a proxy and two writers, with the steps that the tests are made of.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::{cases::alone, cli::TOKEN, daemon::Daemon, http, redis};
+use integration::harness::{resp::Value, sentinel::GROUP, wait::holds_for, world::World};
+
+use crate::network::{Delay, Relay, SENTINELS, SERVERS};
+use crate::proxy::Proxy;
+use crate::writer::{Route, Writer, expect_members};
+use crate::{contains, wait, words};
+
+/// Longer than `down-after-milliseconds` and `data-grace` together.
+const HOLD: Duration = Duration::from_secs(4);
+
+pub(crate) struct Group<'w> {
+    pub(crate) world: &'w mut World,
+    pub(crate) relays: Vec<Relay>,
+    pub(crate) delay: Arc<Delay>,
+    pub(crate) sentinels: Vec<String>,
+    admin_ports: Vec<u16>,
+    server_program: PathBuf,
+    writers: Vec<Writer>,
+    proxy: Option<Proxy>,
+}
+
+fn server_programs() -> Vec<PathBuf> {
+    if std::env::var_os("SENTINEL_TEST_SOAK").is_none() {
+        return vec![redis::program().unwrap()];
+    }
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/servers");
+    assert!(folder.is_dir(), "run integration/install-servers first");
+    ["redis-7.0", "redis-8", "valkey-9"]
+        .map(|name| folder.join(name).join("bin/redis-server"))
+        .into()
+}
+
+/// Runs a test with a master and two replicas. It starts the sentinels itself.
+pub(crate) fn with_servers(test: impl Fn(&mut Group) -> Result<()> + Sync) {
+    for program in server_programs() {
+        println!("REDIS_SERVER={}", program.display());
+        alone(std::thread::current().name().unwrap_or_default(), &|world| {
+            let mut group = Group {
+                world,
+                relays: Vec::new(),
+                delay: Arc::default(),
+                sentinels: Vec::new(),
+                admin_ports: Vec::new(),
+                server_program: program.clone(),
+                writers: Vec::new(),
+                proxy: None,
+            };
+            for master in [None, Some(0), Some(0)] {
+                group.add_server(master)?;
+            }
+            group.world.wait_attached(0, 2)?;
+            test(&mut group).inspect_err(|_| group.report())
+        });
+    }
+}
+
+pub(crate) fn with_async(test: impl Fn(&mut Group) -> Result<()> + Sync) {
+    with_servers(|group| {
+        group.start_sentinels("async")?;
+        test(group)
+    });
+}
+
+/// Runs a test under writes, giving it the master and the replicas.
+/// Afterwards the group must become healthy, confirm new writes and have every confirmed one.
+pub(crate) fn with_sync(test: impl Fn(&mut Group, [usize; 3]) -> Result<()> + Sync) {
+    with_servers(|group| {
+        group.start_sentinels("sync")?;
+        group.await_state("healthy")?;
+        group.start_writers("written")?;
+        let master = group.master()?;
+        test(group, [0, 1, 2].map(|step| (master + step) % 3))?;
+        group.recover()
+    });
+}
+
+impl Group<'_> {
+    pub(crate) fn add_server(&mut self, master: Option<usize>) -> Result<()> {
+        let (index, port) = (self.relays.len(), self.world.port()?);
+        let relay = Relay::start(format!("127.0.0.1:{port}"), &self.delay)?;
+        let server = Daemon::prepare(
+            &format!("redis-{index}"),
+            self.world.base()?,
+            &self.server_program,
+            ("127.0.0.1", port),
+        )?;
+        server.write(&format!(
+            "bind 127.0.0.1\nport {port}\nlogfile process.log\nsave \"\"\nrepl-diskless-sync-delay 0\n\
+             bind-source-addr 127.0.0.{}\nreplica-announce-ip 127.0.0.1\nreplica-announce-port {}\n",
+            SERVERS[index],
+            relay.port()
+        ))?;
+        self.relays.push(relay);
+        self.world.servers.push(server);
+        self.start(index, master, "")
+    }
+
+    pub(crate) fn start(&mut self, server: usize, master: Option<usize>, options: &str) -> Result<()> {
+        let role = master
+            .map(|master| format!("--replicaof {}", self.host_port(master)))
+            .unwrap_or_default();
+        self.world.servers[server].set_program(&self.server_program, &words(&format!("{role} {options}")))?;
+        self.world.servers[server].start()
+    }
+
+    pub(crate) fn start_parked(&mut self, server: usize) -> Result<()> {
+        self.start(server, Some(server), "")
+    }
+
+    pub(crate) fn kill(&mut self, server: usize) -> Result<()> {
+        self.world.servers[server].kill()
+    }
+
+    pub(crate) fn start_sentinels(&mut self, durability: &str) -> Result<()> {
+        let port = self.world.port()?;
+        for (index, host) in SENTINELS.into_iter().enumerate() {
+            let (ip, admin) = (format!("127.0.0.{host}"), self.world.port()?);
+            let node = Daemon::prepare(
+                &format!("sentinel-{index}"),
+                self.world.base()?,
+                self.world.program(),
+                (&ip, port),
+            )?;
+            let mut text = format!(
+                "bind {ip}\nbind-source-addr {ip}\nport {port}\nprotected-mode no\nlogfile process.log\n\
+                 admin-port {admin}\nadmin-token {TOKEN}\nsentinel monitor {GROUP} {} 2\n\
+                 sentinel down-after-milliseconds {GROUP} 2000\nsentinel failover-timeout {GROUP} 10000\n\
+                 sentinel data-grace {GROUP} 1000\nsentinel durability {GROUP} {durability}\n",
+                self.host_port(0)
+            );
+            text.extend(
+                SENTINELS
+                    .iter()
+                    .filter(|peer| **peer != host)
+                    .map(|peer| format!("sentinel peer 127.0.0.{peer} {port}\n")),
+            );
+            node.write(&text)?;
+            self.world.nodes.push(node);
+            self.sentinels.push(format!("{ip}:{port}"));
+            self.admin_ports.push(admin);
+        }
+        self.world.start_nodes(&[0, 1, 2])?;
+        wait("the sentinel cluster has formed", || {
+            self.world.acting(&[0, 1, 2], GROUP)?;
+            self.world.nodes.iter().try_for_each(|node| {
+                ensure!(
+                    node.members()?.count("learner") == 0,
+                    "a sentinel does not vote yet"
+                );
+                node.info_says(GROUP, "slaves=2,sentinels=3")
+            })
+        })
+    }
+
+    /// Replaces the writers. Earlier writes are no longer checked.
+    pub(crate) fn start_writers(&mut self, key: &str) -> Result<()> {
+        let proxy = Proxy::start(&self.sentinels, "--require-sync")?;
+        self.writers = vec![
+            Writer::start(format!("{key}:direct"), Route::Direct(self.sentinels.clone())),
+            Writer::start(format!("{key}:proxy"), Route::Proxy(proxy.port())),
+        ];
+        self.proxy = Some(proxy);
+        self.await_writes()
+    }
+
+    pub(crate) fn confirmed(&self) -> Vec<u64> {
+        self.writers.iter().map(Writer::confirmed).collect()
+    }
+
+    pub(crate) fn await_writes(&self) -> Result<()> {
+        self.writers
+            .iter()
+            .zip(self.confirmed())
+            .try_for_each(|(writer, before)| {
+                wait("writes are confirmed", || {
+                    ensure!(writer.confirmed() >= before + 5, "{} is stuck", writer.key);
+                    Ok(())
+                })
+            })
+    }
+
+    pub(crate) fn expect_writes(&self, server: usize, confirmed: &[u64]) -> Result<()> {
+        self.writers
+            .iter()
+            .zip(confirmed)
+            .try_for_each(|(writer, count)| {
+                expect_members(&self.world.servers[server], &writer.key, 1..=*count)
+            })
+    }
+
+    /// Ends all partitions, waits for a healthy group, and checks its data.
+    pub(crate) fn recover(&mut self) -> Result<()> {
+        self.relays.iter().for_each(Relay::heal);
+        self.await_writes()?;
+        let master = self.master()?;
+        let running = self
+            .world
+            .servers
+            .iter_mut()
+            .map(|server| usize::from(server.is_running()))
+            .sum::<usize>();
+        self.world.wait_attached(master, running - 1)?;
+        self.await_state("healthy")?;
+        self.expect_writes(master, &self.confirmed())
+    }
+
+    pub(crate) fn cut(&self, one: usize, other: usize) {
+        self.relays[one].cut(&[SERVERS[other]]);
+        self.relays[other].cut(&[SERVERS[one]]);
+    }
+
+    /// Only clients still reach these servers, which also reach each other.
+    pub(crate) fn isolate(&self, servers: &[usize]) {
+        for server in servers {
+            self.relays[*server].cut(&SENTINELS);
+            (0..self.relays.len())
+                .filter(|other| !servers.contains(other))
+                .for_each(|other| self.cut(*server, other));
+        }
+    }
+
+    pub(crate) fn host_port(&self, server: usize) -> String {
+        format!("127.0.0.1 {}", self.relays[server].port())
+    }
+
+    /// Sends a command that must succeed, bypassing any partition.
+    pub(crate) fn tell(&self, server: usize, line: &str) -> Result<String> {
+        self.world.servers[server].command(&words(line))?.text()
+    }
+
+    pub(crate) fn await_info(&self, server: usize, field: &str) -> Result<()> {
+        wait(&format!("server {server} reports {field}"), || {
+            contains(self.tell(server, "INFO replication persistence")?, field)
+        })
+    }
+
+    fn running_sentinels(&mut self) -> Vec<usize> {
+        (0..self.world.nodes.len())
+            .filter(|node| self.world.nodes[*node].is_running())
+            .collect()
+    }
+
+    /// Sends `SENTINEL <verb> <master> <rest>`.
+    pub(crate) fn ask(&mut self, verb: &str, rest: &str) -> Result<Value> {
+        let node = self.running_sentinels()[0];
+        let mut client = self.world.nodes[node].client()?;
+        client.set_read_timeout(Some(crate::PATIENCE))?;
+        client.command(&words(&format!("SENTINEL {verb} {GROUP} {rest}")))
+    }
+
+    /// The exit status and output of `sentinel-node <line>`.
+    pub(crate) fn cli(&self, line: &str) -> Result<(i32, String)> {
+        let output = Command::new(self.world.program())
+            .args(words(line))
+            .args([
+                "--admin",
+                &format!("127.0.0.1:{}", self.admin_ports[0]),
+                "--token",
+                TOKEN,
+            ])
+            .output()?;
+        Ok((
+            output.status.code().context("it was killed")?,
+            String::from_utf8([output.stdout, output.stderr].concat())?,
+        ))
+    }
+
+    pub(crate) fn expect_cli(&self, line: &str, status: i32, text: &str) -> Result<()> {
+        let answer = self.cli(line)?;
+        ensure!(answer.0 == status, "{line}: {answer:?}");
+        contains(answer.1, text)
+    }
+
+    pub(crate) fn master(&mut self) -> Result<usize> {
+        self.await_master(|_| true)
+    }
+
+    /// Waits until all running sentinels name the same wanted master.
+    pub(crate) fn await_master(&mut self, is_wanted: impl Fn(usize) -> bool) -> Result<usize> {
+        wait("the sentinels name the expected master", || {
+            let ports = self
+                .running_sentinels()
+                .into_iter()
+                .map(|node| self.world.nodes[node].master_port(GROUP))
+                .collect::<Result<Vec<_>>>()?;
+            let master = self
+                .relays
+                .iter()
+                .position(|relay| ports.iter().all(|port| *port == relay.port()));
+            master
+                .filter(|master| is_wanted(*master))
+                .with_context(|| format!("they name {ports:?}"))
+        })
+    }
+
+    /// Waits for another master, which must confirm writes and have all earlier ones.
+    pub(crate) fn await_failover(&mut self, old: usize) -> Result<usize> {
+        let new = self.await_master(|master| master != old)?;
+        self.await_writes()?;
+        self.expect_writes(new, &self.confirmed())?;
+        Ok(new)
+    }
+
+    pub(crate) fn switch_to(&mut self, server: usize) -> Result<()> {
+        let target = format!("TO {}", self.host_port(server));
+        wait("the switchover is accepted", || {
+            self.ask("FAILOVER", &target)?.text()
+        })?;
+        self.await_master(|master| master == server).map(drop)
+    }
+
+    pub(crate) fn why(&self, node: usize) -> Result<serde_json::Value> {
+        http::get_json(self.admin_ports[node], &format!("/v1/masters/{GROUP}/why"))
+    }
+
+    /// Waits until `why` and the metrics of all running sentinels show this state and no other.
+    pub(crate) fn await_state(&mut self, state: &str) -> Result<()> {
+        wait(&format!("durability is {state}"), || {
+            for node in self.running_sentinels() {
+                let why = self.why(node)?;
+                ensure!(
+                    why["durability"]["state"].as_str().unwrap_or("async") == state,
+                    "sentinel {node}: {why}"
+                );
+                let (_, metrics) = http::get(self.admin_ports[node], "/metrics")?;
+                let set: Vec<&str> = metrics
+                    .lines()
+                    .filter(|line| line.contains("durability_state{") && line.ends_with(" 1"))
+                    .collect();
+                ensure!(
+                    set.len() == usize::from(state != "async") && set.iter().all(|line| line.contains(state)),
+                    "sentinel {node}: {set:?}"
+                );
+            }
+            Ok(())
+        })
+    }
+
+    /// The failover is held for this cause, and stays so.
+    pub(crate) fn expect_hold(&mut self, master: usize, cause: &str) -> Result<()> {
+        self.await_state("held")?;
+        wait("why names the cause", || {
+            let why = self.why(0)?;
+            contains(&why["obstacle"], "sync-unproven")?;
+            contains(&why["obstacle"], cause)
+        })?;
+        holds_for("nobody is promoted", HOLD, || {
+            ensure!(self.master()? == master, "the master has changed");
+            for (index, server) in self.world.servers.iter_mut().enumerate() {
+                ensure!(
+                    index == master || !server.is_running() || server.role()? == "slave",
+                    "server {index} is a master"
+                );
+            }
+            Ok(())
+        })
+    }
+
+    fn report(&self) {
+        println!(
+            "servers: {:?}",
+            self.relays.iter().map(Relay::port).collect::<Vec<_>>()
+        );
+        for node in 0..self.admin_ports.len() {
+            println!("why {node}: {}", self.why(node).unwrap_or_default());
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Planned work on a group under `durability sync`.
+
+use anyhow::ensure;
+use integration::harness::{daemon::Daemon, sentinel::GROUP};
+
+use crate::group::with_sync;
+use crate::{contains, wait};
+
+#[test]
+fn switchovers_work_unless_coordinated() {
+    with_sync(|group, [master, first, second]| {
+        contains(
+            group.ask("FAILOVER", "COORDINATED")?,
+            "not possible under durability sync",
+        )?;
+        group.expect_cli(
+            &format!("failover {GROUP} --to {}", group.relays[first].address()),
+            0,
+            "",
+        )?;
+        ensure!(group.await_failover(master)? == first);
+        for next in [second, master] {
+            group.recover()?;
+            group.switch_to(next)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_missing_replica_is_reported_and_blocks_a_switchover() {
+    with_sync(|group, [master, replica, _]| {
+        let address = group.relays[replica].address();
+        group.expect_cli("why", 0, "the guarantee holds")?;
+        group.kill(replica)?;
+        group.await_state("degraded")?;
+        contains(&group.why(0)?["remarks"], "sync-degraded")?;
+        for command in ["why", "check"] {
+            wait("the remedy is shown", || {
+                let (status, text) = group.cli(command)?;
+                ensure!(status != 0, "{command} reports no problem: {text}");
+                contains(text, "declare-destroyed")
+            })?;
+        }
+        group.ask("RESET", "")?.text()?;
+        contains(&group.why(0)?["durability"]["sync_replicas"], &address)?;
+        contains(group.ask("FAILOVER", "")?, "is unreachable")?;
+        group.await_writes()?;
+        ensure!(group.master()? == master);
+        group.expect_cli(
+            &format!("boot-role {address}"),
+            0,
+            &format!("replicaof {}", group.host_port(replica)),
+        )?;
+        group.start_parked(replica)
+    });
+}
+
+#[test]
+fn a_destroyed_replica_is_replaced_at_another_address() {
+    with_sync(|group, [master, replica, _]| {
+        ensure!(
+            group
+                .ask("DECLARE-DESTROYED", &group.host_port(replica))?
+                .error()
+                .is_some()
+        );
+        group.kill(replica)?;
+        let declare = format!("declare-destroyed {GROUP} {}", group.relays[replica].address());
+        wait("the declaration is accepted", || {
+            group.expect_cli(&declare, 0, "")
+        })?;
+        wait("the replica is released", || {
+            contains(group.why(0)?, "fewer than two sync replicas")
+        })?;
+        group.add_server(Some(3))?;
+        group.expect_cli(
+            &format!("add-replica {GROUP} {}", group.relays[3].address()),
+            0,
+            "",
+        )?;
+        group.recover()?;
+        group.kill(master)?;
+        group.await_failover(master)?;
+        group.start_parked(master)
+    });
+}
+
+#[test]
+fn the_ledger_survives_a_restart_of_all_sentinels() {
+    with_sync(|group, [old, master, replica]| {
+        group.switch_to(master)?;
+        group.recover()?;
+        let before = group.why(0)?["durability"].clone();
+        ensure!(before["floor"].as_u64() > Some(0));
+        group.world.nodes.iter_mut().try_for_each(Daemon::kill)?;
+        group.cut(master, old);
+        group.await_writes()?;
+        group.kill(master)?;
+        group.isolate(&[replica]);
+        group.world.start_nodes(&[0, 1, 2])?;
+        group.expect_hold(master, &group.relays[replica].address())?;
+        for field in ["floor", "sync_replicas"] {
+            ensure!(group.why(0)?["durability"][field] == before[field]);
+        }
+        group.relays[replica].heal();
+        ensure!(group.await_failover(master)? == replica);
+        group.start_parked(master)
+    });
+}

@@ -1,0 +1,123 @@
+//! Passwords and TLS on every link of the proxy.
+
+use anyhow::{Result, ensure};
+use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::{ClusterOptions, ports::Port, redis::Access, scenario};
+
+use crate::certs::Ca;
+use crate::proxy::Proxy;
+use crate::tls_world::World;
+use crate::{contains, wait, words};
+
+fn addresses(ports: &[u16]) -> Vec<String> {
+    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
+}
+
+#[test]
+fn the_proxy_and_its_clients_authenticate_separately() {
+    let mut options = ClusterOptions::down_after(5000);
+    options.access = Access::Acl;
+    options.settings.password = Some("sentinel-secret".to_owned());
+    scenario(
+        "the_proxy_and_its_clients_authenticate_separately",
+        options,
+        |cluster| {
+            for user in [
+                "barrier on >barrier-secret +spublish +wait &__sentinel__:barrier",
+                "app on >app-secret +set ~*",
+            ] {
+                cluster
+                    .master_server()?
+                    .client()?
+                    .command(&words(&format!("ACL SETUSER {user}")))?
+                    .text()?;
+            }
+            let sentinels = addresses(&cluster.sentinel_ports());
+            let start = |options: &str| {
+                Proxy::start(
+                    &sentinels,
+                    &format!("--sentinel-password sentinel-secret {options}"),
+                )
+            };
+            let serves = |proxy: Proxy| {
+                let mut client = proxy.connect()?;
+                contains(client.command(&["SET", "key", "1"])?, "NOAUTH")?;
+                contains(client.command(&["AUTH", "app", "app-secret"])?, "+OK")?;
+                contains(client.command(&["SET", "key", "1"])?, "+OK")
+            };
+            serves(start("")?)?;
+            wait("sync is enabled", || {
+                cluster
+                    .node(0)?
+                    .command(&["SENTINEL", "SET", GROUP, "durability", "sync"])?
+                    .text()
+            })?;
+            serves(start("--require-sync --user barrier --password barrier-secret")?)?;
+            for (proxy, reason) in [
+                (start("")?, "refuses barriers"),
+                (start("--user app --password app-secret")?, "refuses barriers"),
+                (
+                    start("--password wrong-secret")?,
+                    "rejects the proxy's user or password",
+                ),
+                (
+                    Proxy::start(&sentinels, "--sentinel-password wrong-secret")?,
+                    "--sentinel-password",
+                ),
+            ] {
+                wait("the log names the cause", || contains(proxy.log(), reason))?;
+                proxy.await_page("/readyz", 503, "")?;
+                ensure!(!proxy.log().contains("-secret"), "the log shows a password");
+            }
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn tls_works_on_all_links_across_a_failover() -> Result<()> {
+    let world = World::new();
+    let mut master = world.redis("master", Port::reserve()?, None)?;
+    let replica = |name| world.redis(name, Port::reserve()?, Some(master.port()));
+    let _replicas = [replica("first")?, replica("second")?];
+    let lines = format!(
+        "bind 127.0.0.1\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n\
+         sentinel down-after-milliseconds {GROUP} 2000\nsentinel durability {GROUP} sync\n",
+        master.port()
+    );
+    let sentinel = world.sentinel(
+        "sentinel",
+        Port::reserve()?,
+        &lines,
+        &Program::from_environment()?,
+    )?;
+    let start = |ca: &Ca| {
+        Proxy::start(
+            &addresses(&[sentinel.port()]),
+            &format!(
+                "--require-sync --tls-clients --tls-auth-clients --tls-servers --tls-sentinels \
+         --tls-cert-file {} --tls-key-file {} --tls-ca-cert-file {}",
+                world.shown.cert.display(),
+                world.shown.key.display(),
+                ca.file.display()
+            ),
+        )
+    };
+    let proxy = start(&world.ca)?;
+    proxy.await_metric("ready 1")?;
+    let ask = |line| world.ask(proxy.port(), Some(&world.shown), &words(line));
+    wait("a write is confirmed", || contains(ask("SET key kept")?, "OK"))?;
+
+    let other = Ca::new(world.path(), "other");
+    for certificate in [None, Some(&other.issue(world.path(), "untrusted"))] {
+        ensure!(world.ask(proxy.port(), certificate, &["PING"]).is_err());
+    }
+    ensure!(proxy.session().is_err(), "a client without TLS was served");
+    let distrustful = start(&other)?;
+    wait("the sentinel's certificate is rejected", || {
+        contains(distrustful.log(), "certificate")
+    })?;
+
+    master.process.kill9()?;
+    wait("the new master answers", || contains(ask("GET key")?, "kept"))
+}

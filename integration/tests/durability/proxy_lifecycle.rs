@@ -1,0 +1,138 @@
+//! When the proxy accepts, holds and closes connections.
+
+use anyhow::ensure;
+use integration::harness::daemon::Daemon;
+use rustix::process::Signal;
+
+use crate::group::{with_async, with_sync};
+use crate::proxy::{Proxy, expect_closed};
+use crate::{PATIENCE, contains, wait};
+
+#[test]
+fn new_connections_are_held_during_a_failover() {
+    with_async(|group| {
+        let proxy = Proxy::start(&group.sentinels, "")?;
+        let mut earlier = proxy.session()?;
+        proxy.await_page("/readyz", 200, &group.relays[0].address())?;
+        // Without sentinels, the failover cannot finish before the clients have connected.
+        group
+            .world
+            .nodes
+            .iter_mut()
+            .try_for_each(|node| node.process()?.freeze())?;
+        group.kill(0)?;
+        expect_closed(&mut earlier)?;
+        proxy.await_metric("ready 0")?;
+        proxy.await_page("/readyz", 503, "cannot use")?;
+        proxy.await_page("/healthz", 200, "ok")?;
+        // This client gives up, so its command must never run.
+        proxy.connect()?.send(&["INCR", "held"])?;
+        let mut held = proxy.connect()?;
+        held.send(&["INCR", "held"])?;
+        proxy.await_metric("connections_total 3")?;
+        proxy.await_metric("connections 1")?;
+        group
+            .world
+            .nodes
+            .iter_mut()
+            .try_for_each(|node| node.process()?.thaw())?;
+        contains(held.read()?, ":1")?;
+        let new = group.await_failover(0)?;
+        ensure!(group.tell(new, "GET held")? == "1");
+        proxy.await_page("/readyz", 200, &group.relays[new].address())
+    });
+}
+
+#[test]
+fn a_switch_closes_connections_to_an_old_master_that_still_runs() {
+    with_async(|group| {
+        let proxy = Proxy::start(&group.sentinels, "")?;
+        let mut client = proxy.session()?;
+        group.isolate(&[0]);
+        expect_closed(&mut client)?;
+        proxy.session()?.command(&["SET", "key", "new"])?;
+        let new = group.await_failover(0)?;
+        contains(group.tell(new, "GET key")?, "new")
+    });
+}
+
+#[test]
+fn without_sentinels_only_a_proxy_that_knows_the_master_serves() {
+    with_async(|group| {
+        let informed = Proxy::start(&group.sentinels, "")?;
+        let mut client = informed.session()?;
+        group.world.nodes.iter_mut().try_for_each(Daemon::kill)?;
+        for address in &group.sentinels {
+            informed.await_metric(&format!("sentinel_up{{sentinel=\"{address}\"}} 0"))?;
+        }
+        let late = Proxy::start(&group.sentinels, "--hold 1")?;
+        late.await_page("/readyz", 503, "no sentinel")?;
+        expect_closed(&mut late.connect()?)?;
+        late.await_metric("dropped_total{reason=\"no-master\"} 1")?;
+        contains(client.command(&["PING"])?, "PONG")?;
+        informed.session()?;
+        group.world.start_nodes(&[0, 1, 2])?;
+        wait("the late proxy serves", || late.session()).map(drop)
+    });
+}
+
+#[test]
+fn connections_beyond_the_limit_are_closed() {
+    with_async(|group| {
+        let proxy = Proxy::start(&group.sentinels, "--max-connections 2")?;
+        let (first, mut second) = (proxy.session()?, proxy.session()?);
+        expect_closed(&mut proxy.connect()?)?;
+        proxy.await_metric("dropped_total{reason=\"limit\"} 1")?;
+        proxy.await_metric("connections 2")?;
+        drop(first);
+        proxy.await_metric("connections 1")?;
+        proxy.session()?;
+        contains(second.command(&["PING"])?, "PONG")
+    });
+}
+
+#[test]
+fn shutdown_serves_open_connections_for_the_grace_period() {
+    with_async(|group| {
+        let mut proxy = Proxy::start(&group.sentinels, "--grace 600")?;
+        let mut client = proxy.session()?;
+        client.send(&["BLPOP", "jobs", "0"])?;
+        proxy.process.signal(Signal::TERM)?;
+        proxy.await_page("/readyz", 503, "shutting down")?;
+        wait("the listener is closed", || {
+            ensure!(proxy.connect().is_err());
+            Ok(())
+        })?;
+        group.tell(0, "RPUSH jobs last")?;
+        contains(client.read()?, "last")?;
+        drop(client);
+        ensure!(proxy.process.wait_exit(PATIENCE)?.success());
+
+        let mut proxy = Proxy::start(&group.sentinels, "--grace 1")?;
+        let mut idle = proxy.session()?;
+        ensure!(proxy.process.terminate()?.success());
+        expect_closed(&mut idle)
+    });
+}
+
+#[test]
+fn a_proxy_suspended_while_the_master_moves_away_and_back_releases_nothing() {
+    with_sync(|group, [master, ..]| {
+        let mut proxy = Proxy::start(&group.sentinels, "")?;
+        let mut client = proxy.session()?;
+        group.isolate(&[master]);
+        client.send(&["SET", "unconfirmed", "1"])?;
+        wait("the master has run the command", || {
+            group.tell(master, "GET unconfirmed")
+        })?;
+        proxy.process.freeze()?;
+        group.await_failover(master)?;
+        group.recover()?;
+        group.switch_to(master)?;
+        group.recover()?;
+        ensure!(group.tell(master, "EXISTS unconfirmed")? == "0");
+        proxy.process.thaw()?;
+        expect_closed(&mut client)?;
+        wait("the proxy serves again", || proxy.session()).map(drop)
+    });
+}
