@@ -85,11 +85,12 @@ class Cluster:
         else:
             lines.append(f"sentinel monitor {NAME} {first} 2")
             lines += ["sentinel " + option.replace(" ", f" {NAME} ") for option in TIMEOUTS]
-            lines += {
-                "sentinel": [f"sentinel myid {host[-1] * 40}"],
-                "async": [f"admin-port {ADMIN_PORT}"],
-                "sync": [f"admin-port {ADMIN_PORT}", f"sentinel durability {NAME} sync"],
-            }[self.mode]
+            if self.mode == "sentinel":
+                lines.append(f"sentinel myid {host[-1] * 40}")
+            else:
+                lines += [f"admin-port {ADMIN_PORT}", f"sentinel durability {NAME} {self.mode}"]
+                # A stale restart replaces the data directory with a copy, which is refused by default.
+                lines.append("sentinel accept-moved-data yes")
         Path(host, "host.conf").write_text("\n".join(lines) + "\n")
 
     def _command(self, host: str, is_restart: bool) -> list[str]:
