@@ -258,6 +258,15 @@ impl Ledger {
         Ok(next)
     }
 
+    /// Releases every sync replica for a planned failover. Beyond `paused_at`, the master's stream has only `PING`s.
+    pub(crate) fn handed_over(&self, parked: &Receipts, paused_at: Option<u64>) -> Result<Self, Blocker> {
+        let next = self.released(parked, false)?;
+        match (next.floor.as_slice(), paused_at) {
+            ([floor], Some(offset)) if floor.offset >= offset => Ok(next),
+            _ => self.released(parked, true),
+        }
+    }
+
     /// `ACCEPT-LOSS`: releases every sync replica unseen, and resets the floor to what one server has.
     pub(crate) fn overridden(&self, kept: &Receipt) -> Self {
         let mut next = Self {

@@ -89,3 +89,12 @@ fn writes_made_without_a_backlog_are_not_mistaken_for_none() {
     let ledger = ledger.released(&servers, false).unwrap();
     assert!(!ledger.is_at_floor(&servers[&at(2)]) && ledger.is_at_floor(&servers[&at(3)]));
 }
+
+#[test]
+fn a_planned_failover_ignores_a_ping_but_no_write() {
+    let servers = parked(&[(1, "a", "x", 214), (2, "b", "x", 200), (3, "c", "x", 200)]);
+    for (paused_at, floor) in [(Some(200), 200), (Some(201), 214), (None, 214)] {
+        let ledger = enabled().handed_over(&servers, paused_at).unwrap();
+        assert_eq!(ledger.floor_offset(), floor);
+    }
+}

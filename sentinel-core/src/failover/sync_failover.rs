@@ -55,7 +55,7 @@ impl GroupsCore {
         }
         if plan.cause.is_requested()
             && (is_serving || work.catchup != Catchup::NotStarted)
-            && work.catchup != Catchup::Done
+            && !matches!(work.catchup, Catchup::Done(_))
             && !ledger.replicas.is_empty()
         {
             self.catch_up(scene, plan, ledger, effects)?;
@@ -64,7 +64,7 @@ impl GroupsCore {
 
         let soft = self.groups.get(scene.name)?;
         let (view, work) = (scene.view(soft), soft.work.sync.as_deref()?);
-        let is_late = scene.now.ms_since(soft.work.tenure()?.started) > CHOICE_MS;
+        let age_ms = scene.now.ms_since(soft.work.tenure()?.started);
         // A planned failover also keeps unconfirmed writes, so it needs the master's last offset.
         let awaits_master = plan.cause.is_requested()
             && (is_serving || soft.work.on_the_way.contains_key(master))
@@ -82,13 +82,13 @@ impl GroupsCore {
             {
                 self.announce_waiting(scene, &server, effects);
             }
-        } else if let Some(change) = choice(&view, scene, plan, ledger, work).filter(|_| !awaits_master) {
+        } else if !awaits_master && let Some(change) = choice(&view, scene, plan, ledger, work, age_ms) {
             self.propose(
                 scene,
                 Command::Ledger(scene.name.clone(), Box::new(change)),
                 effects,
             );
-        } else if is_late {
+        } else if age_ms > CHOICE_MS {
             self.abandon_sync(scene, plan, PlanOutcome::NoGoodReplica, effects);
         }
         Some(())
@@ -105,7 +105,7 @@ impl GroupsCore {
         let work = self.sync_work(scene)?;
         let (offset, waited) = match work.catchup {
             Catchup::Paused(offset, since) => (offset, scene.now.ms_since(since)),
-            Catchup::Done | Catchup::Failed => (u64::MAX, u64::MAX),
+            Catchup::Done(_) | Catchup::Failed => (u64::MAX, u64::MAX),
             Catchup::NotStarted => {
                 work.owes_resume = true;
                 self.execute(
@@ -133,7 +133,7 @@ impl GroupsCore {
         if !ready.is_empty() && (behind.is_empty() || waited > ALL_CAUGHT_UP_MS)
             || is_late && accepts_loss(plan)
         {
-            work.catchup = Catchup::Done;
+            work.catchup = Catchup::Done(offset);
             work.not_before.clear();
             return Some(());
         }
@@ -256,10 +256,16 @@ fn choice(
     plan: &Plan,
     ledger: &Ledger,
     work: &SyncWork,
+    age_ms: u64,
 ) -> Option<LedgerChange> {
+    let paused_at = match work.catchup {
+        Catchup::Done(offset) if age_ms < PAUSE_MS => Some(offset),
+        _ => None,
+    };
     let mut next = match named(plan).filter(|_| accepts_loss(plan)) {
         Some(kept) => ledger.overridden(work.parked.get(kept)?),
-        None => ledger.released(&work.parked, plan.cause.is_requested()).ok()?,
+        None if plan.cause.is_requested() => ledger.handed_over(&work.parked, paused_at).ok()?,
+        None => ledger.released(&work.parked, false).ok()?,
     };
     let allowed = |server: &HostPort| {
         !work.failed.contains(server)

@@ -23,7 +23,8 @@ pub(crate) enum Catchup {
     NotStarted,
     /// The master's final offset, and when it was read.
     Paused(u64, MonoTime),
-    Done,
+    /// A replica has reached that offset.
+    Done(u64),
     Failed,
 }
 
