@@ -1,4 +1,4 @@
-# Three Redis servers and three sentinels. See docs/INSTALL.md. The passwords must not contain spaces or quotes.
+# Three Redis servers, three sentinels and a proxy. See docs/INSTALL.md. The passwords must not contain spaces or quotes.
 name: sentinel
 
 x-environment: &environment
@@ -29,6 +29,7 @@ x-sentinel: &sentinel
       sentinel monitor mymaster redis-1 6379 2
       sentinel auth-pass mymaster $$REDISCLI_AUTH
       sentinel down-after-milliseconds mymaster 2000
+      sentinel durability mymaster ${DURABILITY:-async}
       END
 
 x-redis: &redis
@@ -43,9 +44,9 @@ x-redis: &redis
     - -ec
     - |
       umask 077
-      /tools/sentinel-node boot-role "$$HOSTNAME:6379" --master mymaster --wait --dir /data --admin sentinel:27379 >/tmp/redis.conf
-      printf 'requirepass %s\nmasterauth %s\n' "$$REDISCLI_AUTH" "$$REDISCLI_AUTH" >>/tmp/redis.conf
-      exec redis-server /tmp/redis.conf --dir /data --replica-announce-ip "$$HOSTNAME"
+      role=$$(/tools/sentinel-node boot-role "$$HOSTNAME:6379" --master mymaster --wait --dir /data --admin sentinel:27379)
+      printf 'requirepass %s\nmasterauth %s\n' "$$REDISCLI_AUTH" "$$REDISCLI_AUTH" >/tmp/redis.conf
+      exec redis-server /tmp/redis.conf --dir /data --replica-announce-ip "$$HOSTNAME" --$$role
 
 services:
   # Gives the Redis containers the boot-role command.
@@ -56,5 +57,20 @@ services:
   sentinel-1: { <<: *sentinel, hostname: sentinel-1, volumes: ["sentinel-1:/data"], ports: ["127.0.0.1:27379:27379"] }
   sentinel-2: { <<: *sentinel, hostname: sentinel-2, volumes: ["sentinel-2:/data"] }
   sentinel-3: { <<: *sentinel, hostname: sentinel-3, volumes: ["sentinel-3:/data"] }
+  proxy:
+    build: ..
+    restart: unless-stopped
+    environment:
+      REDISCLI_AUTH: ${REDIS_PASSWORD}
+      SENTINEL_PROXY_PASSWORD: ${REDIS_PASSWORD}
+      SENTINEL_PROXY_SENTINEL_PASSWORD: ${REDIS_PASSWORD}
+    ports: ["127.0.0.1:6379:6379"]
+    healthcheck: { test: [CMD-SHELL, "timeout 3 redis-cli PING | grep -q PONG"], interval: 5s }
+    command:
+      - sh
+      - -ec
+      - |
+        [ "${DURABILITY:-async}" = async ] || set -- --require-sync
+        exec sentinel-node proxy mymaster 0.0.0.0:6379 --http 0.0.0.0:7379 --sentinel sentinel-1:26379 sentinel-2:26379 sentinel-3:26379 "$$@"
 
 volumes: { tools, redis-1, redis-2, redis-3, sentinel-1, sentinel-2, sentinel-3 }

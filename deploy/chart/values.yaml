@@ -6,6 +6,9 @@ imagePullSecrets: []
 masterName: mymaster
 clusterDomain: cluster.local
 
+# async or sync. With sync, no write acknowledged through the proxy is lost in a failover. Read docs/DURABILITY.md first.
+durability: async
+
 # Require a separate node for each pod of a kind. Turn it off for a single-node cluster.
 spreadAcrossNodes: true
 nodeSelector: {}
@@ -40,3 +43,10 @@ redis:
   storage: 8Gi
   storageClass: ""
   resources: { requests: { cpu: 100m, memory: 256Mi } }
+
+# The Service <release>-master leads to the master through these pods.
+proxy:
+  # 0 omits the proxy and its Service.
+  replicas: 2
+  maxConnections: 10000
+  resources: { requests: { cpu: 100m, memory: 64Mi } }

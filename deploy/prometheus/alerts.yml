@@ -1,5 +1,6 @@
 # Rules for Prometheus. Every sentinel reports the same masters at /metrics on its admin port, so
 # group by `master` in Alertmanager. docs/TROUBLESHOOTING.md explains each alert.
+# Also scrape the --http address of each proxy.
 groups:
   - name: sentinel
     rules:
@@ -103,3 +104,42 @@ groups:
         annotations:
           summary: "No sentinel reports metrics"
           description: "Nothing fails over while all sentinels are down. Start them, or repair the scrape job. 'sentinel-node members' shows which run."
+
+      - alert: RedisDurabilityPending
+        expr: max by (master) (sentinel_durability_state{state="pending"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Durability sync is configured for {{ $labels.master }}, but not in force"
+          description: "A failover can lose writes. 'sentinel-node why {{ $labels.master }}' shows what makes the group unsuitable."
+
+      - alert: RedisDurabilityDegraded
+        expr: max by (master) (sentinel_durability_state{state="degraded"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Another failure may stop {{ $labels.master }}"
+          description: "Confirmed writes are safe, but a missing sync replica blocks failovers. 'sentinel-node why {{ $labels.master }}' names it."
+
+      - alert: RedisDurabilityHeld
+        expr: max by (master) (sentinel_durability_state{state="held"}) == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.master }} is down, and no server is proven to have every confirmed write"
+          description: "'sentinel-node why {{ $labels.master }}' names the server to bring back. Only accept the loss if that is impossible."
+
+      - alert: RedisDurabilityVoid
+        expr: max by (master) (sentinel_durability_state{state="void"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.master }} may lose confirmed writes"
+          description: "An assumption of durability sync is broken. 'sentinel-node why {{ $labels.master }}' shows which."
+
+      - alert: SentinelProxyNotReady
+        expr: sentinel_proxy_ready == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The proxy {{ $labels.instance }} has no usable master"
+          description: "Its /readyz page and its log give the reason."

@@ -66,3 +66,6 @@ remove_host() {
 master_of() { inside "$1" 'redis-cli -p 26379 SENTINEL GET-MASTER-ADDR-BY-NAME mymaster' | sed -n 1p; }
 
 master_is_not() { [ "$(master_of "$1")" != "$2" ]; }
+
+# sync_is_healthy SENTINEL_HOST
+sync_is_healthy() { inside "$1" 'sentinelctl why' | grep 'Durability sync is healthy'; }

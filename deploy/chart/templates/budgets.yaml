@@ -1,4 +1,5 @@
-{{- range list "sentinel" "redis" }}
+{{- range list "sentinel" "redis" "proxy" }}
+{{- if (index $.Values .).replicas }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -6,4 +7,5 @@ metadata: { name: {{ include "sentinel.name" (list $ .) }} }
 spec:
   maxUnavailable: 1
   selector: { matchLabels: {{ include "sentinel.labels" (list $ .) }} }
+{{- end }}
 {{- end }}

@@ -7,7 +7,7 @@ spec:
   template:
     metadata:
       labels: {{ include "sentinel.labels" $this }}
-      annotations: { checksum/config: {{ toJson .Values.sentinel | sha256sum | quote }} }
+      annotations: { checksum/config: {{ list .Values.sentinel .Values.durability | toJson | sha256sum | quote }} }
     spec:
       {{- include "sentinel.pod" $this | nindent 6 }}
       containers:

@@ -6,13 +6,13 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use integration::harness::data::write;
 use integration::harness::http::{get, get_json};
 use integration::harness::ports::Port;
 use integration::harness::process::{Process, find_program};
 use integration::harness::scenario::require;
-use integration::harness::sentinel::GROUP;
+use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use serde_json::Value;
@@ -26,15 +26,15 @@ fn shipped(name: &str) -> Result<String> {
     std::fs::read_to_string(path).context("a file of deploy/prometheus")
 }
 
-/// The shipped rules without their patience, and a configuration that scrapes all sentinels.
-fn write_config(cluster: &Cluster, folder: &Path) -> Result<()> {
+/// The shipped rules without their patience, and a configuration that scrapes all sentinels and the proxy.
+fn write_config(cluster: &Cluster, proxy: u16, folder: &Path) -> Result<()> {
     let rules = shipped("alerts.yml")?;
     let rules: Vec<&str> = rules
         .lines()
         .filter(|line| !line.trim_start().starts_with("for:"))
         .collect();
     std::fs::write(folder.join("alerts.yml"), rules.join("\n")).context("rules")?;
-    let mut targets = String::new();
+    let mut targets = format!("'127.0.0.1:{proxy}',");
     for node in &cluster.nodes {
         write!(targets, "'127.0.0.1:{}',", node.admin_port()).context("targets")?;
     }
@@ -45,12 +45,59 @@ fn write_config(cluster: &Cluster, folder: &Path) -> Result<()> {
     std::fs::write(folder.join("prometheus.yml"), config).context("config")
 }
 
+/// A proxy, and a Prometheus that scrapes it and the sentinels.
+struct Monitoring {
+    _processes: [Process; 2],
+    ports: [Port; 3],
+    folder: tempfile::TempDir,
+}
+
+impl Monitoring {
+    fn start(cluster: &Cluster) -> Result<Self> {
+        let folder = tempfile::tempdir().context("folder")?;
+        let ports = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
+        let [web, listen, http] = ports.each_ref().map(Port::number);
+        write_config(cluster, http, folder.path())?;
+        let spawn = |name: &str, program: &Path, args: String| {
+            let args: Vec<String> = args.split(' ').map(str::to_owned).collect();
+            Process::spawn(name, program, &args, folder.path(), &folder.path().join(name))
+        };
+        let Program::Ours(ours) = Program::built_here()? else {
+            bail!("no sentinel-node")
+        };
+        let sentinel = cluster.node(0)?.port();
+        let proxy = spawn(
+            "proxy",
+            &ours,
+            format!("proxy {GROUP} {listen} --http {http} --sentinel 127.0.0.1:{sentinel}"),
+        )?;
+        let prometheus = spawn(
+            "prometheus",
+            &find_program("prometheus").context("prometheus")?,
+            format!(
+                "--config.file=prometheus.yml --storage.tsdb.path=data --web.listen-address=127.0.0.1:{web}"
+            ),
+        )?;
+        Ok(Self {
+            _processes: [proxy, prometheus],
+            ports,
+            folder,
+        })
+    }
+
+    fn port(&self) -> u16 {
+        self.ports[0].number()
+    }
+}
+
 fn firing(port: u16) -> Result<BTreeSet<String>> {
-    let answer = get_json(port, "/api/v1/alerts")?;
-    let alerts = answer["data"]["alerts"].as_array().context("no alerts")?;
+    // Only the names: Prometheus sends a long reply in chunks, which the harness cannot read.
+    let query = encoded("count by (alertname) (ALERTS)");
+    let answer = get_json(port, &format!("/api/v1/query?query={query}"))?;
+    let alerts = answer["data"]["result"].as_array().context("no alerts")?;
     Ok(alerts
         .iter()
-        .filter_map(|alert| alert["labels"]["alertname"].as_str())
+        .filter_map(|alert| alert["metric"]["alertname"].as_str())
         .map(str::to_owned)
         .collect())
 }
@@ -86,29 +133,8 @@ fn rules_and_dashboard_speak_of_what_there_is() {
     require("prometheus");
     scenario(name, ClusterOptions::default(), |cluster| {
         cluster.require_ours();
-        let (folder, port) = (tempfile::tempdir().context("folder")?, Port::reserve()?);
-        write_config(cluster, folder.path())?;
-        let args = [
-            "--config.file=prometheus.yml".to_owned(),
-            "--storage.tsdb.path=data".to_owned(),
-            format!("--web.listen-address=127.0.0.1:{}", port.number()),
-        ];
-        let (program, log) = (
-            find_program("prometheus").context("prometheus")?,
-            folder.path().join("log"),
-        );
-        let _prometheus = Process::spawn("prometheus", &program, &args, folder.path(), &log)?;
-        let port = port.number();
-
-        let (_, metrics) = get(cluster.node(0)?.admin_port(), "/metrics")?;
-        let rules = shipped("alerts.yml")?;
-        let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        for metric in words.filter(|word| word.starts_with("sentinel_")) {
-            ensure!(
-                metrics.contains(&format!("# TYPE {metric} ")),
-                "the rules name {metric}, which nobody has"
-            );
-        }
+        let monitoring = Monitoring::start(cluster)?;
+        let port = monitoring.port();
         wait_for("a healthy deployment is silent", PATIENCE, || {
             let scraped = "count(count_over_time(sentinel_masters[1m]) > 2) == 3";
             ensure!(has_data(port, scraped)?, "not scraped yet");
@@ -118,7 +144,7 @@ fn rules_and_dashboard_speak_of_what_there_is() {
         })?;
 
         after_a_failover_every_panel_has_data(cluster, port)?;
-        is_by_convention(cluster, folder.path())?;
+        is_by_convention(cluster, monitoring.folder.path())?;
         a_master_by_hand_is_noticed(cluster, port)?;
         every_rule_has_data(port)?;
 
@@ -133,11 +159,71 @@ fn rules_and_dashboard_speak_of_what_there_is() {
         expect_alert(port, "RedisMasterWithoutSuccessor")?;
         cluster.server_at_mut(master)?.process()?.kill9()?;
         expect_alert(port, "RedisMasterDown")?;
+        expect_alert(port, "SentinelProxyNotReady")?;
         cluster.node_mut(2)?.process()?.kill9()?;
         expect_alert(port, "SentinelAway")?;
         cluster.node_mut(1)?.process()?.kill9()?;
         expect_alert(port, "SentinelWithoutMajority")
     });
+}
+
+#[test]
+fn durability_alerts_follow_the_state() {
+    require("prometheus");
+    scenario(
+        "durability_alerts_follow_the_state",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.require_ours();
+            let monitoring = Monitoring::start(cluster)?;
+            let (port, master) = (monitoring.port(), cluster.master_port()?);
+            let replica = cluster.ports_but(master)[0];
+            let set_read_only = |cluster: &Cluster, value: &str| {
+                let mut client = cluster.server_at(replica)?.client()?;
+                ensure!(
+                    client
+                        .command(&["CONFIG", "SET", "replica-read-only", value])?
+                        .is_ok()
+                );
+                Ok(())
+            };
+
+            set_read_only(cluster, "no")?;
+            let node = cluster.node_mut(0)?;
+            node.process()?.kill9()?;
+            let file = std::fs::read_to_string(node.config_path())?;
+            std::fs::write(
+                node.config_path(),
+                format!("{file}\nsentinel durability {GROUP} sync\n"),
+            )?;
+            node.start()?;
+            expect_durability(port, &["Pending"])?;
+            set_read_only(cluster, "yes")?;
+            expect_durability(port, &[])?;
+            set_read_only(cluster, "no")?;
+            expect_durability(port, &["Void"])?;
+            set_read_only(cluster, "yes")?;
+            expect_durability(port, &[])?;
+            cluster.server_at_mut(replica)?.process()?.kill9()?;
+            expect_durability(port, &["Degraded"])?;
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            expect_durability(port, &["Held"])
+        },
+    );
+}
+
+/// Waits until exactly these durability alerts fire.
+fn expect_durability(port: u16, states: &[&str]) -> Result<()> {
+    wait_for(&format!("the durability alerts are {states:?}"), PATIENCE, || {
+        ensure!(has_data(port, "sentinel_durability_state")?, "not scraped yet");
+        let alerts = firing(port)?;
+        let found: Vec<&str> = alerts
+            .iter()
+            .filter_map(|name| name.strip_prefix("RedisDurability"))
+            .collect();
+        ensure!(found == states, "{alerts:?}");
+        Ok(())
+    })
 }
 
 fn expect_alert(port: u16, name: &str) -> Result<()> {
@@ -173,7 +259,13 @@ fn every_rule_has_data(port: u16) -> Result<()> {
         for rule in rules
             .lines()
             .filter_map(|line| line.trim().strip_prefix("expr: "))
+            // An async master has no such series; `durability_alerts_follow_the_state` fires each of these rules.
+            .filter(|rule| !rule.contains("sentinel_durability_state"))
         {
+            let words = rule.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+            for metric in words.filter(|word| word.starts_with("sentinel_")) {
+                ensure!(has_data(port, metric)?, "nothing exports {metric}");
+            }
             let expression = whatever_the_value(rule);
             ensure!(has_data(port, &expression)?, "no data: {expression}");
         }
