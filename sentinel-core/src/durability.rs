@@ -123,6 +123,12 @@ impl Ledger {
         self.floor.last().map_or(0, |floor| floor.offset)
     }
 
+    pub(crate) fn is_destroyed(&self, server: &HostPort) -> bool {
+        self.replicas
+            .get(server)
+            .is_some_and(|replica| replica.run_id.is_none())
+    }
+
     pub(crate) fn is_enrolled(&self, server: &HostPort, run_id: &str) -> bool {
         self.replicas
             .get(server)

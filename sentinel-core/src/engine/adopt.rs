@@ -157,6 +157,10 @@ impl GroupSoft {
             self.begin_epoch(group, now);
         }
         self.follow_plan(group, now);
+        if let (Some(ledger), Some((_, listing))) = (&group.ledger, &mut self.listed) {
+            // The listing may be older than the declaration, and would bring the replica back as an unknown one.
+            listing.replicas.retain(|server| !ledger.is_destroyed(server));
+        }
         if self.closed_plans != closed_plans(group) {
             self.closed_plans = closed_plans(group);
             self.back_off(group, now);

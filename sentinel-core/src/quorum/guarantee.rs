@@ -147,6 +147,10 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
     };
     let of_replica = |server: &HostPort| {
         let (what, remedy) = match servers.get(server) {
+            None if !sync::is_serving(view, ledger) => (
+                "this sync replica is unreachable",
+                "make it reachable, without a restart if possible".to_owned(),
+            ),
             None => (
                 "this sync replica is unreachable, which blocks every failover",
                 format!(

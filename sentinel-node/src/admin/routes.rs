@@ -235,7 +235,7 @@ pub(super) fn refused(error: &ControlError) -> Failure {
         ),
         ControlError::Refused(_) => (
             StatusCode::CONFLICT,
-            "'sentinel-node members' shows the state of the cluster",
+            "'sentinel-node why' and 'sentinel-node members' show the current state",
         ),
         ControlError::NoMajority(_) => (
             StatusCode::SERVICE_UNAVAILABLE,

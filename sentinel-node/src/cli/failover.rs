@@ -18,7 +18,7 @@ pub(super) struct AcceptLossArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     pub(super) master: MasterName,
-    /// The server to keep, as host:port (default: the master)
+    /// The server to keep, as host:port (default: the master; under durability sync, the reachable server with the most data)
     pub(super) server: Option<HostPort>,
 }
 
@@ -156,7 +156,7 @@ pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
     let whose = args
         .server
         .as_ref()
-        .map_or_else(|| "the master".to_owned(), ToString::to_string);
+        .map_or_else(|| "the master or its successor".to_owned(), ToString::to_string);
     said(
         client,
         done.map(|_| {
