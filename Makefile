@@ -10,11 +10,11 @@ export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
-SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/time-test integration/bench-latency integration/install-servers integration/build-releases \
+SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-python integration/time-test integration/bench-latency integration/install-servers integration/build-releases \
 	deploy/dist deploy/debian/* deploy/container/* integration/install/*
 
 .DEFAULT_GOAL := help
-.PHONY: help dist dist-test container-test reference demo cluster test console-test parity upgrade-test sim sim-long soak bench bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help dist dist-test container-test reference demo cluster test console-test parity chaos upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -35,6 +35,7 @@ test: deps ## All tests, including those with real processes and real client lib
 	$(CARGO) test --workspace --tests --no-run
 	$(CARGO) build --quiet --locked --manifest-path integration/clients/rust/Cargo.toml --target-dir $(TARGET)/clients/rust
 	$(CARGO) test --workspace --doc --quiet
+	@if command -v python3 >/dev/null; then python3 -m unittest discover -s integration/chaos; else echo "SKIPPED for lack of python3: the chaos checker"; fi
 	@integration/run-tests $(ONLY)
 
 dist: ## Build a tarball and a Debian package in target/dist
@@ -69,22 +70,30 @@ parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--rando
 	$(BUILD) --release --bin parity
 	@$(TARGET)/release/parity $(ARGS)
 
+chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync side by side (needs root; ARGS="--faults 200 --seed 1")
+	@deploy/install-deps.sh sentinel network python
+	$(CARGO) build --release --locked -p sentinel-node
+	@python3 integration/chaos --node $(TARGET)/release/sentinel-node $(ARGS)
+
 upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
 	@integration/build-releases
 	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build::
 
-sim: ## The simulator: 20,000 histories of data, 6,000 of members, and every mutation
+sim: ## The simulator: 20,000 histories of data under each durability, 6,000 of members, and every mutation
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000
 	$(CARGO) run --profile soak --quiet -p simulator -- --known-mutants
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories 20000
+	$(CARGO) run --profile soak --quiet -p simulator -- --data --sync --histories 20000
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --known-mutants
 
 sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
 	$(CARGO) run --profile hunt --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)
 	$(CARGO) run --profile hunt --quiet -p simulator -- --data --histories $(HISTORIES) --from $(FROM)
+	$(CARGO) run --profile hunt --quiet -p simulator -- --data --sync --histories $(HISTORIES) --from $(FROM)
 
 soak: deps ## The real-process tests with their full repetitions, one at a time, optimised (hours)
 	@deploy/install-deps.sh sentinel openssl tools network clients browser
+	@integration/install-servers
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage::
 
@@ -92,6 +101,11 @@ bench: deps ## Failover time and address queries beside the system's redis-senti
 	@deploy/install-deps.sh bench
 	$(BUILD) --release --bin bench
 	@$(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE))
+
+bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync
+	@deploy/install-deps.sh bench tools python
+	$(CARGO) build --release --locked -p sentinel-node
+	@python3 integration/proxy_bench --node $(TARGET)/release/sentinel-node $(ARGS)
 
 bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@deploy/install-deps.sh bench
@@ -110,8 +124,9 @@ fuzz: ## Fuzz every parser, and the property tests with new inputs (TIME=600 sec
 	@integration/fuzz/run $(TARGETS)
 
 check: ## Formatting, lints, documentation, architecture: changes nothing
-	@deploy/install-deps.sh build lint
+	@deploy/install-deps.sh build lint python
 	shellcheck $(SCRIPTS)
+	integration/lint-python
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
