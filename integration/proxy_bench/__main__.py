@@ -21,7 +21,8 @@ CASES = ((1, 1, 0.15), (50, 1, 0.30), (1, 16, None), (50, 16, None))
 EVENTS = (("Switchover pause", Group.switch_over, 5.0), ("Outage after a crash", Group.crash, 1.2))
 IDLE_CONNECTIONS = 10_000
 IDLE_MIB = 200
-RESERVED_DESCRIPTORS = 128
+# The proxy keeps 256 for itself, and earlier connections may still be closing.
+RESERVED_DESCRIPTORS = 280
 MISSED = "MISSED"
 
 
