@@ -80,6 +80,14 @@ pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Res
         return Ok(());
     };
     let group = committed.groups.get(&guard.master);
+    // Under `sync`, a released server may be promoted late, because it has no replica to confirm anything. An enrolled one may not.
+    if let Some(ledger) = group.and_then(|group| group.ledger.as_ref()) {
+        let enrolled = plan
+            .replica
+            .as_ref()
+            .filter(|server| ledger.replicas.contains_key(*server));
+        return enrolled.map_or(Ok(()), |server| Err(format!("sync replica {server} is promoted")));
+    }
     let mut history = group.into_iter().flat_map(|group| &group.history);
     let closed = history.find(|closed| closed.plan.failover_epoch == plan.failover_epoch);
     // One that it had given up for another follows at once when it has obeyed.
