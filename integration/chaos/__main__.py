@@ -1,7 +1,8 @@
 """Runs the same random faults against Redis Sentinel, async and sync, and checks the clients' histories.
 
 Each shard is a group of three servers, three sentinels and two proxies in its own network namespaces. The
-seed fixes the faults, but not the timing of the processes.
+seed fixes the faults, but not the timing of the processes. All shards share one disk; if it is busy, set
+TMPDIR=/dev/shm.
 """
 
 import argparse

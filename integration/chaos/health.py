@@ -82,7 +82,8 @@ def _redis_view(host: str) -> str:
         call(host, f"SENTINEL {of} {NAME}") for of in ("MASTER", "SLAVES", "SENTINELS")
     )
     entries = [dict(zip(entry[::2], entry[1::2], strict=True)) for entry in (master, *replicas, *peers)]
-    flags = [entry["flags"] for entry in entries]
+    # Valkey's Sentinel can keep `master_down` on a peer after the failover.
+    flags = [entry["flags"].replace(",master_down", "") for entry in entries]
     if flags[0] != "master" or flags.count("slave") < 2 or flags.count("sentinel") < 2:
         raise Unhealthy(f"{host} reports {flags}")
     if info(host, "sentinel")["sentinel_tilt"] != "0":
