@@ -73,7 +73,7 @@ parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--rando
 chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync side by side (needs root; ARGS="--faults 200 --seed 1")
 	@deploy/install-deps.sh sentinel network python
 	$(CARGO) build --release --locked -p sentinel-node
-	@python3 integration/chaos --node $(TARGET)/release/sentinel-node $(ARGS)
+	@TMPDIR=$${TMPDIR:-/dev/shm} python3 integration/chaos --node $(TARGET)/release/sentinel-node $(ARGS)
 
 upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
 	@integration/build-releases

@@ -53,7 +53,14 @@ pub(crate) fn is_deposed(view: &GroupView<'_>, ledger: &Ledger) -> bool {
         .filter(|facts| facts.connected && facts.is_shown);
     let shown = facts.and_then(|facts| facts.shown.as_deref());
     // A report from before the promotion has an earlier replication ID.
-    let is_current = |shown: &Shown| ledger.floor.last().is_some_and(|floor| floor.id == shown.id);
+    let is_current = |shown: &Shown| {
+        ledger
+            .floor
+            .iter()
+            .rev()
+            .skip(1)
+            .all(|floor| floor.id != shown.id)
+    };
     !view.group.is_replacing_master()
         && shown.is_some_and(|shown| {
             shown.run_id != ledger.master || shown.role == ReportedRole::Replica && is_current(shown)

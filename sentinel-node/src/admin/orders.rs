@@ -206,7 +206,7 @@ pub(super) async fn pause(
     post, path = "/v1/masters/{name}/options", operation_id = "orders_set",
     summary = "Set the options in the query or a URL-encoded body, atomically",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path), ("quorum" = Option<u32>, Query, description = "Any option of SENTINEL SET can be a parameter")),
+    params(("name" = String, Path), ("quorum" = Option<u64>, Query, description = "Any option of SENTINEL SET can be a parameter")),
     responses((status = 200, body = Health))
 )]
 pub(super) async fn set(
