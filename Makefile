@@ -11,7 +11,7 @@ TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
 SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-python integration/time-test integration/bench-latency integration/install-servers integration/build-releases \
-	deploy/dist deploy/debian/* deploy/container/* integration/install/*
+	deploy/dist deploy/debian/p* deploy/container/* integration/install/*
 
 .DEFAULT_GOAL := help
 .PHONY: help dist dist-test container-test reference demo cluster test console-test parity chaos upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
