@@ -5,6 +5,8 @@ RUNS ?= 10
 HISTORIES ?= 300000
 FROM ?= 1
 MASTERS ?= 10,100,500,1000,2000
+# For parity, bench and chaos, such as CONDITIONS="rtt=70 rtt=300,tls fsync=200": see docs/dev/TESTING.md.
+UNDER = $(addprefix --conditions=,$(CONDITIONS))
 
 export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
@@ -65,15 +67,17 @@ console-test: deps ## The console in headless Chromium, with screenshots in targ
 	$(CARGO) test --workspace --tests console:: -- --test-threads=1 --nocapture
 
 parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--random 100 --seed 1", or parts of scenario names)
-	@deploy/install-deps.sh sentinel
+	@deploy/install-deps.sh sentinel $(if $(CONDITIONS),network python)
 	@integration/install-servers
 	$(BUILD) --release --bin parity
-	@$(TARGET)/release/parity $(ARGS)
+	@$(TARGET)/release/parity $(UNDER) $(ARGS)
 
 chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync side by side (needs root; ARGS="--faults 200 --seed 1")
 	@deploy/install-deps.sh sentinel network python
 	$(CARGO) build --release --locked -p sentinel-node
-	@TMPDIR=$${TMPDIR:-/dev/shm} python3 integration/chaos --node $(TARGET)/release/sentinel-node $(ARGS)
+	@for conditions in $(or $(CONDITIONS),none); do \
+		python3 integration/chaos --node $(TARGET)/release/sentinel-node --conditions $$conditions $(ARGS) || exit; \
+	done
 
 upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
 	@integration/build-releases
@@ -98,9 +102,9 @@ soak: deps ## The real-process tests with their full repetitions, one at a time,
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage::
 
 bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10 BEFORE=another/sentinel-node)
-	@deploy/install-deps.sh bench
+	@deploy/install-deps.sh bench $(if $(CONDITIONS),network python)
 	$(BUILD) --release --bin bench
-	@$(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE))
+	@$(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE)) $(UNDER) $(ARGS)
 
 bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync
 	@deploy/install-deps.sh bench tools python

@@ -1,8 +1,7 @@
 """Runs the same random faults against Redis Sentinel, async and sync, and checks the clients' histories.
 
 Each shard is a group of three servers, three sentinels and two proxies in its own network namespaces. The
-seed fixes the faults, but not the timing of the processes. All shards share one disk; if it is busy, set
-TMPDIR=/dev/shm.
+seed fixes the faults, but not the timing of the processes. All shards share the disk of TMPDIR.
 """
 
 import argparse
@@ -17,6 +16,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import conditions
 import report
 from cluster import wait_for
 from network import UNSHARE
@@ -41,8 +41,13 @@ def arguments() -> argparse.Namespace:
     add("--seed", type=int, default=1, help="selects the faults (default: 1)")
     add("--modes", nargs="+", choices=report.TITLES, default=list(report.TITLES))
     add("--shards", type=int, help=f"concurrent groups per mode (default: up to {MAX_SHARDS})")
+    add("--conditions", default="none", help=conditions.SYNTAX)
     add("--keep", action="store_true", help="keep logs and histories even if the run passes")
     args = parser.parse_args()
+    try:
+        conditions.parse(args.conditions)
+    except ValueError as error:
+        parser.error(str(error))
     if args.shards is None:
         args.shards = min(MAX_SHARDS, math.ceil(args.faults / FAULTS_PER_SHARD))
     if not 1 <= args.shards <= args.faults:
@@ -71,7 +76,8 @@ def main() -> int:
     args = arguments()
     require_namespaces()
     root, began = Path(tempfile.mkdtemp(prefix="chaos-")), time.monotonic()
-    print(f"Seed {args.seed}, {args.faults} faults per mode, {args.server}; logs in {root}", flush=True)
+    print(f"Seed {args.seed}, {args.faults} faults per mode, {args.server}, conditions: {args.conditions}")
+    print(f"Logs are in {root}", flush=True)
     totals: dict[str, Counter[str]] = {mode: Counter() for mode in args.modes}
     shards = []
     for mode in totals:

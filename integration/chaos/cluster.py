@@ -8,13 +8,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from conditions import Conditions
 from network import ADDRESS, HOSTS, SERVERS, inside
 from resp import PORT, call
 from schedule import PROXIES, SENTINELS, Action
 
 NAME = "chaos"
 ADMIN_PORT = 7379
-TIMEOUTS = ("down-after-milliseconds 1000", "failover-timeout 3000")
+TLS_PORT = 6380
 
 
 def wait_for(condition: Callable[[], object], seconds: float) -> bool:
@@ -28,8 +29,12 @@ def wait_for(condition: Callable[[], object], seconds: float) -> bool:
 
 
 class Cluster:
-    def __init__(self, mode: str, node: str, server: str) -> None:
-        self.mode, self.node, self.server = mode, node, server
+    def __init__(self, mode: str, node: str, server: str, conditions: Conditions) -> None:
+        self.mode, self.node, self.server, self.conditions = mode, node, server, conditions
+        # The port at which the processes reach each other. Clients always use the plain one.
+        self.port = TLS_PORT if conditions.tls else PORT
+        self.down_after = 1000 * conditions.scale
+        self.timeouts = (f"down-after-milliseconds {self.down_after}", f"failover-timeout {3 * self.down_after}")
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def launch(self) -> None:
@@ -57,6 +62,17 @@ class Cluster:
         self.processes[host].send_signal(signal.SIGCONT)
 
     @contextmanager
+    def hung_disk(self, host: str) -> Iterator[None]:
+        self.conditions.set_hung(host, True)
+        yield
+        self.conditions.set_hung(host, False)
+
+    def stall(self, host: str) -> None:
+        """Does not wait for the stall to end."""
+        with suppress(TimeoutError):
+            call(host, f"DEBUG SLEEP {self.conditions.stall / 1000}", timeout=0.1)
+
+    @contextmanager
     def stopped(self, host: str, action: Action) -> Iterator[None]:
         self.require_running()
         process = self.processes.pop(host)
@@ -77,14 +93,15 @@ class Cluster:
         if host in PROXIES:
             return
         lines = [f"port {PORT}", "protected-mode no"]
-        first = f"{ADDRESS[SERVERS[0]]} {PORT}"
+        first = f"{ADDRESS[SERVERS[0]]} {self.port}"
         if host in SERVERS:
             lines += ['save ""', "shutdown-on-sigterm save now", "repl-diskless-sync-delay 0"]
+            lines.append("enable-debug-command yes")
             if host != SERVERS[0]:
                 lines.append(f"replicaof {first}")
         else:
             lines.append(f"sentinel monitor {NAME} {first} 2")
-            lines += ["sentinel " + option.replace(" ", f" {NAME} ") for option in TIMEOUTS]
+            lines += ["sentinel " + option.replace(" ", f" {NAME} ") for option in self.timeouts]
             if self.mode == "sentinel":
                 lines.append(f"sentinel myid {host[-1] * 40}")
             else:
@@ -95,15 +112,18 @@ class Cluster:
 
     def _command(self, host: str, is_restart: bool) -> list[str]:
         is_sync = self.mode == "sync"
+        files = self.conditions.tls_files() if self.conditions.tls else []
+        tls = files and ["--tls-port", str(TLS_PORT), "--tls-replication", "yes", *files]
         if host in SERVERS:
-            parked = ["--replicaof", ADDRESS[host], str(PORT)] if is_sync and is_restart else []
-            return [self.server, "host.conf", *parked]
+            parked = ["--replicaof", "127.0.0.1", "0"] if is_sync and is_restart else []
+            return [self.server, "host.conf", *parked, *tls]
         if host in PROXIES:
-            options = ["--sentinel", *(f"{ADDRESS[sentinel]}:{PORT}" for sentinel in SENTINELS)]
+            options = ["--sentinel", *(f"{ADDRESS[sentinel]}:{self.port}" for sentinel in SENTINELS)]
+            options += files and ["--tls-servers", "--tls-sentinels", *files]
             return [self.node, "proxy", NAME, str(PORT), *options, *(["--require-sync"] if is_sync else [])]
         if self.mode == "sentinel":
-            return [self.server, "host.conf", "--sentinel"]
-        return [self.node, "host.conf"]
+            return [*self.conditions.on_disk(host), self.server, "host.conf", "--sentinel", *tls]
+        return [*self.conditions.on_disk(host), self.node, "host.conf", *tls]
 
     def _start(self, host: str, is_restart: bool) -> None:
         with open(f"{host}.log", "ab") as log, inside(host):
@@ -111,7 +131,7 @@ class Cluster:
             self.processes[host] = subprocess.Popen(command, cwd=host, stdout=log, stderr=log)
         if self.mode == "sentinel" and host in SENTINELS:
             # After a pause, Redis Sentinel does nothing for 30 s. Scale that down like down-after.
-            wait_for(lambda: call(host, "SENTINEL DEBUG tilt-period 1000"), 10)
+            wait_for(lambda: call(host, f"SENTINEL DEBUG tilt-period {self.down_after}"), 10)
 
 
 def _replace_tree(source: str, target: str) -> None:

@@ -5,9 +5,9 @@ from contextlib import closing
 from http.client import HTTPConnection
 from typing import Any
 
-from cluster import ADMIN_PORT, NAME, TIMEOUTS
+from cluster import ADMIN_PORT, NAME, Cluster
 from network import ADDRESS, SERVERS, inside
-from resp import PORT, call, info
+from resp import call, info
 from schedule import SENTINELS
 from workload import KEY
 
@@ -37,11 +37,11 @@ def healthy_master(mode: str) -> str:
     return master
 
 
-def intervene(mode: str) -> str:
+def intervene(cluster: Cluster) -> str:
     """Keeps the server with the most data, and returns its name."""
     fullest = max(SERVERS, key=lambda host: call(host, f"BITCOUNT {KEY}"))
-    address = f"{ADDRESS[fullest]} {PORT}"
-    if mode != "sentinel":
+    address = f"{ADDRESS[fullest]} {cluster.port}"
+    if cluster.mode != "sentinel":
         call(SENTINELS[0], f"SENTINEL ACCEPT-LOSS {NAME} {address}")
         return fullest
     for host in SENTINELS:
@@ -51,7 +51,7 @@ def intervene(mode: str) -> str:
         call(host, "CONFIG REWRITE")
     for host in SENTINELS:
         call(host, f"SENTINEL MONITOR {NAME} {address} 2")
-        call(host, f"SENTINEL SET {NAME} {' '.join(TIMEOUTS)}")
+        call(host, f"SENTINEL SET {NAME} {' '.join(cluster.timeouts)}")
     return fullest
 
 

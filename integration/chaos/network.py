@@ -15,6 +15,7 @@ from schedule import PROXIES, SENTINELS
 SERVERS = ("server0", "server1", "server2")
 HOSTS = SERVERS + SENTINELS + PROXIES
 ADDRESS = {host: f"10.0.{index}.2" for index, host in enumerate(HOSTS)}
+ROUTERS = [address.removesuffix("2") + "1" for address in ADDRESS.values()]
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 
 
@@ -23,8 +24,7 @@ def create() -> None:
         raise RuntimeError("a shard needs private namespaces; run python3 integration/chaos")
     subprocess.run(["mount", "-n", "-t", "tmpfs", "tmpfs", "/run"], check=True)
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-    for host, address in ADDRESS.items():
-        router = address.removesuffix("2") + "1"
+    for (host, address), router in zip(ADDRESS.items(), ROUTERS, strict=True):
         _ip([f"netns add {host}", f"link add {host} type veth peer name eth0 netns {host}"])
         _ip([f"addr add {router}/24 dev {host}", f"link set {host} up"])
         _ip(["link set lo up", "link set eth0 up", f"addr add {address}/24 dev eth0"], "-n", host)

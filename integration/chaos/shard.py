@@ -4,15 +4,17 @@ In its working directory it reads job.json, and writes history.jsonl and outcome
 kernel ends all of its processes and removes its network.
 """
 
+import itertools
 import json
 import time
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 
+import conditions
 import network
 from cluster import Cluster, wait_for
 from health import Held, Unhealthy, healthy_master, intervene
-from schedule import SERVER_ROLES, Fault, Step, draw
+from schedule import SENTINELS, SERVER_ROLES, Fault, Step, draw
 from workload import Workload
 
 # Seconds until the operator acts: on a group that does not heal, and on one that asks for a decision.
@@ -30,18 +32,21 @@ class Shard:
     def __init__(self, cluster: Cluster, workload: Workload) -> None:
         self.cluster, self.workload = cluster, workload
         self.master = network.SERVERS[0]
+        self.scale = cluster.conditions.scale
+        self.turns = itertools.cycle(zip(network.SERVERS, SENTINELS, strict=True))
 
     def run(self, fault: Fault) -> dict[str, float]:
         log(f"master is {self.master}; {fault}")
         start = time.monotonic()
-        recovered = self._inject(fault)
+        with self._infrastructure(fault):
+            recovered = self._inject(fault)
         interventions = 0
         while not self.heals():
             if interventions == MAX_INTERVENTIONS:
                 raise RuntimeError("the operator could not repair the group")
             interventions += 1
             try:
-                log(f"operator keeps {intervene(self.cluster.mode)}")
+                log(f"operator keeps {intervene(self.cluster)}")
             except OSError as error:
                 log(f"operator is refused: {error}")
         return {
@@ -60,16 +65,27 @@ class Shard:
             self.cluster.require_running()
             try:
                 self.master = healthy_master(self.cluster.mode)
-                if not self.workload.wrote_since(max(start, time.monotonic() - 0.5)):
+                if not self.workload.wrote_since(max(start, time.monotonic() - 0.5 * self.scale)):
                     raise Unhealthy("some clients cannot write")
                 return True
             except OSError as problem:
                 now = time.monotonic()
                 if not isinstance(problem, Held):
                     last_unheld = now
-                if now > min(start + PATIENCE, last_unheld + HOLD_PATIENCE):
+                if now > min(start + PATIENCE, last_unheld + HOLD_PATIENCE * self.scale):
                     log(f"not healed: {problem}")
                     return False
+
+    def _infrastructure(self, fault: Fault) -> AbstractContextManager[None]:
+        """Hosts take turns to stall, and to have a hung disk. A disk hangs only while no other sentinel is affected."""
+        server, sentinel = next(self.turns)
+        if self.cluster.conditions.stall:
+            self.cluster.stall(server)
+        spares_sentinels = all(target in SERVER_ROLES for step in fault.steps for target in step.targets)
+        if self.cluster.conditions.hung_disk and spares_sentinels:
+            log(f"  the disk of {sentinel} hangs")
+            return self.cluster.hung_disk(sentinel)
+        return nullcontext()
 
     def _inject(self, fault: Fault) -> bool:
         """Applies and repairs each step. Returns false if the group had to recover first, but did not."""
@@ -78,7 +94,7 @@ class Shard:
         repairs = [ExitStack() for _ in fault.steps]
         start, recovered = time.monotonic(), True
         for offset, is_repair, index in sorted(events):
-            time.sleep(max(0, start + offset - time.monotonic()))
+            time.sleep(max(0, start + offset * self.scale - time.monotonic()))
             step = fault.steps[index]
             if is_repair:
                 recovered &= not fault.outlasts_recovery or self._recovers(step)
@@ -118,10 +134,12 @@ class Shard:
 def main() -> None:
     job = json.loads(Path("job.json").read_text())
     network.create()
-    cluster = Cluster(job["mode"], job["node"], job["server"])
+    infrastructure = conditions.parse(job["conditions"])
+    link = infrastructure.start_link(network.ROUTERS)
+    cluster = Cluster(job["mode"], job["node"], job["server"], infrastructure)
     cluster.launch()
     with open("history.jsonl", "w") as history, open("outcomes.jsonl", "w") as outcomes:
-        shard = Shard(cluster, Workload(cluster.mode != "sentinel", history))
+        shard = Shard(cluster, Workload(cluster.mode != "sentinel", history, infrastructure.scale))
         with shard.workload.running():
             if not shard.heals():
                 raise RuntimeError("the group did not become healthy after it started")
@@ -132,6 +150,8 @@ def main() -> None:
         if not wait_for(lambda: healthy_master(cluster.mode) == shard.master, PATIENCE):
             raise RuntimeError("the group did not stay healthy after the last fault")
         shard.workload.read_final(shard.master)
+    if link and link.poll() is not None:
+        raise RuntimeError("the slow link ended early")
 
 
 if __name__ == "__main__":

@@ -26,8 +26,8 @@ CLIENTS = (("add", 1), ("add", 6), ("read", 1), ("read", 6))
 
 
 class Workload:
-    def __init__(self, uses_proxy: bool, history: TextIO) -> None:
-        self.uses_proxy, self.history = uses_proxy, history
+    def __init__(self, uses_proxy: bool, history: TextIO, scale: int) -> None:
+        self.uses_proxy, self.history, self.scale = uses_proxy, history, scale
         self.values = itertools.count()
         self.lock = threading.Lock()
         self.stop = threading.Event()
@@ -57,7 +57,7 @@ class Workload:
         value = None
         with inside(host):
             while not self.stop.wait(0.05):
-                with suppress(OSError), closing(Connection(self._address(rng), timeout)) as connection:
+                with suppress(OSError), closing(Connection(self._address(rng), timeout * self.scale)) as connection:
                     if not self.uses_proxy and connection.call("ROLE")[0] != "master":
                         continue
                     while not self.stop.wait(rng.uniform(0, 0.2)):
@@ -70,7 +70,7 @@ class Workload:
     def _address(self, rng: Random) -> str:
         if self.uses_proxy:
             return "127.0.0.1"
-        master = call(rng.choice(SENTINELS), f"SENTINEL GET-MASTER-ADDR-BY-NAME {NAME}", timeout=0.3)
+        master = call(rng.choice(SENTINELS), f"SENTINEL GET-MASTER-ADDR-BY-NAME {NAME}", 0.3 * self.scale)
         if not master:
             raise OSError("unknown master")
         return str(master[0])

@@ -1,15 +1,18 @@
 //! `make bench`: failovers by `kill -9` and address queries, ours and the system's `redis-sentinel` in one run.
 //!
 //! Options: `--runs N` (default 10), `--down-after MS` (default 1000), `--only ours|stock`, `--json FILE`,
-//! `--before PROGRAM` (another build of ours, which takes turns with them), `--no-queries`, `--check` (exit 1 when a budget of the project is missed).
+//! `--before PROGRAM` (another build of ours, which takes turns with them), `--no-queries`, `--check` (exit 1 when a budget of the project is missed),
+//! `--conditions LIST` (may be repeated; adds rows such as `rtt=70,tls` or `none` to a table by condition), `--condition-runs N` (default 3).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
+use integration::bench::conditions;
 use integration::bench::failover::{self, Run, Summary, summarize};
 use integration::bench::queries::{self, Queries};
 use integration::harness::cluster::{Cluster, ClusterOptions};
+use integration::harness::conditions::Conditions;
 use integration::harness::sentinel::Program;
 use serde::Serialize;
 
@@ -24,6 +27,8 @@ struct Arguments {
     json: PathBuf,
     queries: bool,
     check: bool,
+    conditions: Vec<Conditions>,
+    condition_runs: usize,
 }
 
 #[derive(Serialize)]
@@ -49,6 +54,7 @@ struct Report {
     replicas: usize,
     failovers: Vec<Side>,
     address_queries: Vec<QuerySide>,
+    by_condition: Vec<conditions::Row>,
 }
 
 fn main() -> ExitCode {
@@ -71,6 +77,8 @@ fn arguments() -> Result<Arguments> {
         json: PathBuf::from("target/bench/failover.json"),
         queries: true,
         check: false,
+        conditions: Vec::new(),
+        condition_runs: 3,
     };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
@@ -81,6 +89,8 @@ fn arguments() -> Result<Arguments> {
             "--only" => parsed.only = Some(value()?),
             "--before" => parsed.before = Some(std::path::absolute(value()?).context("--before")?),
             "--json" => parsed.json = PathBuf::from(value()?),
+            "--conditions" => parsed.conditions.push(value()?.parse()?),
+            "--condition-runs" => parsed.condition_runs = value()?.parse().context("--condition-runs")?,
             "--no-queries" => parsed.queries = false,
             "--check" => parsed.check = true,
             _ => bail!("unknown option {word}"),
@@ -110,14 +120,26 @@ fn run() -> Result<bool> {
     } else {
         Vec::new()
     };
+    let plain = sides.iter().filter(|(_, _, crash)| *crash == 0);
+    let programs: Vec<_> = plain.map(|(name, program, _)| (*name, program)).collect();
+    let under = |each: &Conditions| {
+        conditions::measure(
+            *each,
+            arguments.down_after_ms,
+            &programs,
+            arguments.condition_runs,
+        )
+    };
     let report = Report {
         sentinels: 3,
         replicas: 2,
         failovers,
         address_queries,
+        by_condition: arguments.conditions.iter().flat_map(under).collect(),
     };
     print_failovers(&report.failovers);
     print_queries(&report.address_queries);
+    conditions::print(&report.by_condition);
     if let Some(folder) = arguments.json.parent() {
         std::fs::create_dir_all(folder).context("folder of the report")?;
     }
@@ -129,7 +151,13 @@ fn run() -> Result<bool> {
         .iter()
         .filter(|side| side.program != "redis-sentinel");
     let failed: usize = failed.map(|side| side.failed_runs).sum();
-    Ok(failed == 0 && (!arguments.check || within_budget(&report.failovers)))
+    let is_good = |row: &conditions::Row| {
+        row.program != "sentinel-node"
+            || row.failed_runs == 0 && row.runs.iter().all(|run| run.planned_lost == 0)
+    };
+    Ok(failed == 0
+        && report.by_condition.iter().all(is_good)
+        && (!arguments.check || within_budget(&report.failovers)))
 }
 
 /// The sides take turns, so that whatever else the machine does meets them alike.

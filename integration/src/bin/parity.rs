@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::Result;
 use clap::Parser;
+use integration::harness::conditions::Conditions;
 use integration::harness::sentinel::Program;
 use integration::parity::{Outcome, Persistence, SCENARIOS, Setup, run, run_random};
 
@@ -19,6 +20,9 @@ struct Arguments {
     /// Seed of the random operations
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Run every row under these conditions, such as "rtt=70,tls" or "fsync=200", and with a down-after of at least 5 s. May be repeated
+    #[arg(long, default_value = "none")]
+    conditions: Vec<Conditions>,
     /// Rows that run at the same time
     #[arg(long, default_value_t = 8)]
     jobs: usize,
@@ -33,16 +37,20 @@ struct Row {
     run: Run,
 }
 
-fn rows(arguments: &Arguments) -> Vec<Row> {
+fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
     let Some(count) = arguments.random else {
         let wanted = SCENARIOS
             .iter()
             .filter(|s| arguments.only.is_empty() || arguments.only.iter().any(|only| s.name.contains(only)));
         let row = |s: &'static integration::parity::Scenario| Row {
             name: s.name.to_owned(),
-            setup: s.setup,
+            setup: s.setup.under(conditions),
             rule: s.rule,
-            run: Box::new(|program| run(s, program)),
+            run: Box::new(move |program| {
+                let mut scenario = *s;
+                scenario.setup = s.setup.under(conditions);
+                run(&scenario, program)
+            }),
         };
         return wanted.map(row).collect();
     };
@@ -59,7 +67,9 @@ fn rows(arguments: &Arguments) -> Vec<Row> {
             persistence,
             has_names: false,
             down_after_ms: Some(2_000),
-        };
+            conditions: Conditions::NONE,
+        }
+        .under(conditions);
         Row {
             name: format!("{count} random operations, seed {seed}"),
             setup,
@@ -99,8 +109,12 @@ fn compare(row: &Row, program: &Program) -> bool {
         ""
     };
     let server = setup.server.unwrap_or("system");
+    let conditions = match setup.conditions {
+        Conditions::NONE => String::new(),
+        conditions => format!(", {conditions}"),
+    };
     println!(
-        "| {} | {server}, {:?}{names}{timeouts} | {ours} | {stock} | {verdict} |",
+        "| {} | {server}, {:?}{names}{timeouts}{conditions} | {ours} | {stock} | {verdict} |",
         row.name, setup.persistence
     );
     is_good
@@ -108,7 +122,12 @@ fn compare(row: &Row, program: &Program) -> bool {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let (program, rows) = (Program::from_environment()?, rows(&arguments));
+    let program = Program::from_environment()?;
+    let rows: Vec<Row> = arguments
+        .conditions
+        .iter()
+        .flat_map(|conditions| rows(&arguments, *conditions))
+        .collect();
     anyhow::ensure!(
         !rows.is_empty(),
         "no scenario matches; run without arguments to see all"

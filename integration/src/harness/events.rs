@@ -49,7 +49,11 @@ impl Events {
 
     /// Subscribes to all events of the sentinel `node` at `port`.
     pub fn subscribe(&mut self, node: usize, port: u16) -> Result<()> {
-        let mut client = Client::connect(port, Duration::from_secs(2))?;
+        self.listen(node, Client::connect(port, Duration::from_secs(2))?)
+    }
+
+    /// Subscribes to all events over a connection to the sentinel `node`.
+    pub fn listen(&mut self, node: usize, mut client: Client) -> Result<()> {
         client.send(&["PSUBSCRIBE", "*"])?;
         let confirmation = client.read()?;
         let kind = confirmation

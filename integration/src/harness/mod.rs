@@ -7,6 +7,7 @@ pub mod cases;
 pub mod cli;
 pub mod client_runtime;
 pub mod cluster;
+pub mod conditions;
 pub mod daemon;
 pub mod data;
 pub mod driver;

@@ -3,12 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::client::Writer;
+use super::stalls;
+use crate::harness::conditions::{Conditions, SlowDisks, SlowNetwork, tls_files};
 use crate::harness::located::PrivateNames;
 use crate::harness::ports::Port;
 use crate::harness::process::{Process, tail};
@@ -23,7 +26,8 @@ pub(super) const ALL: [usize; 3] = [0, 1, 2];
 pub(super) const OUTSIDER: usize = 3;
 /// The most sentinels that run at once.
 pub(super) const SLOTS: usize = 5;
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Longer than a stall.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the servers keep their data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +51,20 @@ pub struct Setup {
     pub has_names: bool,
     /// `down-after-milliseconds`; `None` leaves all timeouts at their defaults.
     pub down_after_ms: Option<u64>,
+    /// The network and disks.
+    pub conditions: Conditions,
+}
+
+impl Setup {
+    /// The same under other conditions, with the `down-after-milliseconds` that they need.
+    #[must_use]
+    pub fn under(mut self, conditions: Conditions) -> Self {
+        if conditions != Conditions::NONE {
+            self.conditions = conditions;
+            self.down_after_ms = self.down_after_ms.map(|ms| ms.max(5_000));
+        }
+        self
+    }
 }
 
 /// Where the processes listen. Servers share one port and have an IP each, like containers.
@@ -57,6 +75,8 @@ pub(super) struct Network {
     /// The last byte of each sentinel's IP.
     pub(super) sentinels: [AtomicUsize; SLOTS],
     port: Port,
+    /// The TLS ports of servers and sentinels. The test itself uses the plain ones.
+    tls_ports: Option<[Port; 2]>,
     rotation: AtomicUsize,
     has_names: bool,
 }
@@ -79,8 +99,22 @@ impl Network {
         }
     }
 
+    /// The port at which servers and sentinels reach a server.
     pub(super) fn port(&self) -> String {
-        self.port.number().to_string()
+        self.tls_ports
+            .as_ref()
+            .map_or(&self.port, |[server, _]| server)
+            .number()
+            .to_string()
+    }
+
+    /// The TLS options of a server (0) or a sentinel (1).
+    fn tls_options(&self, kind: usize) -> Vec<String> {
+        let Some(ports) = &self.tls_ports else {
+            return Vec::new();
+        };
+        let options = format!("--tls-port {} --tls-replication yes", ports[kind].number());
+        options.split(' ').map(str::to_owned).chain(tls_files()).collect()
     }
 
     pub(super) fn connect(&self, server: usize, timeout: Duration) -> Result<Client> {
@@ -129,7 +163,12 @@ pub(super) struct Deployment {
     pub(super) program: Program,
     /// Further lines for the sentinels' files.
     pub(super) lines: String,
+    /// The sentinel whose disk hangs.
+    pub(super) hung: Option<usize>,
+    pub(super) disks: Option<SlowDisks>,
+    stalls: Option<Sender<()>>,
     names: Option<PrivateNames>,
+    _slow_network: Option<SlowNetwork>,
     folder: TempDir,
 }
 
@@ -146,7 +185,12 @@ impl Deployment {
             .prefix("sentinel-parity-")
             .disable_cleanup(is_kept)
             .tempdir()?;
+        let slow_network = SlowNetwork::enter(setup.conditions)?;
         let network = Arc::new(Network {
+            tls_ports: match setup.conditions.has_tls {
+                true => Some([Port::reserve()?, Port::reserve()?]),
+                false => None,
+            },
             sentinel_port: Port::reserve()?,
             admin_port: Port::reserve()?,
             sentinels: std::array::from_fn(|slot| AtomicUsize::new(slot + 1)),
@@ -164,6 +208,10 @@ impl Deployment {
             sentinels: Default::default(),
             program: program.clone(),
             lines: String::new(),
+            hung: None,
+            disks: SlowDisks::new(setup.conditions, folder.path())?,
+            stalls: None,
+            _slow_network: slow_network,
             names: setup
                 .has_names
                 .then(|| PrivateNames::new(folder.path()))
@@ -183,10 +231,24 @@ impl Deployment {
             self.write_sentinel_file(sentinel, 0)?;
             self.start_sentinel(sentinel)?;
         }
-        self.client = Writer::start(Arc::clone(&self.network));
+        self.start_client();
         self.settle();
         ensure!(!self.is_stuck, "the deployment did not form\n{}", self.logs());
+        let conditions = self.setup.conditions;
+        if conditions.stall_ms > 0 {
+            self.stalls = Some(stalls::take_turns(Arc::clone(&self.network), conditions.stall_ms));
+        }
+        if let Some(disks) = self.disks.as_ref().filter(|_| conditions.has_hung_disk) {
+            self.await_voters()?;
+            let sentinel = self.raft_leader();
+            disks.set_hung(sentinel, true)?;
+            self.hung = Some(sentinel);
+        }
         Ok(())
+    }
+
+    pub(super) fn start_client(&mut self) {
+        self.client = Writer::start(Arc::clone(&self.network));
     }
 
     /// A sentinel's `dir`.
@@ -225,9 +287,13 @@ impl Deployment {
         options: &[String],
     ) -> Result<Process> {
         let args = [&[self.file(kind, index, "conf").display().to_string()], options].concat();
-        let (program, args) = match &self.names {
-            Some(names) => names.wrap(program, &args)?,
+        let (program, args) = match self.disks.as_ref().filter(|_| kind == "sentinel") {
+            Some(disks) => disks.wrap(index, program, &args)?,
             None => (program.to_owned(), args),
+        };
+        let (program, args) = match &self.names {
+            Some(names) => names.wrap(&program, &args)?,
+            None => (program, args),
         };
         Process::spawn(
             kind,
@@ -247,7 +313,8 @@ impl Deployment {
         };
         let (port, host) = (self.network.port(), self.network.host(server));
         let mut text = format!(
-            "port {port}\ndir {}\nprotected-mode no\nreplica-announce-ip {host}\n{persistence}\n",
+            "port {}\ndir {}\nprotected-mode no\nreplica-announce-ip {host}\n{persistence}\n",
+            self.network.port.number(),
             self.dir(server).display()
         );
         text.extend(replica_of.map(|master| format!("replicaof {} {port}\n", self.network.host(master))));
@@ -263,12 +330,14 @@ impl Deployment {
             None => redis::program()?,
         };
         std::fs::create_dir_all(self.dir(server))?;
-        self.servers[server] = Some(self.spawn(
-            "redis",
-            server,
-            &program,
-            &["--bind".into(), self.network.ip(server)],
-        )?);
+        let ip = self.network.ip(server);
+        let mut options = vec!["--bind".to_owned(), ip.clone()];
+        // Redis 6.2 knows neither option, and behaves so without them.
+        if self.setup.server != Some("redis-6.2") {
+            options.extend(["--bind-source-addr", &ip, "--enable-debug-command", "yes"].map(str::to_owned));
+        }
+        options.extend(self.network.tls_options(0));
+        self.servers[server] = Some(self.spawn("redis", server, &program, &options)?);
         self.wait("the server answers", || self.tell(server, &["DBSIZE"]))
     }
 
@@ -310,6 +379,7 @@ impl Deployment {
             .split(' ')
             .map(str::to_owned)
             .chain(["--dir".to_owned(), volume.display().to_string()])
+            .chain(network.tls_options(1))
             .collect();
         self.sentinels[sentinel] = Some(self.spawn("sentinel", sentinel, &self.program.path()?, &options)?);
         Ok(())
@@ -379,8 +449,9 @@ impl Deployment {
         Ok(ALL.map(|step| (master + step) % ALL.len()))
     }
 
+    /// Those whose disk works.
     pub(super) fn running_sentinels(&self) -> impl Iterator<Item = usize> {
-        (0..SLOTS).filter(|sentinel| self.sentinels[*sentinel].is_some())
+        (0..SLOTS).filter(|sentinel| self.sentinels[*sentinel].is_some() && self.hung != Some(*sentinel))
     }
 
     fn running_servers(&self) -> impl Iterator<Item = usize> {

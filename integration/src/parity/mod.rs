@@ -1,9 +1,13 @@
 //! `make parity`: the same operations on real servers, once under our sentinels and once under Redis Sentinel.
 
 mod client;
+#[cfg(test)]
+mod conditions_tests;
 mod deployment;
 mod operations;
 mod scenarios;
+mod stalls;
+mod timing;
 #[cfg(test)]
 mod upgrade_tests;
 mod upkeep;
@@ -21,6 +25,7 @@ use crate::harness::sentinel::Program;
 use deployment::Deployment;
 pub use deployment::{Persistence, Setup};
 pub use scenarios::{SCENARIOS, Scenario};
+pub use timing::{Timing, time_failovers};
 
 /// Asynchronous replication can lose this many writes in flight under either sentinel.
 const IN_FLIGHT: usize = 3;

@@ -3,10 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use std::time::Instant;
+
 use anyhow::{Result, ensure};
 
 use super::deployment::{ALL, Deployment, OUTSIDER, Persistence};
-use crate::harness::time::pause_ms;
+use super::stalls::stall;
+use crate::harness::time::{now, pause_ms};
 
 pub(super) type Operation = fn(&mut Deployment) -> Result<()>;
 
@@ -123,15 +126,54 @@ pub(super) fn rerun_playbook(d: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
+/// Asks a follower if there is one, because it needs more round trips than the Raft leader.
+pub(super) fn request_failover(d: &Deployment) -> Result<()> {
+    d.wait("the failover is accepted", || {
+        d.order(d.follower()?, "FAILOVER", &[])
+    })
+}
+
 pub(super) fn sentinel_failover(d: &mut Deployment) -> Result<()> {
     let master = d.master()?;
-    d.wait("the failover is accepted", || {
-        let reply = d.network.ask(0, "FAILOVER", &[])?;
-        ensure!(reply.is_ok(), "{reply}");
-        Ok(())
-    })?;
+    request_failover(d)?;
     d.await_failover(master);
     Ok(())
+}
+
+/// The request is made once, and must be accepted.
+fn failover_while_stalled(d: &mut Deployment, servers: &[usize]) -> Result<()> {
+    let master = d.master()?;
+    servers
+        .iter()
+        .try_for_each(|server| stall(&d.network, *server, 3_000))?;
+    d.order(d.follower()?, "FAILOVER", &[])?;
+    d.await_failover(master);
+    Ok(())
+}
+
+pub(super) fn failover_while_replicas_stall(d: &mut Deployment) -> Result<()> {
+    failover_while_stalled(d, &d.roles()?[1..])
+}
+
+pub(super) fn failover_while_master_stalls(d: &mut Deployment) -> Result<()> {
+    failover_while_stalled(d, &[d.master()?])
+}
+
+/// Returns the sentinel that was killed, and when. If a disk hangs, its sentinel dies instead, so that a majority remains.
+pub(super) fn kill_master_and_raft_leader(d: &mut Deployment) -> Result<(usize, Instant)> {
+    let (master, sentinel) = (d.master()?, d.hung.take().unwrap_or_else(|| d.raft_leader()));
+    let killed = now();
+    d.sentinels[sentinel] = None;
+    d.kill(master)?;
+    Ok((sentinel, killed))
+}
+
+pub(super) fn crash_master_and_raft_leader(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    let (sentinel, _) = kill_master_and_raft_leader(d)?;
+    d.await_failover(master);
+    d.start_sentinel(sentinel)?;
+    d.start_server(master)
 }
 
 pub(super) fn server_failover(d: &mut Deployment) -> Result<()> {

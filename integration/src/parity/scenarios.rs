@@ -4,6 +4,8 @@ use super::deployment::{Persistence as P, Setup};
 use super::operations::{self as op, Operation};
 use super::upkeep;
 
+use crate::harness::conditions::Conditions;
+
 /// One row of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
@@ -22,6 +24,7 @@ const fn row(name: &'static str, operation: Operation, server: &'static str, per
         persistence,
         has_names: false,
         down_after_ms: Some(2_000),
+        conditions: Conditions::NONE,
     };
     Scenario {
         name,
@@ -53,6 +56,7 @@ impl Scenario {
 pub const SCENARIOS: &[Scenario] = &[
     row("master crashes", op::crash_master, "redis-8", P::Rdb).defaults(),
     row("master crashes", op::crash_master, "redis-6.2", P::None).names(),
+    row("master and Raft leader crash", op::crash_master_and_raft_leader, "redis-7.0", P::Rdb),
     row("master hangs", op::hang_master, "valkey-9", P::Aof),
     row("master restarts", op::restart_master, "redis-6.2", P::Rdb),
     row("master restarts", op::restart_master, "redis-8", P::Aof),
@@ -72,6 +76,8 @@ pub const SCENARIOS: &[Scenario] = &[
     row("playbook names the former master", op::rerun_playbook, "redis-7.0", P::Aof),
     row("playbook names the former master", op::rerun_playbook, "redis-8", P::Rdb),
     row("SENTINEL FAILOVER", op::sentinel_failover, "redis-8", P::Aof),
+    row("SENTINEL FAILOVER while both replicas stall", op::failover_while_replicas_stall, "valkey-9", P::Rdb).defaults(),
+    row("SENTINEL FAILOVER while the master stalls", op::failover_while_master_stalls, "redis-7.0", P::Rdb).defaults(),
     row("FAILOVER on the master", op::server_failover, "valkey-9", P::Rdb),
     row("FAILOVER on the master is stuck", op::stuck_server_failover, "redis-7.0", P::Rdb),
     row("switchover with REPLICAOF", op::manual_switchover, "redis-6.2", P::Aof),

@@ -1,5 +1,6 @@
 //! What people and their tools do to the sentinels themselves.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -62,12 +63,7 @@ impl Deployment {
             return Ok(());
         }
         self.wait("the running sentinels are the voters", || {
-            let status = |sentinel| {
-                self.network
-                    .sentinel(sentinel)?
-                    .command(&["SENTINEL", "RAFT", "STATUS"])?
-                    .pairs()
-            };
+            let status = |sentinel| self.raft_status(sentinel);
             let all = self.running_sentinels().map(status).collect::<Result<Vec<_>>>()?;
             for one in &all {
                 let votes = ["leader", "follower"].contains(&one["role"].as_str());
@@ -126,16 +122,30 @@ impl Deployment {
         Ok(text)
     }
 
+    /// The fields of `SENTINEL RAFT STATUS`.
+    pub(super) fn raft_status(&self, sentinel: usize) -> Result<BTreeMap<String, String>> {
+        self.network
+            .sentinel(sentinel)?
+            .command(&["SENTINEL", "RAFT", "STATUS"])?
+            .pairs()
+    }
+
+    fn leads(&self, sentinel: usize) -> bool {
+        self.raft_status(sentinel)
+            .is_ok_and(|status| status["role"] == "leader")
+    }
+
+    /// The Raft leader; the first sentinel if there is none, as under Redis Sentinel.
+    pub(super) fn raft_leader(&self) -> usize {
+        self.running_sentinels()
+            .find(|sentinel| self.leads(*sentinel))
+            .unwrap_or(0)
+    }
+
     /// A sentinel that is not the Raft leader.
     pub(super) fn follower(&self) -> Result<usize> {
-        let role = |sentinel| {
-            self.network
-                .sentinel(sentinel)?
-                .command(&["SENTINEL", "RAFT", "STATUS"])?
-                .pairs()
-        };
         self.running_sentinels()
-            .find(|sentinel| !role(*sentinel).is_ok_and(|status| status["role"] == "leader"))
+            .find(|sentinel| !self.leads(*sentinel))
             .context("no follower")
     }
 }

@@ -1,0 +1,87 @@
+//! Timed failovers under [`Conditions`](crate::harness::conditions::Conditions), for `make bench`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use serde::Serialize;
+
+use super::deployment::{Deployment, Setup};
+use super::operations;
+use crate::harness::events::Events;
+use crate::harness::sentinel::Program;
+use crate::harness::time::{ms_between, now};
+use crate::harness::wait::wait_for_every;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Three failovers of one deployment. Each time is in milliseconds, until every sentinel with a working disk names the new master.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct Timing {
+    /// From `SENTINEL FAILOVER`.
+    pub planned: f64,
+    /// Acknowledged writes that the planned failover lost.
+    pub planned_lost: usize,
+    /// From the first `+odown` after a crash of the master.
+    pub odown: f64,
+    /// From that crash.
+    pub crash: f64,
+    /// From the crash of the master together with the Raft leader, or with one Redis Sentinel.
+    pub crash_with_leader: f64,
+}
+
+/// Starts a deployment and times its failovers.
+pub fn time_failovers(setup: Setup, program: &Program) -> Result<Timing> {
+    let mut deployment = Deployment::start(setup, program)?;
+    measure(&mut deployment).with_context(|| deployment.logs())
+}
+
+fn measure(d: &mut Deployment) -> Result<Timing> {
+    let (old, asked) = (d.master()?, now());
+    operations::request_failover(d)?;
+    let planned = ms_between(asked, switched(d, old)?);
+    d.settle();
+    let planned_lost = d.client.finish()?.missing_on(&mut d.connect(d.master()?)?)?;
+    d.start_client();
+
+    let (old, mut events) = (d.master()?, Events::new());
+    for sentinel in d.running_sentinels() {
+        events.listen(sentinel, d.network.sentinel(sentinel)?)?;
+    }
+    let killed = now();
+    d.kill(old)?;
+    let at = switched(d, old)?;
+    let odown = events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
+    let (odown, crash) = (ms_between(odown.at, at), ms_between(killed, at));
+    d.start_server(old)?;
+    d.settle();
+
+    let old = d.master()?;
+    let killed = operations::kill_master_and_raft_leader(d)?.1;
+    let crash_with_leader = ms_between(killed, switched(d, old)?);
+    ensure!(!d.is_stuck, "the group did not recover between the failovers");
+    Ok(Timing {
+        planned,
+        planned_lost,
+        odown,
+        crash,
+        crash_with_leader,
+    })
+}
+
+fn switched(d: &Deployment, old: usize) -> Result<Instant> {
+    let new = wait_for_every(
+        Duration::from_millis(2),
+        "the master is replaced",
+        PATIENCE,
+        || {
+            let new = d.master()?;
+            ensure!(new != old, "it is still server {old}");
+            Ok(new)
+        },
+    )?;
+    let at = now();
+    d.wait("the new master accepts writes", || {
+        d.tell(new, &["SET", "writable", "1"])
+    })?;
+    Ok(at)
+}
