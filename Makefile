@@ -83,12 +83,15 @@ upgrade-test: deps ## Build the released commits from git history, and upgrade r
 	@integration/build-releases
 	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build::
 
-sim: ## The simulator: 20,000 histories of data under each durability, 6,000 of members, and every mutation
+sim: ## The simulator: 20,000 histories of data under each durability, 6,000 of members, every mutation, and slow links and disks
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000
 	$(CARGO) run --profile soak --quiet -p simulator -- --known-mutants
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories 20000
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --sync --histories 20000
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --known-mutants
+	for world in "" --data "--data --sync"; do \
+		$(CARGO) run --profile soak --quiet -p simulator -- $$world --from 1000000000 --histories 3000 || exit; \
+	done
 
 sim-long: ## The simulator for hours (HISTORIES=300000 FROM=1)
 	$(CARGO) run --profile hunt --quiet -p simulator -- --histories $(HISTORIES) --from $(FROM)

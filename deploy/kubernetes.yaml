@@ -109,13 +109,13 @@ spec:
         - name: redis
           image: redis:7
           # A container that restarts has no init container before it. So the answer counts once: after that the server
-          # starts as a replica of itself, which keeps its data until the sentinels have compared it with the others.
+          # starts parked, which keeps its data until the sentinels have compared it with the others.
           command:
             - sh
             - -c
             - |
               role=`cat /role/line`
-              echo "replicaof $HOSTNAME.redis 6379" > /role/line
+              echo "replicaof 127.0.0.1 0" > /role/line
               touch /role/redis.conf
               exec redis-server /role/redis.conf --dir /data --protected-mode no --replica-announce-ip "$HOSTNAME.redis" --$role
           # An update goes on to the next server once this one is the master, or has its copy.

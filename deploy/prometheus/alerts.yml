@@ -97,6 +97,30 @@ groups:
           summary: "The sentinel {{ $labels.instance }} cannot write its log, and no longer votes"
           description: "Free or repair the disk of its 'dir', and restart it."
 
+      - alert: SentinelDiskStalled
+        expr: max by (member) (sentinel_member_disk_stalled) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of the sentinel {{ $labels.member }} has stalled, so it cannot vote or commit"
+          description: "Check the disk that holds its 'dir', or replace the sentinel."
+
+      - alert: SentinelDiskSlow
+        expr: max by (member) (quantile_over_time(0.5, sentinel_member_fsync_seconds[5m])) > 0.6
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "An fsync on the sentinel {{ $labels.member }} takes {{ $value | humanizeDuration }}"
+          description: "Every failover waits for two or more. Move its 'dir' to a faster disk."
+
+      - alert: SentinelLinkSlow
+        expr: quantile_over_time(0.5, sentinel_member_round_trip_seconds[5m]) > 0.35
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A round trip from {{ $labels.instance }} to the sentinel {{ $labels.member }} takes {{ $value | humanizeDuration }}"
+          description: "A majority of the sentinels must be within 300 ms of each other. 'sentinel-node members' shows the round trips."
+
       - alert: SentinelsAbsent
         expr: absent(sentinel_applied_index)
         for: 1m

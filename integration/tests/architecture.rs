@@ -42,8 +42,9 @@ const DIRECTION: [(&str, &[&str]); 5] = [
 ];
 
 /// Rooms of `sentinel-node`, each above those that it may import.
-const ROOMS: [&str; 23] = [
+const ROOMS: [&str; 24] = [
     "clock",
+    "deadlines",
     "names",
     "net",
     "redis",
@@ -72,8 +73,8 @@ const ROOMS: [&str; 23] = [
 const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 /// The same for the modules of `sentinel-core`.
-const LAYERS_OF_CORE: &str = "time few route names overload acl scripts history durability instance replicated standstill odown watching settle stale \
-    events boot drain preflight membership monitor operation data groups quorum failover engine fixture";
+const LAYERS_OF_CORE: &str = "time deadlines few route names overload acl scripts history durability instance replicated infrastructure standstill odown watching \
+    settle stale events boot drain preflight membership monitor operation data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 

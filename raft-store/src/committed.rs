@@ -6,13 +6,17 @@
 //!
 //! It is written before the entries are applied, so after `kill -9` every entry whose changes may have been
 //! published is known (`Applied::replayed`). Losing it (power loss) costs no committed entry: the log decides
-//! what is committed; then all entries present at boot count as replayed.
+//! what is committed; then all entries present at boot count as replayed. Applying does not wait long for a disk that blocks the write.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::Arc;
 
+use tokio::sync::watch;
+
+use crate::deadlines::COMMIT_INDEX;
 use crate::error::OpenError;
 use crate::types::LogId;
 
@@ -21,7 +25,9 @@ const RECORD_BYTES: usize = 28;
 /// The open file.
 #[derive(Debug)]
 pub(crate) struct CommittedFile {
-    file: File,
+    pub(crate) file: Arc<File>,
+    /// Whether a write is under way, and the ID to write after it.
+    writing: Arc<watch::Sender<(bool, Option<LogId>)>>,
 }
 
 impl CommittedFile {
@@ -36,21 +42,59 @@ impl CommittedFile {
             .mode(0o600)
             .open(path)
             .map_err(io_error)?;
-        let mut bytes = Vec::with_capacity(RECORD_BYTES);
-        file.by_ref()
-            .take(RECORD_BYTES as u64 + 1)
-            .read_to_end(&mut bytes)
-            .map_err(io_error)?;
-        Ok((Self { file }, decode(&bytes)))
+        let found = read_from(&mut file).map_err(io_error)?;
+        let (file, writing) = (Arc::new(file), Arc::default());
+        Ok((Self { file, writing }, found))
     }
 
-    /// Overwrites the record. Page cache only: microseconds, no sync.
-    pub(crate) fn write(&self, id: &LogId) -> io::Result<()> {
-        self.file.write_all_at(&encode(id), 0)
+    /// Reads the file without changing anything.
+    pub(crate) fn read(path: &Path) -> Result<Option<LogId>, OpenError> {
+        File::open(path)
+            .and_then(|mut file| read_from(&mut file))
+            .map_err(|e| OpenError::from_io(path, e))
+    }
+
+    /// Overwrites the record in the page cache, on a thread that may block.
+    pub(crate) async fn write(&self, id: LogId) {
+        let (was_writing, _) = self.writing.send_replace((true, Some(id)));
+        if !was_writing {
+            let (file, writing) = (Arc::clone(&self.file), Arc::clone(&self.writing));
+            tokio::task::spawn_blocking(move || write_pending(&file, &writing));
+        }
+        let _ = tokio::time::timeout(COMMIT_INDEX, self.written()).await;
+    }
+
+    /// Waits until no write is under way.
+    pub(crate) async fn written(&self) {
+        let _ = self
+            .writing
+            .subscribe()
+            .wait_for(|(is_writing, _)| !is_writing)
+            .await;
     }
 }
 
-fn encode(id: &LogId) -> [u8; RECORD_BYTES] {
+fn write_pending(file: &File, writing: &watch::Sender<(bool, Option<LogId>)>) {
+    loop {
+        let mut next = None;
+        writing.send_modify(|state| {
+            next = state.1.take();
+            state.0 = next.is_some();
+        });
+        let Some(id) = next else { return };
+        if let Err(error) = file.write_all_at(&encode(&id), 0) {
+            tracing::warn!("cannot store the Raft commit index: {error}");
+        }
+    }
+}
+
+fn read_from(file: &mut File) -> io::Result<Option<LogId>> {
+    let mut bytes = Vec::with_capacity(RECORD_BYTES);
+    file.take(RECORD_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(decode(&bytes))
+}
+
+pub(crate) fn encode(id: &LogId) -> [u8; RECORD_BYTES] {
     let mut bytes = [0; RECORD_BYTES];
     bytes[..8].copy_from_slice(&id.leader_id.term.to_le_bytes());
     bytes[8..16].copy_from_slice(&id.leader_id.node_id.to_le_bytes());
@@ -88,14 +132,15 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_last_record_is_read_back_and_a_torn_one_is_none() {
+    #[tokio::test]
+    async fn the_last_record_is_read_back_and_a_torn_one_is_none() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("committed");
         let (file, found) = CommittedFile::open(&path).unwrap();
         assert_eq!(found, None);
-        file.write(&id(3, 10)).unwrap();
-        file.write(&id(3, 11)).unwrap();
+        file.write(id(3, 10)).await;
+        file.write(id(3, 11)).await;
+        file.written().await;
         assert_eq!(CommittedFile::open(&path).unwrap().1, Some(id(3, 11)));
         let whole = encode(&id(3, 11));
         for cut in 0..RECORD_BYTES {

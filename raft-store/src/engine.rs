@@ -16,6 +16,8 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::clock::{Instant, left, now};
+use crate::deadlines::{BROKEN, UNACKNOWLEDGED};
+use crate::election;
 use crate::error::OpenError;
 use crate::generation::{self, Generation};
 use crate::identity;
@@ -31,10 +33,6 @@ use crate::status::RaftStatus;
 use crate::transport::Transport;
 use crate::types::{Raft, index_of};
 
-/// Time for the engine to report for the first time.
-pub(crate) const START_DEADLINE: Duration = Duration::from_secs(10);
-/// Time for the other side to take over in a transfer.
-const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 /// Time for the node to receive what was applied before its engine is stopped.
 pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -93,7 +91,7 @@ pub(crate) struct GroupEngine {
     /// Until when this node does not vote.
     pub(crate) no_votes_until: Option<Instant>,
     pub(crate) heard_leader: watch::Sender<Option<(u64, Instant)>>,
-    /// The term in which this node gave its role away; 0 = none. From then on it does not rely on its lease.
+    /// The term in which this node gave its role away; 0 = none.
     pub(crate) transferred_term: AtomicU64,
     pub(crate) log: LogStore,
     snapshots: SnapshotStore,
@@ -138,13 +136,8 @@ impl GroupEngine {
     ) -> Result<Self, OpenError> {
         let me = generation.raft_id;
         let may_vote = !stores.found.has_voted;
-        let config = context.settings.config(may_vote)?;
-        let peers = Arc::new(Peers::new(
-            me.0,
-            Arc::clone(&context.transport),
-            generation.gid,
-            context.settings.lease(),
-        ));
+        let config = context.settings.config()?;
+        let peers = Arc::new(Peers::new(me.0, Arc::clone(&context.transport), generation.gid));
         let recovering = Arc::new(AtomicBool::new(true));
         let (view_sender, view) = watch::channel(View {
             index: None,
@@ -174,6 +167,7 @@ impl GroupEngine {
             stopping: Arc::default(),
             view: view.clone(),
             settings: context.settings.clone(),
+            disk: log.disk.clone(),
         };
         let (status_sender, status) = watch::channel(observer.status());
         let engine = Self {
@@ -215,12 +209,21 @@ impl GroupEngine {
             return Err(e);
         }
         let observer = self.observer.clone();
+        let timers = futures::future::join(
+            election::campaign(
+                self.raft.clone(),
+                observer.clone(),
+                self.log.saving_vote.subscribe(),
+            ),
+            self.log.probe_disk(),
+        );
         let observing = observer.run(self.raft.clone(), status, Arc::clone(&context.status));
-        *self.observing.lock().await = Some(tokio::spawn(observing));
-        if let Some(until) = self.no_votes_until {
-            let patience_ms = context.settings.election_timeout_ms.0;
-            tokio::spawn(campaign_after(self.raft.clone(), until, patience_ms));
-        }
+        *self.observing.lock().await = Some(tokio::spawn(async move {
+            tokio::select! {
+                () = observing => {}
+                _ = timers => {}
+            }
+        }));
         Ok(())
     }
 
@@ -235,7 +238,7 @@ impl GroupEngine {
             tracing::warn!(error = %e, "raft: first election of a new cluster");
             return false;
         }
-        let led = self.raft.wait(Some(START_DEADLINE));
+        let led = self.raft.wait(Some(BROKEN));
         let applied = led.metrics(
             |m| {
                 let term_of = m.last_applied.as_ref().map(|id| id.leader_id.term);
@@ -262,12 +265,16 @@ impl GroupEngine {
             .transfer_leader(to.0)
             .await
             .map_err(|e| e.to_string())?;
-        let until = now() + TRANSFER_DEADLINE;
+        let until = now() + UNACKNOWLEDGED;
         let mut statuses = self.status.clone();
         let moved = statuses.wait_for(|s| s.raft_leader == Some(to));
         match tokio::time::timeout(left(until), moved).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(format!("{to} did not take over in time")),
+            _ => {
+                // A Raft leader accepts nothing after a transfer, and only openraft's own timer can make it campaign again.
+                self.raft.runtime_config().elect(self.observer.is_leading());
+                Err(format!("{to} did not take over in time"))
+            }
         }
     }
 
@@ -343,15 +350,8 @@ impl Stores {
 /// The engine reports what it recovered first of all; before that its metrics are those of an empty node.
 async fn engine_started(raft: &Raft) -> Result<(), OpenError> {
     let mut metrics = raft.metrics();
-    match tokio::time::timeout(START_DEADLINE, metrics.changed()).await {
+    match tokio::time::timeout(BROKEN, metrics.changed()).await {
         Ok(_) => Ok(()),
         Err(_) => Err(OpenError::Raft("the engine did not start in time".to_owned())),
     }
-}
-
-/// Lets a restarted node campaign, a random moment after its peers that restarted with it.
-async fn campaign_after(raft: Raft, until: Instant, spread_ms: u64) {
-    let jitter = Duration::from_millis(rand::random_range(0..=spread_ms));
-    tokio::time::sleep_until(until + jitter).await;
-    raft.runtime_config().elect(true);
 }

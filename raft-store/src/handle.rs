@@ -194,6 +194,8 @@ impl RaftHandle {
     ///
     /// Not to be awaited by the task that drains the `applied` channel: applying waits when that is full.
     ///
+    /// Like the confirmations below, it waits until `deadline`, and beyond that while a majority is heard but slow.
+    ///
     /// It is tried again only while it is certain that nobody accepted it. After [`Proposal::Yes`] and
     /// [`Proposal::No`] the entry is applied on this node as well, if that happens before the deadline.
     pub async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
@@ -233,15 +235,15 @@ impl RaftHandle {
     /// How long after it was asked for a confirmation may count: nobody else is elected before.
     #[must_use]
     pub fn lease(&self) -> Duration {
-        self.shared.context.settings.lease()
+        self.shared.context.settings.read_lease()
     }
 
-    /// Whether this node is the raft_leader, a majority confirmed it within the lease, and it has applied all
-    /// that was committed before it was elected. Cheap.
+    /// Whether this node is the Raft leader, has a majority, and has applied all that was committed before its election. Another
+    /// node may have been elected a moment ago: [`Self::confirm_authority`] gives certainty.
     #[must_use]
-    pub fn has_fresh_lease(&self) -> bool {
+    pub fn leads(&self) -> bool {
         match &self.shared.running.load().engine {
-            Engine::Group(group) => group.has_fresh_lease(),
+            Engine::Group(group) => group.leads(),
             Engine::Lone(_) | Engine::Stopped(..) => false,
         }
     }

@@ -21,6 +21,9 @@
 mod clock;
 pub mod codec;
 mod committed;
+mod deadlines;
+mod disk;
+mod election;
 mod engine;
 pub mod error;
 pub mod exchange;
@@ -39,7 +42,6 @@ mod network;
 mod observe;
 mod offline;
 pub mod outlet;
-mod pace;
 mod place;
 mod propose;
 mod rpc;
@@ -51,6 +53,7 @@ pub mod status;
 mod tail;
 pub mod transport;
 mod types;
+mod wire;
 mod writer;
 
 pub use error::{ExchangeError, OpenError};

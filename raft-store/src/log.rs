@@ -9,25 +9,28 @@
 
 use std::fmt::Debug;
 use std::fs;
-use std::io;
+use std::io::{self, Read as _};
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use redb::{Builder, Database, DatabaseError, ReadableDatabase, ReadableTable as _};
+use redb::backends::InMemoryBackend;
+use redb::{Builder, Database, ReadableDatabase as _, ReadableTable as _, StorageBackend as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{RwLock, watch};
 
 use crate::codec::{self, CODEC_VERSION, OLD_VERSION};
 use crate::committed::CommittedFile;
+use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::legacy::OldEntry;
 use crate::mirror::{Mirror, Packed};
 use crate::sealed;
 use crate::tail::Tail;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::wire;
 use crate::writer::{LOG, META, OWNER, Op, PURGED, VOTE, Writer};
 
 /// redb's page cache: the log is read from memory, so redb needs little.
@@ -43,6 +46,9 @@ pub(crate) struct LogStore {
     tail: Arc<watch::Sender<Tail>>,
     writer: Writer,
     committed_file: Arc<CommittedFile>,
+    pub(crate) disk: Disk,
+    /// True while a vote is being written.
+    pub(crate) saving_vote: watch::Sender<bool>,
 }
 
 /// What was found when the log was opened.
@@ -71,7 +77,7 @@ impl LogStore {
         owner: u64,
         db: Database,
     ) -> Result<(Self, Found), OpenError> {
-        let (mut mirror, tail) = load::<Entry>(path, &db, owner, CODEC_VERSION)?;
+        let (mut mirror, tail) = load::<wire::Entry>(path, &db, owner, CODEC_VERSION)?;
         let (committed_file, committed) = CommittedFile::open(committed_path)?;
         mirror.committed = committed;
         let last = mirror.last();
@@ -84,7 +90,8 @@ impl LogStore {
             replay_until,
             has_voted: mirror.vote.is_some(),
         };
-        let writer = Writer::start(db).map_err(|e| OpenError::from_io(path, e))?;
+        let disk = Disk::default();
+        let writer = Writer::start(db, disk.clone()).map_err(|e| OpenError::from_io(path, e))?;
         let mirror = Arc::new(RwLock::new(mirror));
         Ok((
             Self {
@@ -92,6 +99,8 @@ impl LogStore {
                 tail: Arc::new(watch::Sender::new(tail)),
                 writer,
                 committed_file: Arc::new(committed_file),
+                disk,
+                saving_vote: watch::Sender::default(),
             },
             found,
         ))
@@ -114,9 +123,15 @@ impl LogStore {
         self.writer.failed()
     }
 
+    /// Tests the disk while the log is idle, until the future is dropped.
+    pub(crate) fn probe_disk(&self) -> impl Future<Output = ()> + use<> {
+        self.disk.clone().probe(Arc::clone(&self.committed_file.file))
+    }
+
     /// Closes the file; later requests fail.
     pub(crate) async fn close(&self) {
         self.writer.stop().await;
+        self.committed_file.written().await;
     }
 }
 
@@ -142,7 +157,25 @@ pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result
     read::<OldEntry>(path, committed_path, owner, OLD_VERSION)
 }
 
-/// Reads the committed entries of a log that no engine has open.
+/// Opens a copy of the log in memory. redb verifies and repairs only a database that it may write, and can panic on any other.
+fn open_copy(path: &Path) -> Result<Database, redb::Error> {
+    let mut file = fs::File::open(path)?;
+    if let Err(fs::TryLockError::WouldBlock) = file.try_lock_shared() {
+        return Err(redb::Error::DatabaseAlreadyOpen);
+    }
+    let (copy, mut piece, mut length) = (InMemoryBackend::new(), vec![0; CACHE_BYTES], 0);
+    loop {
+        let count = file.read(&mut piece)?;
+        if count == 0 {
+            return Ok(builder().create_with_backend(copy)?);
+        }
+        copy.set_len(length + count as u64)?;
+        copy.write(length, &piece[..count])?;
+        length += count as u64;
+    }
+}
+
+/// Reads the committed entries of a log that no engine has open. It writes nothing.
 pub(crate) fn read<E: DeserializeOwned + Into<Entry>>(
     path: &Path,
     committed_path: &Path,
@@ -150,17 +183,10 @@ pub(crate) fn read<E: DeserializeOwned + Into<Entry>>(
     version: u8,
 ) -> Result<StoredLog, OpenError> {
     check_present(path)?;
-    // It is kept as it was, unless it was not closed and has to be repaired.
-    let (mut mirror, _) = match builder().open_read_only(path) {
-        Ok(db) => load::<E>(path, &db, owner, version)?,
-        Err(DatabaseError::RepairAborted) => {
-            let db = builder().open(path).map_err(|e| redb_error(path, e.into()))?;
-            load::<E>(path, &db, owner, version)?
-        }
-        Err(why) => return Err(redb_error(path, why.into())),
-    };
+    let db = open_copy(path).map_err(|e| redb_error(path, e))?;
+    let (mut mirror, _) = load::<E>(path, &db, owner, version)?;
     if committed_path.exists() {
-        mirror.committed = CommittedFile::open(committed_path)?.1;
+        mirror.committed = CommittedFile::read(committed_path)?;
     }
     let upto = mirror.usable_committed().map(|id| id.index);
     let counted = mirror.entries.range(..=upto.unwrap_or(u64::MAX));
@@ -200,7 +226,7 @@ fn restrict(path: &Path) -> io::Result<()> {
 /// `E`: an entry, as that version has it.
 fn load<E: DeserializeOwned + Into<Entry>>(
     path: &Path,
-    db: &impl ReadableDatabase,
+    db: &Database,
     owner: u64,
     version: u8,
 ) -> Result<(Mirror, Tail), OpenError> {
@@ -221,10 +247,11 @@ fn load<E: DeserializeOwned + Into<Entry>>(
     }
     let mut mirror = Mirror::default();
     if let Some(record) = fact(VOTE)? {
-        mirror.vote = Some(open_record(path, VOTE.as_bytes(), record.value(), version)?);
+        mirror.vote = Some(open_record::<wire::Vote>(path, VOTE.as_bytes(), record.value(), version)?.into());
     }
     if let Some(record) = fact(PURGED)? {
-        mirror.purged = Some(open_record(path, PURGED.as_bytes(), record.value(), version)?);
+        mirror.purged =
+            Some(open_record::<wire::LogId>(path, PURGED.as_bytes(), record.value(), version)?.into());
     }
     let mut tail = Tail::behind(mirror.purged);
     let mut expected = mirror.purged.map(|id| id.index + 1);
@@ -241,7 +268,7 @@ fn load<E: DeserializeOwned + Into<Entry>>(
         }
         expected = Some(index + 1);
         tail.append(&entry);
-        let packed = Packed::new(&entry).map_err(|e| OpenError::undecodable(path, &e))?;
+        let packed = Packed::new(entry).map_err(|e| OpenError::undecodable(path, &e))?;
         mirror.entries.insert(index, packed);
     }
     Ok((mirror, tail))
@@ -298,7 +325,14 @@ fn corrupt(path: &Path, reason: &str) -> OpenError {
 fn redb_error(path: &Path, error: redb::Error) -> OpenError {
     match error {
         redb::Error::Io(e) if e.kind() == io::ErrorKind::InvalidData => corrupt(path, &e.to_string()),
-        redb::Error::Io(e) if e.kind() == io::ErrorKind::UnexpectedEof => corrupt(path, "cut off"),
+        redb::Error::Io(e)
+            if matches!(
+                e.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidInput
+            ) =>
+        {
+            corrupt(path, "cut off")
+        }
         redb::Error::Io(e) => OpenError::from_io(path, e),
         redb::Error::DatabaseAlreadyOpen => OpenError::InUse {
             dir: path.parent().unwrap_or(path).to_path_buf(),
@@ -375,15 +409,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let record = seal_record(VOTE.as_bytes(), vote)?;
+        let record = seal_record(VOTE.as_bytes(), &wire::Vote::from(*vote))?;
+        self.saving_vote.send_replace(true);
         self.writer.perform(|done| Op::Vote(record, done)).await?;
+        self.saving_vote.send_replace(false);
         self.mirror.write().await.vote = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let Some(id) = committed else { return Ok(()) };
-        self.committed_file.write(&id)?;
+        self.committed_file.write(id).await;
         self.mirror.write().await.committed = Some(id);
         Ok(())
     }
@@ -398,12 +434,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: Send,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let packed: Result<Vec<Packed>, _> = entries.iter().map(Packed::new).collect();
+        self.tail
+            .send_modify(|tail| entries.iter().for_each(|e| tail.append(e)));
+        let packed: Result<Vec<Packed>, _> = entries.into_iter().map(Packed::new).collect();
         let packed = packed.map_err(io::Error::other)?;
         let record = |e: &Packed| (e.index(), seal(&e.index().to_le_bytes(), e.encoded()));
         let records = packed.iter().map(record).collect();
-        self.tail
-            .send_modify(|tail| entries.iter().for_each(|e| tail.append(e)));
         self.mirror
             .write()
             .await
@@ -424,7 +460,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        let record = seal_record(PURGED.as_bytes(), &log_id)?;
+        let record = seal_record(PURGED.as_bytes(), &wire::LogId::from(log_id))?;
         let last = {
             let mut mirror = self.mirror.write().await;
             mirror.entries = mirror.entries.split_off(&log_id.index.saturating_add(1));

@@ -34,7 +34,7 @@ pub(crate) fn apply_membership(state: &mut State, membership: &Membership) -> Ve
     configured(
         state,
         &nodes(membership.voter_ids()),
-        &nodes(membership.learner_ids()),
+        &nodes(membership.non_write_voter_ids()),
     )
 }
 

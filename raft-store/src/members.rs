@@ -5,6 +5,8 @@
 //!                                     └─ the raft_leader is lost between: `Config::old` is there, `finish_joint` goes on
 //! ```
 //!
+//! * Every change of voters passes through a joint configuration, although openraft would skip it for a single voter. The rules for
+//!   leaving and rebuilding a cluster rely on it: one of two voters must know of every change that can have been committed.
 //! * Each change names the index of the membership that it was decided on, and is refused when another one is in use.
 //! * Nothing waits for the nodes that are added: what cannot be committed in time is "unknown", and goes on behind the
 //!   scenes until it is committed, or this node leads no more. Until then other changes are refused as in progress.
@@ -12,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
+use openraft::EntryPayload;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use sentinel_proto::types::NodeId;
@@ -24,7 +26,7 @@ use crate::network::CallError;
 use crate::rpc::{Reply, Request};
 use crate::status::Config;
 use crate::transport::TransportError;
-use crate::types::{TypeConfig, index_of};
+use crate::types::{LogId, Membership, Raft, TypeConfig, index_of};
 
 /// Why the membership was not changed, or may not have been.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +68,9 @@ pub enum ChangeError {
 /// Time for openraft to show what it committed.
 const SHOW_DEADLINE: Duration = Duration::from_secs(1);
 
-type Change = ChangeMembers<u64, ()>;
+/// The voters and learners after a change.
+type Target = (BTreeSet<NodeId>, BTreeSet<NodeId>);
+type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl RaftHandle {
     /// Adds a learner: it gets the log, and does not vote. It need not be reachable.
@@ -79,8 +83,8 @@ impl RaftHandle {
         expected_config_index: u64,
         deadline: Duration,
     ) -> Result<Config, ChangeError> {
-        self.change(expected_config_index, deadline, |_| {
-            Ok((ChangeMembers::AddNodes([(node.0, ())].into()), true))
+        self.change(expected_config_index, deadline, |config| {
+            Ok((config.new.clone(), &config.learners | &[node].into()))
         })
         .await
     }
@@ -102,7 +106,7 @@ impl RaftHandle {
             }
             let mut voters = &config.new - &out;
             voters.insert(add);
-            Ok((voters_are(&voters)?, false))
+            Ok((voters, config.learners.clone()))
         })
         .await
     }
@@ -167,7 +171,7 @@ impl RaftHandle {
             if !config.new.contains(&node) {
                 return Err(ChangeError::Impossible(format!("{node} is not a voter")));
             }
-            Ok((voters_are(&(&config.new - &[node].into()))?, true))
+            Ok((&config.new - &[node].into(), &config.learners | &[node].into()))
         })
         .await
     }
@@ -188,18 +192,17 @@ impl RaftHandle {
         if !config.is_joint() && config.index == expected_config_index {
             return Ok(config);
         }
-        let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         group
-            .change(nothing, false, expected_config_index, deadline)
+            .change((config.new, config.learners), expected_config_index, deadline)
             .await
     }
 
-    /// `plan` makes a change of the configuration in use, and says whether voters that are taken out stay as learners.
+    /// `plan` derives the target from the configuration in use.
     async fn change(
         &self,
         expected: u64,
         deadline: Duration,
-        plan: impl FnOnce(&Config) -> Result<(Change, bool), ChangeError>,
+        plan: impl FnOnce(&Config) -> Result<Target, ChangeError>,
     ) -> Result<Config, ChangeError> {
         let running = self.shared.running.load_full();
         let group = group(&running.engine)?;
@@ -219,13 +222,32 @@ fn another_answer() -> ChangeError {
     ChangeError::Unknown("the answer is to another request".to_owned())
 }
 
-fn voters_are(voters: &BTreeSet<NodeId>) -> Result<Change, ChangeError> {
-    if voters.is_empty() {
-        return Err(ChangeError::Impossible("no voter would be left".to_owned()));
+/// The memberships to commit in turn.
+fn steps(config: &Config, (voters, learners): &Target) -> Vec<Membership> {
+    let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|node| node.0).collect::<BTreeSet<u64>>();
+    let joint = (config.new != *voters).then(|| vec![ids(&config.new), ids(voters)]);
+    let halves = joint.into_iter().chain([vec![ids(voters)]]);
+    halves
+        .map(|halves| Membership::new_with_defaults(halves, ids(learners)))
+        .collect()
+}
+
+/// Commits each membership if the one before it is still in use, and returns the index of the last.
+async fn commit(
+    raft: Raft,
+    steps: Vec<Membership>,
+    mut last_membership_log_id: Option<LogId>,
+) -> Result<u64, WriteError> {
+    for membership in steps {
+        let same = Precondition::LastMembershipLogId {
+            last_membership_log_id,
+        };
+        let written = raft
+            .append_membership(membership, EntryPayload::Blank, [same])
+            .await?;
+        last_membership_log_id = Some(written.log_id);
     }
-    Ok(ChangeMembers::ReplaceAllVoters(
-        voters.iter().map(|node| node.0).collect(),
-    ))
+    Ok(index_of(last_membership_log_id.as_ref()))
 }
 
 impl GroupEngine {
@@ -233,7 +255,7 @@ impl GroupEngine {
         &self,
         expected: u64,
         deadline: Duration,
-        plan: impl FnOnce(&Config) -> Result<(Change, bool), ChangeError>,
+        plan: impl FnOnce(&Config) -> Result<Target, ChangeError>,
     ) -> Result<Config, ChangeError> {
         let config = self.observer.config();
         if config.index != expected {
@@ -243,8 +265,11 @@ impl GroupEngine {
         if config.is_joint() {
             return Err(ChangeError::InProgress("its second step is missing".to_owned()));
         }
-        let (change, retain) = plan(&config)?;
-        self.change(change, retain, expected, deadline).await
+        let target = plan(&config)?;
+        if target.0.is_empty() {
+            return Err(ChangeError::Impossible("no voter would be left".to_owned()));
+        }
+        self.change(target, expected, deadline).await
     }
 
     /// On the raft_leader.
@@ -255,18 +280,10 @@ impl GroupEngine {
         deadline: Duration,
     ) -> Result<Config, ChangeError> {
         let removed = self.change_as(expected, deadline, |config| {
-            let learners: BTreeSet<u64> = (&config.learners & nodes).iter().map(|n| n.0).collect();
-            let mut changes = Vec::new();
-            if !config.new.is_disjoint(nodes) {
-                changes.push(voters_are(&(&config.new - nodes))?);
-            }
-            if !learners.is_empty() {
-                changes.push(ChangeMembers::RemoveNodes(learners));
-            }
-            if changes.is_empty() {
+            if config.new.is_disjoint(nodes) && config.learners.is_disjoint(nodes) {
                 return Err(ChangeError::Impossible("none of them is a member".to_owned()));
             }
-            Ok((ChangeMembers::Batch(changes), false))
+            Ok((&config.new - nodes, &config.learners - nodes))
         });
         match removed.await {
             // Somebody else made the second step.
@@ -321,13 +338,7 @@ impl GroupEngine {
         config.committed && !config.is_joint() && nodes.iter().all(is_out)
     }
 
-    async fn change(
-        &self,
-        change: Change,
-        retain: bool,
-        expected: u64,
-        deadline: Duration,
-    ) -> Result<Config, ChangeError> {
+    async fn change(&self, target: Target, expected: u64, deadline: Duration) -> Result<Config, ChangeError> {
         let status = self.observer.status();
         if status.raft_leader != Some(self.me) {
             return Err(ChangeError::NotLeader {
@@ -339,17 +350,17 @@ impl GroupEngine {
         }
         let last_membership_log_id = self.observer.config_id();
         let found = index_of(last_membership_log_id.as_ref());
-        if found != expected {
+        if found != expected || status.config.index != expected {
             return Err(ChangeError::Moved { expected, found });
         }
-        let same = Precondition::LastMembershipLogId {
-            last_membership_log_id,
-        };
-        let raft = self.raft.clone();
         // Not ended by the deadline: the second step must follow the first one.
-        let changing = tokio::spawn(async move { raft.change_membership_if(change, retain, [same]).await });
+        let changing = tokio::spawn(commit(
+            self.raft.clone(),
+            steps(&status.config, &target),
+            last_membership_log_id,
+        ));
         match tokio::time::timeout(deadline, changing).await {
-            Ok(Ok(Ok(written))) => Ok(self.config_from(written.log_id.index).await),
+            Ok(Ok(Ok(index))) => Ok(self.config_from(index).await),
             Ok(Ok(Err(e))) => Err(self.refused(e, expected)),
             Ok(Err(e)) => Err(ChangeError::Unknown(e.to_string())),
             Err(_) => Err(ChangeError::Unknown(self.what_is_missing())),
@@ -368,11 +379,7 @@ impl GroupEngine {
         self.observer.config()
     }
 
-    fn refused(
-        &self,
-        error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
-        expected: u64,
-    ) -> ChangeError {
+    fn refused(&self, error: WriteError, expected: u64) -> ChangeError {
         let RaftError::APIError(error) = error else {
             return ChangeError::Unknown(error.to_string());
         };

@@ -8,6 +8,7 @@ use std::io;
 
 use crate::codec::{self, CodecError};
 use crate::types::{Entry, LogId, Vote};
+use crate::wire;
 
 /// One entry.
 #[derive(Debug)]
@@ -17,10 +18,10 @@ pub(crate) struct Packed {
 }
 
 impl Packed {
-    pub(crate) fn new(entry: &Entry) -> Result<Self, CodecError> {
+    pub(crate) fn new(entry: Entry) -> Result<Self, CodecError> {
         Ok(Self {
             log_id: entry.log_id,
-            encoded: codec::encode(entry)?.as_slice().into(),
+            encoded: codec::encode(&wire::Entry::from(entry))?.as_slice().into(),
         })
     }
 
@@ -34,7 +35,9 @@ impl Packed {
 
     /// Fails for an entry that a restart would refuse, too.
     pub(crate) fn entry(&self) -> io::Result<Entry> {
-        codec::decode(&self.encoded).map_err(io::Error::other)
+        codec::decode::<wire::Entry>(&self.encoded)
+            .map(Into::into)
+            .map_err(io::Error::other)
     }
 }
 

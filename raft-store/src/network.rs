@@ -1,4 +1,4 @@
-//! openraft's network over a [`Transport`]: one request, one answer, each with a deadline.
+//! openraft's network over a [`Transport`]: one request, one answer. openraft's own deadlines are ignored, because it accepts late answers.
 //!
 //! openraft runs one replication task and one heartbeat task for each peer, so a peer that does not answer
 //! delays nobody else. A peer that is not connected is tried again after 10, 20, 40, 80, 100, 100 ms...
@@ -12,7 +12,7 @@ use std::time::Duration;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use sentinel_proto::types::NodeId;
@@ -20,16 +20,11 @@ use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
 use crate::codec;
+use crate::deadlines::BROKEN;
 use crate::rpc::{Envelope, Reply, Request};
 use crate::transport::{Transport, TransportError};
-use crate::types::{Snapshot, SnapshotBytes, TypeConfig, Vote};
-
-/// Time for a whole snapshot.
-const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(10);
-
-/// An append has so much more time for each entry. Hundreds come at once at a start with as many names, to a peer that is busy
-/// with its own: what is sent again before it was written makes that later still.
-const ENTRY_DEADLINE: Duration = Duration::from_millis(10);
+use crate::types::{Snapshot, SnapshotBytes, TypeConfig, Vote, index_of};
+use crate::wire::Appended;
 
 /// Why there is no usable answer.
 #[derive(Debug)]
@@ -48,7 +43,6 @@ pub(crate) struct Peers {
     transport: Arc<dyn Transport>,
     /// This node's group.
     gid: u64,
-    append_deadline: Duration,
     /// When a peer was last heard, in either direction.
     contacts: watch::Sender<BTreeMap<u64, Instant>>,
     /// Appends are withheld: see [`crate::observe`].
@@ -60,13 +54,11 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// `append_deadline`: after this, and [`ENTRY_DEADLINE`] for each entry, an append without an answer is sent again.
-    pub(crate) fn new(me: u64, transport: Arc<dyn Transport>, gid: u64, append_deadline: Duration) -> Self {
+    pub(crate) fn new(me: u64, transport: Arc<dyn Transport>, gid: u64) -> Self {
         Self {
             me,
             transport,
             gid,
-            append_deadline,
             contacts: watch::Sender::default(),
             quiet: AtomicBool::new(false),
             acknowledged: watch::Sender::default(),
@@ -147,16 +139,16 @@ pub(crate) struct Link {
 type RpcError = RPCError<TypeConfig>;
 
 impl Link {
-    async fn ask(&self, body: Request, action: RPCTypes, deadline: Duration) -> Result<Reply, RpcError> {
+    async fn ask(&self, body: Request, action: RPCTypes) -> Result<Reply, RpcError> {
         self.peers
-            .call(self.target, body, deadline)
+            .call(self.target, body, BROKEN)
             .await
             .map_err(|e| match e {
                 CallError::Transport(TransportError::Timeout) => RPCError::Timeout(Timeout {
                     action,
                     id: self.peers.me,
                     target: self.target,
-                    timeout: deadline,
+                    timeout: BROKEN,
                 }),
                 CallError::Transport(e) => unreachable_peer(e.to_string()),
                 CallError::Refused(why) => unreachable_peer(format!("refused: {why}")),
@@ -181,55 +173,46 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         if self.peers.quiet.load(Ordering::Acquire) {
             return Err(unreachable_peer("no majority answers".to_owned()));
         }
-        // openraft asks for the heartbeat interval here, which is less than a slow disk needs for one sync;
-        // heartbeats have that limit anyway, around this call.
-        let entries = u32::try_from(rpc.entries.len()).unwrap_or(u32::MAX);
-        let deadline = self.peers.append_deadline + ENTRY_DEADLINE.saturating_mul(entries);
-        let (term, previous) = (
-            rpc.vote.leader_id.term,
-            crate::types::index_of(rpc.prev_log_id.as_ref()),
-        );
-        let had_previous = self
-            .peers
-            .acknowledged
-            .borrow()
-            .get(&self.target)
-            .is_some_and(|(then, index)| *then == term && *index >= previous);
-        match self
-            .ask(Request::Append(rpc), RPCTypes::AppendEntries, deadline)
+        let (term, previous, last) = (rpc.vote.leader_id.term, rpc.prev_log_id, rpc.last_log_id());
+        let acknowledged = self.peers.acknowledged.borrow().get(&self.target).copied();
+        let had_previous =
+            acknowledged.is_some_and(|(then, index)| then == term && index >= index_of(previous.as_ref()));
+        let Reply::Append(answer) = self
+            .ask(Request::Append(rpc.into()), RPCTypes::AppendEntries)
             .await?
-        {
-            Reply::Append(AppendEntriesResponse::Conflict) if had_previous => {
-                self.ask(Request::Reverted, RPCTypes::AppendEntries, deadline)
-                    .await?;
+        else {
+            return Err(unexpected());
+        };
+        match (answer, previous) {
+            (Appended::All, _) => {
+                self.peers.acknowledged.send_modify(|all| {
+                    let known = all.entry(self.target).or_default();
+                    *known = (*known).max((term, index_of(last.as_ref())));
+                });
+                Ok(Ok(last))
+            }
+            (Appended::Conflict, _) if had_previous => {
+                self.ask(Request::Reverted, RPCTypes::AppendEntries).await?;
                 Err(unexpected())
             }
-            Reply::Append(AppendEntriesResponse::Success) => {
-                self.peers.acknowledged.send_modify(|all| {
-                    let last = all.entry(self.target).or_default();
-                    *last = (*last).max((term, previous + u64::from(entries)));
-                });
-                Ok(AppendEntriesResponse::Success)
-            }
-            Reply::Append(answer) => Ok(answer),
-            _ => Err(unexpected()),
+            (Appended::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (Appended::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote.into()))),
+            // No release sends these.
+            (Appended::UpTo(_) | Appended::Conflict, _) => Err(unexpected()),
         }
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        match self
-            .ask(Request::Vote(rpc), RPCTypes::Vote, option.hard_ttl())
-            .await?
-        {
-            Reply::Vote(answer) => Ok(answer),
+        match self.ask(Request::Vote(rpc.into()), RPCTypes::Vote).await? {
+            Reply::Vote(answer) => Ok(answer.into()),
             _ => Err(unexpected()),
         }
     }
@@ -237,13 +220,10 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        match self
-            .ask(Request::PreVote(rpc), RPCTypes::Vote, option.hard_ttl())
-            .await?
-        {
-            Reply::Vote(answer) => Ok(answer),
+        match self.ask(Request::PreVote(rpc.into()), RPCTypes::Vote).await? {
+            Reply::Vote(answer) => Ok(answer.into()),
             _ => Err(unexpected()),
         }
     }
@@ -256,14 +236,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let body = Request::Snapshot {
-            vote,
-            meta: snapshot.meta,
+            vote: vote.into(),
+            meta: (&snapshot.meta).into(),
             state: snapshot.snapshot,
         };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            reply = self.ask(body, RPCTypes::InstallSnapshot, SNAPSHOT_DEADLINE) => match reply? {
-                Reply::Snapshot(answer) => Ok(answer),
+            reply = self.ask(body, RPCTypes::InstallSnapshot) => match reply? {
+                Reply::Snapshot(vote) => Ok(SnapshotResponse::new(vote.into())),
                 _ => Err(unexpected().into()),
             },
         }
@@ -272,17 +252,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         match self
-            .ask(
-                Request::Transfer(req),
-                RPCTypes::TransferLeader,
-                option.hard_ttl(),
-            )
+            .ask(Request::Transfer(req.into()), RPCTypes::TransferLeader)
             .await?
         {
-            Reply::Transfer(answer) => Ok(answer),
+            Reply::Transfer(answer) => Ok(answer.map_err(Into::into)),
             _ => Err(unexpected()),
         }
     }

@@ -1,12 +1,7 @@
-//! From openraft's metrics to [`RaftStatus`]; and the silence of a raft_leader that nobody answers.
+//! Computes [`RaftStatus`] from openraft's metrics, and pauses the sending of a Raft leader that no majority acknowledges.
 //!
-//! A raft_leader that is heard but does not hear would keep its followers from electing another one for ever.
-//! openraft withholds its heartbeats then (`quorum_loss_probe_interval`), but it goes on repeating appends, which
-//! count as heartbeats at the follower. So the same rule is applied to all appends here:
-//!
-//! ```text
-//! last answer of a majority ── lease ──|── silent ──|── sending ──|── silent ── ...   (each two leases long)
-//! ```
+//! Such a leader is silent and sends in turns of [`UNACKNOWLEDGED`]. openraft's own rule would begin when the lease expires, which
+//! on a slow disk is before the first acknowledgement can arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,16 +19,23 @@ use sentinel_proto::types::NodeId;
 use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
+use crate::deadlines::UNACKNOWLEDGED;
+use crate::disk::Disk;
 use crate::generation::Generation;
 use crate::machine::View;
 use crate::network::Peers;
-use crate::pace::{Clock, Pace};
 use crate::settings::RaftSettings;
 use crate::status::{Config, RaftRole, RaftStatus};
 use crate::tail::{Notable, Tail};
-use crate::types::{LogId, Raft, TypeConfig, index_of, nodes};
+use crate::types::{LogId, Raft, TypeConfig, Vote, index_of, nodes};
 
 type Metrics = RaftMetrics<TypeConfig>;
+type Ack = openraft::type_config::alias::SerdeInstantOf<TypeConfig>;
+
+/// The log's progress is published no more often than this.
+const PROGRESS_EVERY: Duration = Duration::from_millis(50);
+/// Silence changes the status too, so it is computed at least this often.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Computes the status of a node. Clones look at the same node.
 #[derive(Clone)]
@@ -52,6 +54,7 @@ pub(crate) struct Observer {
     /// What is applied.
     pub(crate) view: watch::Receiver<View>,
     pub(crate) settings: RaftSettings,
+    pub(crate) disk: Disk,
 }
 
 impl Observer {
@@ -112,6 +115,8 @@ impl Observer {
                 || tail.after(applied).any(|n| *n == Notable::Dissolve),
             unapplied_voters: tail.after(applied).filter_map(Notable::voters).collect(),
             failed,
+            fsync_us: u64::try_from(self.disk.fsync_time().as_micros()).unwrap_or(u64::MAX),
+            is_disk_stalled: self.disk.is_stalled(),
             has_majority,
             is_reverted: self.peers.is_reverted.load(Ordering::Acquire),
         }
@@ -138,9 +143,16 @@ impl Observer {
         self.metrics.borrow_watched().last_log_index.is_some()
     }
 
-    /// The term in which this node is the raft_leader with a lease it may rely on, and has applied an entry of
-    /// its own: only then does it know all that is committed.
-    pub(crate) fn leased_term(&self) -> Option<u64> {
+    pub(crate) fn vote(&self) -> Vote {
+        self.metrics.borrow_watched().vote
+    }
+
+    pub(crate) fn is_leading(&self) -> bool {
+        self.metrics.borrow_watched().state == ServerState::Leader
+    }
+
+    /// The term in which this node leads a majority and has applied an entry of its own, and so all earlier ones.
+    pub(crate) fn established_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         let leading = self.failure(&metrics).is_none()
             && self.is_running(&metrics)
@@ -148,11 +160,28 @@ impl Observer {
         let caught_up = metrics
             .last_applied
             .is_some_and(|id| id.leader_id.term == metrics.current_term);
-        let fresh = self.is_alone(&metrics)
-            || metrics
-                .last_quorum_acked
-                .is_some_and(|at| at.elapsed() < self.settings.safe_lease());
-        (leading && caught_up && fresh).then_some(metrics.current_term)
+        let ack_age = metrics.last_quorum_acked.map(|at| millis(at.elapsed()));
+        (leading && caught_up && self.has_majority(&metrics, true, ack_age)).then_some(metrics.current_term)
+    }
+
+    /// Whether waiting may still succeed: this node has a majority, or hears enough voters to elect a Raft leader.
+    pub(crate) fn hears_a_majority(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let is_heard = |node: u64| self.hears(NodeId(node), self.settings.contact());
+        self.is_running(&metrics)
+            && (self.follows(&metrics).is_some() || self.is_majority(&metrics, is_heard))
+    }
+
+    /// Whether this node and the others that pass the test are a majority.
+    fn is_majority(&self, metrics: &Metrics, counts: impl Fn(u64) -> bool) -> bool {
+        let halves = metrics.membership_config.membership().get_joint_config();
+        let counted = |voters: &BTreeSet<u64>| {
+            voters
+                .iter()
+                .filter(|node| **node == self.me() || counts(**node))
+                .count()
+        };
+        !halves.is_empty() && halves.iter().all(|voters| counted(voters) > voters.len() / 2)
     }
 
     fn is_running(&self, metrics: &Metrics) -> bool {
@@ -173,24 +202,13 @@ impl Observer {
         }
     }
 
-    /// Whether a proposal made here can be committed, as far as is known: a raft_leader whose lease has ended, or whose
-    /// connections have, would only append what nobody may ever hear of. A node that does not lead refuses by itself.
+    /// Whether a proposal made here may be committed. A Raft leader whose connections have closed would append what nobody may ever
+    /// receive. openraft itself refuses on a follower, and once the lease has expired.
     pub(crate) fn may_commit(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        if !self.is_running(&metrics) {
-            return false;
-        }
-        if metrics.state != ServerState::Leader || self.is_alone(&metrics) {
-            return true;
-        }
-        let age = metrics.last_quorum_acked.map(|at| millis(at.elapsed()));
-        let reached = |node: &u64| *node == self.me() || self.peers.is_connected(*node);
-        let membership = metrics.membership_config.membership();
-        let connected = membership
-            .get_joint_config()
-            .iter()
-            .all(|voters| voters.iter().filter(|node| reached(node)).count() > voters.len() / 2);
-        connected && self.has_majority(&metrics, true, age)
+        self.is_running(&metrics)
+            && (metrics.state != ServerState::Leader
+                || self.is_majority(&metrics, |node| self.peers.is_connected(node)))
     }
 
     /// Whether this node is the only voter, and so a majority.
@@ -199,9 +217,9 @@ impl Observer {
     }
 
     fn has_majority(&self, metrics: &Metrics, leading: bool, ack_age_ms: Option<u64>) -> bool {
-        let lease_ms = self.settings.election_timeout_ms.1;
         if leading {
-            return self.is_alone(metrics) || ack_age_ms.is_some_and(|age| age < lease_ms);
+            return self.is_alone(metrics)
+                || ack_age_ms.is_some_and(|age| age < millis(self.settings.contact()));
         }
         self.follows(metrics).is_some()
     }
@@ -214,10 +232,10 @@ impl Observer {
         }
     }
 
-    /// The raft_leader, if this node heard from it within the lease.
+    /// The raft_leader, if this node heard from it recently.
     fn follows(&self, metrics: &Metrics) -> Option<u64> {
         let (raft_leader, at) = (*self.heard_leader.borrow())?;
-        let fresh = now() < at + self.settings.lease();
+        let fresh = now() < at + self.settings.contact();
         (fresh && metrics.current_leader == Some(raft_leader)).then_some(raft_leader)
     }
 
@@ -225,12 +243,7 @@ impl Observer {
         if !leading && has_majority {
             return BTreeSet::new();
         }
-        // Without a raft_leader nodes talk only when one of them campaigns.
-        let patience = if leading {
-            self.settings.lease()
-        } else {
-            self.settings.lease() * 3
-        };
+        let patience = self.settings.contact();
         let silent = |node: &&NodeId| node.0 != self.me() && !self.hears(**node, patience);
         voters.iter().filter(silent).copied().collect()
     }
@@ -240,26 +253,23 @@ impl Observer {
         last.is_some_and(|at| at + patience >= now())
     }
 
-    /// Which of these were heard within the lease; on the raft_leader: which of them run.
+    /// Which of these were heard recently; on the Raft leader, which of them run.
     pub(crate) fn heard_of(&self, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let lease = self.settings.lease();
-        let heard = nodes.iter().filter(|node| self.hears(**node, lease));
+        let heard = nodes
+            .iter()
+            .filter(|node| self.hears(**node, self.settings.lease()));
         heard.copied().collect()
     }
 
-    /// Whether a raft_leader without a majority must be silent now. `since` is when it was elected: what counts
-    /// until a majority has answered it for the first time.
-    fn must_be_quiet(&self, since: Instant) -> bool {
+    /// Pauses or resumes sending. `acknowledged` is a majority's last acknowledgement, and when it arrived or this node was elected.
+    fn pace_sending(&self, acknowledged: &mut (Option<Ack>, Instant)) {
         let metrics = self.metrics.borrow_watched();
-        if self.is_alone(&metrics) {
-            return false;
+        let ack = metrics.last_quorum_acked;
+        if metrics.state != ServerState::Leader || self.is_alone(&metrics) || ack != acknowledged.0 {
+            *acknowledged = (ack, now());
         }
-        let age = match metrics.last_quorum_acked {
-            Some(at) => at.elapsed(),
-            None => now().saturating_duration_since(since),
-        };
-        let slot = age.checked_sub(self.settings.lease());
-        slot.is_some_and(|past| past.as_millis() / self.settings.silence().as_millis().max(1) % 2 == 0)
+        let turn = millis(now() - acknowledged.1) / millis(UNACKNOWLEDGED);
+        self.peers.set_quiet(turn % 2 == 1);
     }
 
     /// What everybody who watches is told of at once. The rest of the status moves several times with each entry, on each
@@ -289,34 +299,32 @@ impl Observer {
         own: watch::Sender<RaftStatus>,
         node: Arc<watch::Sender<RaftStatus>>,
     ) {
-        let mut leading_since = None;
+        let mut acknowledged = (None, now());
         own.send_replace(self.status());
         node.send_replace(self.status());
         let mut told = self.pulse();
-        let mut pace = Pace::new(&self.settings, now());
-        let mut shown = self.progress();
+        let (mut shown, mut looked) = (self.progress(), now());
+        let next_look = |looked, has_moved| looked + if has_moved { PROGRESS_EVERY } else { LOOK_EVERY };
         loop {
-            let look_at = pace.next_look(self.progress() != shown);
-            let (is_time, has_ended) = tokio::select! {
+            let look_at = next_look(looked, self.progress() != shown);
+            let has_ended = tokio::select! {
                 biased;
-                changed = self.metrics.changed() => (false, changed.is_err()),
-                Ok(()) = self.heard_leader.changed() => (pace.may_look(now()), false),
-                () = tokio::time::sleep_until(look_at) => (true, false),
+                changed = self.metrics.changed() => changed.is_err(),
+                Ok(()) = self.heard_leader.changed() => false,
+                () = tokio::time::sleep_until(look_at) => false,
             };
+            self.pace_sending(&mut acknowledged);
             let ended = has_ended || own.is_closed();
             let (pulse, progress) = (self.pulse(), self.progress());
-            let is_time = is_time || now() >= pace.next_look(progress != shown);
-            if !is_time && !has_ended && pulse == told {
+            if now() < next_look(looked, progress != shown) && !has_ended && pulse == told {
                 continue;
             }
-            (told, shown) = (pulse, progress);
-            let next = self.status();
-            let clock = pace.looked(&next, now());
-            raft.runtime_config().tick(clock == Clock::Ticks);
-            if clock == Clock::Beat {
-                // One that is not sent is not answered: then the clock ticks again.
-                let _ = tokio::time::timeout(Duration::ZERO, raft.trigger().heartbeat()).await;
+            if pulse.role != ServerState::Leader {
+                // It is on only after a failed transfer: see `GroupEngine::transfer_leadership`.
+                raft.runtime_config().elect(false);
             }
+            (told, shown, looked) = (pulse, progress, now());
+            let next = self.status();
             // An engine that was told to stop has nothing to say to the node; one that failed has.
             if (ended || self.is_stopped()) && next.failed.is_none() {
                 own.send_replace(next);
@@ -325,12 +333,6 @@ impl Observer {
                 }
                 continue;
             }
-            leading_since = match next.role {
-                RaftRole::Leader => leading_since.or_else(|| Some(now())),
-                _ => None,
-            };
-            self.peers
-                .set_quiet(leading_since.is_some_and(|since| self.must_be_quiet(since)));
             for status in [&own, &*node] {
                 status.send_if_modified(|last| {
                     let news = next.is_news_after(last);
@@ -398,7 +400,7 @@ fn config(metrics: &Metrics) -> Config {
     Config {
         old,
         new,
-        learners: nodes(stored.membership().learner_ids()),
+        learners: nodes(stored.membership().non_write_voter_ids()),
         index: index_of(stored.log_id().as_ref()),
         committed: stored.log_id() == metrics.committed_membership_config.log_id(),
     }

@@ -14,7 +14,7 @@ use crate::identity::{
 };
 use crate::sealed::{self, Kind};
 use crate::snapshot::SnapshotStore;
-use crate::types::{Entry, index_of};
+use crate::types::index_of;
 use crate::{DataDir, DirOptions, OpenError, exchange, layout, legacy, log, place};
 
 /// The last committed state of a stopped sentinel; `None` if the directory holds none.
@@ -31,7 +31,7 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
     };
     let path = current.path(dir);
     let file = path.join(SNAPSHOT);
-    let log = log::read::<Entry>(
+    let log = log::read::<crate::wire::Entry>(
         &path.join(LOG),
         &path.join(COMMITTED),
         current.raft_id.0,

@@ -9,6 +9,8 @@
 //!
 //! A raft_leader that knows that no majority hears it appends nothing. A proposal is repeated only when nobody can have accepted it: a repetition after an unknown outcome could
 //! apply a command twice.
+//!
+//! A caller's deadline is how long it waits for a majority that is not heard. While one is heard, it waits up to [`BROKEN`].
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +20,8 @@ use openraft::raft::linearizable_read::LinearizerOption;
 use sentinel_core::replicated::{Command, Outcome, limits};
 use sentinel_proto::types::NodeId;
 
-use crate::clock::{Instant, left, now};
+use crate::clock::{Instant, now};
+use crate::deadlines::BROKEN;
 use crate::engine::GroupEngine;
 use crate::handle::{Authority, Proposal};
 use crate::network::CallError;
@@ -29,13 +32,68 @@ use crate::types::Logged;
 /// Pause before a proposal that nobody accepted is repeated.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// How long one request waits: until `least` in any case, and until `most` while a majority is heard.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Patience {
+    least: Instant,
+    most: Instant,
+    /// The caller's deadline, which is passed on to the Raft leader.
+    deadline_ms: u64,
+}
+
 impl GroupEngine {
+    pub(crate) fn patience(&self, deadline: Duration) -> Patience {
+        Patience {
+            least: now() + deadline,
+            most: now() + deadline.max(BROKEN),
+            deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+
+    fn is_over(&self, patience: Patience) -> bool {
+        now() >= patience.most || now() >= patience.least && !self.observer.hears_a_majority()
+    }
+
+    /// Returns `None` if the patience ends first.
+    async fn within<T>(&self, patience: Patience, work: impl Future<Output = T>) -> Option<T> {
+        let over = async {
+            // A last attempt gets time to be refused, so that its outcome is known.
+            tokio::time::sleep_until(patience.least.max(now() + PAUSE * 10)).await;
+            while !self.is_over(patience) {
+                tokio::time::sleep(PAUSE * 5).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = over => None,
+        }
+    }
+
+    /// Asks the Raft leader. No answer is awaited once another node has replaced it.
+    async fn ask_leader(
+        &self,
+        raft_leader: u64,
+        request: Request,
+        patience: Patience,
+    ) -> Result<Reply, CallError> {
+        let mut statuses = self.status.clone();
+        let known = statuses.borrow().raft_leader;
+        let replaced = statuses
+            .wait_for(|s| s.raft_leader != known && s.raft_leader.is_some_and(|node| node.0 != raft_leader));
+        tokio::select! {
+            biased;
+            Some(answer) = self.within(patience, self.peers.call(raft_leader, request, BROKEN)) => answer,
+            _ = self.within(patience, replaced) => Err(CallError::Transport(TransportError::Timeout)),
+        }
+    }
+
     pub(crate) async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
         if let Err(why) = limits::check(&command) {
             return Proposal::No(why);
         }
         let began = now();
-        let until = began + deadline;
+        let until = self.patience(deadline);
         let mut hint = None;
         loop {
             if let Some(failed) = self.observer.status().failed {
@@ -45,10 +103,9 @@ impl GroupEngine {
                 return Proposal::NoMajority(self.what_is_missing());
             };
             let proposed = if raft_leader == self.me.0 {
-                self.propose_here(command.clone(), left(until)).await
+                self.propose_here(command.clone(), until).await
             } else {
-                self.propose_there(raft_leader, command.clone(), left(until))
-                    .await
+                self.propose_there(raft_leader, command.clone(), until).await
             };
             match proposed {
                 Proposed::Applied { index, outcome } => {
@@ -61,7 +118,7 @@ impl GroupEngine {
                 }
                 Proposed::Unknown(why) => return Proposal::Unknown(why),
                 Proposed::NotAccepted { raft_leader: named } => {
-                    if left(until) < PAUSE {
+                    if self.is_over(until) {
                         return Proposal::NoMajority(self.what_is_missing());
                     }
                     hint = named.filter(|node| *node != raft_leader);
@@ -74,28 +131,29 @@ impl GroupEngine {
     }
 
     /// Proposes on this node, if it is the raft_leader.
-    pub(crate) async fn propose_here(&self, command: Command, deadline: Duration) -> Proposed {
+    pub(crate) async fn propose_here(&self, command: Command, until: Patience) -> Proposed {
         if !self.observer.may_commit() {
             return Proposed::NotAccepted { raft_leader: None };
         }
-        match tokio::time::timeout(deadline, self.raft.client_write(Logged(command))).await {
-            Ok(Ok(written)) => Proposed::Applied {
+        match self.within(until, self.raft.client_write(Logged(command))).await {
+            Some(Ok(written)) => Proposed::Applied {
                 index: written.log_id.index,
                 outcome: written.data,
             },
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => Proposed::NotAccepted {
+            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => Proposed::NotAccepted {
                 raft_leader: to.leader_id.filter(|node| *node != self.me.0),
             },
-            Ok(Err(e)) => Proposed::Unknown(e.to_string()),
-            Err(_) => Proposed::Unknown(format!("not confirmed in time; {}", self.what_is_missing())),
+            Some(Err(e)) => Proposed::Unknown(e.to_string()),
+            None => Proposed::Unknown(format!("not confirmed in time; {}", self.what_is_missing())),
         }
     }
 
-    async fn propose_there(&self, raft_leader: u64, command: Command, deadline: Duration) -> Proposed {
-        // The answer must have time to travel.
-        let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX) / 10 * 9;
-        let request = Request::Propose { command, deadline_ms };
-        match self.peers.call(raft_leader, request, deadline).await {
+    async fn propose_there(&self, raft_leader: u64, command: Command, until: Patience) -> Proposed {
+        let deadline_ms = until.deadline_ms;
+        match self
+            .ask_leader(raft_leader, Request::Propose { command, deadline_ms }, until)
+            .await
+        {
             Ok(Reply::Proposed(proposed)) => proposed,
             Ok(_) => Proposed::Unknown("the answer is to another request".to_owned()),
             Err(CallError::Refused(_) | CallError::Transport(TransportError::Unreachable)) => {
@@ -106,7 +164,7 @@ impl GroupEngine {
         }
     }
 
-    async fn find_leader(&self, hint: Option<u64>, until: Instant) -> Option<u64> {
+    async fn find_leader(&self, hint: Option<u64>, until: Patience) -> Option<u64> {
         if hint.is_some() {
             return hint;
         }
@@ -115,15 +173,15 @@ impl GroupEngine {
         }
         let mut statuses = self.status.clone();
         let found = statuses.wait_for(|s| s.raft_leader.is_some());
-        let status = tokio::time::timeout(left(until), found).await.ok()?.ok()?;
+        let status = self.within(until, found).await?.ok()?;
         status.raft_leader.map(|node| node.0)
     }
 
     /// Waits until an entry is applied here; whether it was.
-    async fn wait_applied(&self, index: u64, until: Instant) -> bool {
+    async fn wait_applied(&self, index: u64, until: Patience) -> bool {
         let mut view = self.view.clone();
         let applied = view.wait_for(|v| v.index.is_some_and(|at| at >= index));
-        matches!(tokio::time::timeout(left(until), applied).await, Ok(Ok(_)))
+        matches!(self.within(until, applied).await, Some(Ok(_)))
     }
 
     /// What keeps this node from committing, as text for an error reply.
@@ -145,10 +203,10 @@ impl GroupEngine {
         )
     }
 
-    pub(crate) fn has_fresh_lease(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         let transferred = self.transferred_term.load(Ordering::SeqCst);
         self.observer
-            .leased_term()
+            .established_term()
             .is_some_and(|term| term != transferred)
     }
 
@@ -164,14 +222,14 @@ impl GroupEngine {
 
     /// The index up to which everything was committed when this was called, or later; applied here.
     pub(crate) async fn confirmed(&self, how: Confirm, deadline: Duration) -> Result<u64, String> {
-        let until = now() + deadline;
+        let until = self.patience(deadline);
         let Some(raft_leader) = self.find_leader(None, until).await else {
             return Err(self.what_is_missing());
         };
         let index = if raft_leader == self.me.0 {
-            self.read_index(how, left(until)).await
+            self.read_index(how, until).await
         } else {
-            self.ask_read_index(raft_leader, how, left(until)).await
+            self.ask_read_index(raft_leader, how, until).await
         }?;
         if self.wait_applied(index, until).await {
             Ok(index)
@@ -180,23 +238,18 @@ impl GroupEngine {
         }
     }
 
-    async fn ask_read_index(
-        &self,
-        raft_leader: u64,
-        how: Confirm,
-        deadline: Duration,
-    ) -> Result<u64, String> {
-        let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX) / 10 * 9;
+    async fn ask_read_index(&self, raft_leader: u64, how: Confirm, until: Patience) -> Result<u64, String> {
+        let deadline_ms = until.deadline_ms;
         let request = match how {
             Confirm::AtOnce => Request::ReadIndex { deadline_ms },
             Confirm::Soon => Request::ReadIndexSoon { deadline_ms },
         };
-        match self.peers.call(raft_leader, request, deadline).await {
+        match self.ask_leader(raft_leader, request, until).await {
             Ok(Reply::ReadIndex(index)) => index,
             Ok(_) => Err("the answer is to another request".to_owned()),
             // An earlier build does not know that question.
             Err(CallError::Refused(why)) if how == Confirm::Soon && why.starts_with("request: ") => {
-                Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, deadline)).await
+                Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, until)).await
             }
             Err(CallError::Transport(e)) => Err(format!("raft_leader {raft_leader}: {e}")),
             Err(CallError::Refused(why) | CallError::Garbled(why)) => {
@@ -207,13 +260,13 @@ impl GroupEngine {
 
     /// On the raft_leader: the index up to which everything is committed, confirmed by a majority that was asked after this
     /// was called. A lease would do without asking, but relies on clocks that run, and run alike.
-    pub(crate) async fn read_index(&self, how: Confirm, deadline: Duration) -> Result<u64, String> {
+    pub(crate) async fn read_index(&self, how: Confirm, until: Patience) -> Result<u64, String> {
         let confirm = LinearizerOption::new(Some(Duration::ZERO), how == Confirm::AtOnce);
-        let read = self.raft.get_read_linearizer(confirm.with_wait_timeout(deadline));
-        match tokio::time::timeout(deadline, read).await {
-            Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
-            Ok(Err(e)) => Err(e.to_string()),
-            Err(_) => Err(self.what_is_missing()),
+        let read = self.raft.get_read_linearizer(confirm.with_wait_timeout(BROKEN));
+        match self.within(until, read).await {
+            Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
+            Some(Err(e)) => Err(e.to_string()),
+            None => Err(self.what_is_missing()),
         }
     }
 }

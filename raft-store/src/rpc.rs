@@ -5,16 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
 use sentinel_core::replicated::{Command, Outcome};
 use sentinel_proto::types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
-use crate::types::{SnapshotBytes, SnapshotMeta, TypeConfig, Vote};
+use crate::types::SnapshotBytes;
+use crate::wire::{Append, Appended, SnapshotMeta, Transfer, TransferError, Vote, VoteRequest, Voted};
 
 /// A request with its addressing.
 #[derive(Serialize, Deserialize)]
@@ -40,11 +37,11 @@ pub fn recode(bytes: &[u8]) -> Option<Vec<u8>> {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Raft AppendEntries; heartbeats too.
-    Append(AppendEntriesRequest<TypeConfig>),
+    Append(Append),
     /// Raft RequestVote.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Pre-Vote.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest),
     /// Raft InstallSnapshot, in one piece.
     Snapshot {
         /// The sender's vote.
@@ -55,22 +52,22 @@ pub(crate) enum Request {
         state: SnapshotBytes,
     },
     /// Leadership transfer.
-    Transfer(TransferLeaderRequest<TypeConfig>),
+    Transfer(Transfer),
     /// Propose this to the log, if the receiver is the raft_leader.
     Propose {
         /// The command.
         command: Command,
-        /// Time the asker will wait.
+        /// How long to wait at least.
         deadline_ms: u64,
     },
     /// Up to which index must be applied to act with authority, if the receiver is the raft_leader?
     ReadIndex {
-        /// Time the asker will wait.
+        /// How long to wait at least.
         deadline_ms: u64,
     },
     /// The same to answer clients: asked all the time, so it waits for the next heartbeats instead of causing some.
     ReadIndexSoon {
-        /// Time the asker will wait.
+        /// How long to wait at least.
         deadline_ms: u64,
     },
     /// Take these out of the group, if the receiver is the raft_leader and the membership in use is still the one at that index.
@@ -79,7 +76,7 @@ pub(crate) enum Request {
         nodes: BTreeSet<NodeId>,
         /// Index of the membership that this was decided on.
         config_index: u64,
-        /// Time the asker will wait.
+        /// How long to wait at least.
         deadline_ms: u64,
     },
     /// Which of these has the receiver heard a moment ago?
@@ -92,13 +89,13 @@ pub(crate) enum Request {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// To [`Request::Append`].
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(Appended),
     /// To [`Request::Vote`] and [`Request::PreVote`].
-    Vote(VoteResponse<TypeConfig>),
+    Vote(Voted),
     /// To [`Request::Snapshot`].
-    Snapshot(SnapshotResponse<TypeConfig>),
+    Snapshot(Vote),
     /// To [`Request::Transfer`].
-    Transfer(TransferLeaderResponse<TypeConfig>),
+    Transfer(Result<(), TransferError>),
     /// To [`Request::Propose`].
     Proposed(Proposed),
     /// To [`Request::ReadIndex`] and [`Request::ReadIndexSoon`]: the index, or why not.

@@ -6,15 +6,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesResponse, VoteRequest};
+use openraft::raft::{AppendError, VoteRequest};
 use sentinel_proto::types::NodeId;
 
 use crate::clock::now;
 use crate::codec;
+use crate::deadlines::BROKEN;
 use crate::engine::{Engine, GroupEngine};
 use crate::propose::Confirm;
-use crate::rpc::{Envelope, Reply, Request};
-use crate::types::{Snapshot, TypeConfig};
+use crate::rpc::{Envelope, Proposed, Reply, Request};
+use crate::types::{Snapshot, TypeConfig, Vote};
+use crate::wire::{self, Appended};
 
 /// Decodes a request of `from`, lets the engine answer it, and encodes the answer.
 pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<u8> {
@@ -55,35 +57,45 @@ impl GroupEngine {
             );
         }
         self.peers.heard(envelope.from);
-        self.answer(envelope.from, envelope.body).await
+        // The sender has given up by then. Closing the request keeps a hung disk from using up the connection's slots.
+        let answer = tokio::time::timeout(BROKEN * 2, self.answer(envelope.from, envelope.body));
+        answer
+            .await
+            .unwrap_or_else(|_| Reply::Proposed(Proposed::Unknown("no answer in time".to_owned())))
+    }
+
+    async fn append(&self, from: u64, request: wire::Append) -> Reply {
+        let answer = match self.raft.append_entries(request.into()).await {
+            Ok(Ok(_)) => Appended::All,
+            Ok(Err(AppendError::Conflict { .. })) => Appended::Conflict,
+            Ok(Err(AppendError::HigherVote(vote))) => {
+                return Reply::Append(Appended::HigherVote(vote.into()));
+            }
+            Err(e) => return Reply::Refused(e.to_string()),
+        };
+        self.heard_leader.send_replace(Some((from, now())));
+        Reply::Append(answer)
     }
 
     async fn answer(&self, from: u64, request: Request) -> Reply {
         match request {
-            Request::Append(rpc) => match self.raft.append_entries(rpc).await {
-                Ok(answer) => {
-                    if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                        self.heard_leader.send_replace(Some((from, now())));
-                    }
-                    Reply::Append(answer)
-                }
-                Err(e) => Reply::Refused(e.to_string()),
-            },
-            Request::Vote(rpc) => match self.may_vote(&rpc) {
-                Ok(()) => match self.raft.vote(rpc).await {
-                    Ok(answer) => Reply::Vote(answer),
+            Request::Append(rpc) => self.append(from, rpc).await,
+            Request::Vote(rpc) => match self.may_vote(rpc) {
+                Ok(rpc) => match self.raft.vote(rpc).await {
+                    Ok(answer) => Reply::Vote(answer.into()),
                     Err(e) => Reply::Refused(e.to_string()),
                 },
                 Err(why) => Reply::Refused(why),
             },
-            Request::PreVote(rpc) => match self.may_vote(&rpc) {
-                Ok(()) => match self.raft.pre_vote(rpc).await {
-                    Ok(answer) => Reply::Vote(answer),
+            Request::PreVote(rpc) => match self.may_vote(rpc) {
+                Ok(rpc) => match self.raft.pre_vote(rpc).await {
+                    Ok(answer) => Reply::Vote(answer.into()),
                     Err(e) => Reply::Refused(e.to_string()),
                 },
                 Err(why) => Reply::Refused(why),
             },
             Request::Snapshot { vote, meta, state } => {
+                let (vote, meta) = (Vote::from(vote), meta.into());
                 match self
                     .raft
                     .install_full_snapshot(
@@ -99,24 +111,26 @@ impl GroupEngine {
                         if answer.vote == vote {
                             self.heard_leader.send_replace(Some((from, now())));
                         }
-                        Reply::Snapshot(answer)
+                        Reply::Snapshot(answer.vote.into())
                     }
                     Err(e) => Reply::Refused(e.to_string()),
                 }
             }
-            Request::Transfer(rpc) => match self.raft.handle_transfer_leader(rpc).await {
-                Ok(answer) => Reply::Transfer(answer),
+            Request::Transfer(rpc) => match self.raft.handle_transfer_leader(rpc.into()).await {
+                Ok(answer) => Reply::Transfer(answer.map_err(Into::into)),
                 Err(e) => Reply::Refused(e.to_string()),
             },
             Request::Propose { command, deadline_ms } => {
-                Reply::Proposed(self.propose_here(command, ms(deadline_ms)).await)
+                Reply::Proposed(self.propose_here(command, self.patience(ms(deadline_ms))).await)
             }
-            Request::ReadIndex { deadline_ms } => {
-                Reply::ReadIndex(self.read_index(Confirm::AtOnce, ms(deadline_ms)).await)
-            }
-            Request::ReadIndexSoon { deadline_ms } => {
-                Reply::ReadIndex(self.read_index(Confirm::Soon, ms(deadline_ms)).await)
-            }
+            Request::ReadIndex { deadline_ms } => Reply::ReadIndex(
+                self.read_index(Confirm::AtOnce, self.patience(ms(deadline_ms)))
+                    .await,
+            ),
+            Request::ReadIndexSoon { deadline_ms } => Reply::ReadIndex(
+                self.read_index(Confirm::Soon, self.patience(ms(deadline_ms)))
+                    .await,
+            ),
             Request::Remove {
                 nodes,
                 config_index,
@@ -147,16 +161,16 @@ impl GroupEngine {
 
     /// A node that has just started may have confirmed a raft_leader that still relies on it; a transfer is
     /// authorised by that raft_leader itself.
-    fn may_vote(&self, rpc: &VoteRequest<TypeConfig>) -> Result<(), String> {
+    fn may_vote(&self, rpc: wire::VoteRequest) -> Result<VoteRequest<TypeConfig>, String> {
         match self.no_votes_until {
-            Some(until) if now() < until && !rpc.leadership_transfer => {
+            Some(until) if now() < until && !rpc.is_transfer => {
                 Err("just started, waiting until the last quorum lease has run out".to_owned())
             }
-            _ => Ok(()),
+            _ => Ok(rpc.received(self.observer.vote())),
         }
     }
 }
 
 fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms)
+    Duration::from_millis(ms).min(BROKEN)
 }

@@ -14,13 +14,13 @@ const API_QUEUE: u64 = 1024;
 
 /// Timings and limits of the Raft engine.
 ///
-/// A raft_leader that fails is replaced after the longest timeout (its quorum lease must have run out) plus a
-/// random time between the shortest and the longest: with the default 600 to 800 ms after its last heartbeat.
+/// A failed Raft leader is replaced after a random election timeout: by default, 800 to 1,000 ms after its last heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftSettings {
-    /// Shortest and longest election timeout in milliseconds; the longest is also the quorum lease.
-    pub election_timeout_ms: (u64, u64),
-    /// Interval of heartbeats in milliseconds; up to twice that while they are answered.
+    /// For this many milliseconds after hearing its Raft leader, a node votes for no other. The leader accepts proposals only within this
+    /// time of sending an acknowledged heartbeat, and sends one heartbeat at a time, so it must cover two round trips.
+    pub lease_ms: u64,
+    /// Interval of heartbeats in milliseconds.
     pub heartbeat_ms: u64,
     /// A snapshot is taken when this many entries were applied since the last one.
     pub snapshot_every: u64,
@@ -31,8 +31,8 @@ pub struct RaftSettings {
 impl Default for RaftSettings {
     fn default() -> Self {
         Self {
-            election_timeout_ms: (200, 400),
-            heartbeat_ms: 50,
+            lease_ms: 800,
+            heartbeat_ms: 100,
             snapshot_every: 1024,
             keep_entries: 512,
         }
@@ -40,32 +40,30 @@ impl Default for RaftSettings {
 }
 
 impl RaftSettings {
-    /// The quorum lease: so long after a majority answered no other raft_leader can have been elected.
     pub(crate) fn lease(&self) -> Duration {
-        Duration::from_millis(self.election_timeout_ms.1)
+        Duration::from_millis(self.lease_ms)
     }
 
-    /// The part of the lease that this node relies on: the rest covers clocks that run at different speeds and
-    /// the time between looking and acting.
-    pub(crate) fn safe_lease(&self) -> Duration {
-        self.lease() * 4 / 5
+    /// The part of the lease on which reads may rely. Voters of earlier releases promise no more.
+    pub(crate) fn read_lease(&self) -> Duration {
+        self.lease() / 2
     }
 
-    fn silence_ms(&self) -> u64 {
-        self.election_timeout_ms.1.saturating_mul(2)
+    /// A node that has heard nothing of a majority for this long has lost it. This outlasts an ordinary election.
+    pub(crate) fn contact(&self) -> Duration {
+        self.lease() * 2
     }
 
-    /// How long a raft_leader that lost its majority is silent, and then sends again, in turns.
-    pub(crate) fn silence(&self) -> Duration {
-        Duration::from_millis(self.silence_ms())
+    /// The largest random addition to an election timeout.
+    pub(crate) fn spread_ms(&self) -> u64 {
+        self.lease_ms / 4
     }
 
-    /// `enable_elect`: whether this node may campaign from the start.
-    pub(crate) fn config(&self, enable_elect: bool) -> Result<Arc<Config>, OpenError> {
+    pub(crate) fn config(&self) -> Result<Arc<Config>, OpenError> {
         let config = Config {
             cluster_name: "sentinel".to_owned(),
-            election_timeout_min: self.election_timeout_ms.0,
-            election_timeout_max: self.election_timeout_ms.1,
+            election_timeout_min: self.lease_ms.saturating_sub(1),
+            election_timeout_max: self.lease_ms,
             heartbeat_interval: self.heartbeat_ms,
             install_snapshot_timeout: 10_000,
             max_payload_entries: MAX_PAYLOAD_ENTRIES,
@@ -77,11 +75,9 @@ impl RaftSettings {
             enable_pre_vote: Some(true),
             // A raft_leader that restarts is elected again like any other: its lease is gone.
             enable_leader_restore: Some(false),
-            // A raft_leader that is heard by its followers but does not hear them falls silent, so that they
-            // elect another one. The shortest silence that openraft accepts.
-            quorum_loss_probe_interval: Some(self.silence_ms()),
-            enable_elect,
-            backoff: "10ms 20ms 40ms 80ms ...100ms".to_owned(),
+            // See `crate::election`.
+            enable_elect: false,
+            backoff: Some("10ms 20ms 40ms 80ms ...100ms".to_owned()),
             ..Config::default()
         };
         config

@@ -20,7 +20,7 @@ use crate::types::{LogId, Snapshot, SnapshotBytes, SnapshotMeta};
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
-    meta: SnapshotMeta,
+    meta: crate::wire::SnapshotMeta,
     #[serde(with = "serde_bytes")]
     state: SnapshotBytes,
 }
@@ -66,7 +66,7 @@ impl SnapshotStore {
             return Err(io::Error::other("the engine has stopped"));
         }
         let file = Stored {
-            meta: meta.clone(),
+            meta: meta.into(),
             state: state.to_vec(),
         };
         let path = Arc::clone(&self.path);
@@ -97,7 +97,7 @@ impl SnapshotStore {
 pub(crate) fn create(path: &Path, meta: &SnapshotMeta, state: &State) -> Result<(), OpenError> {
     let encoded = layout::encode(state)
         .and_then(|state| {
-            let meta = meta.clone();
+            let meta = meta.into();
             codec::encode(&Stored { meta, state })
         })
         .map_err(|e| OpenError::from_io(path, io::Error::new(io::ErrorKind::InvalidInput, e)))?;
@@ -116,7 +116,7 @@ fn load(path: &Path) -> Result<Option<Snapshot>, OpenError> {
     };
     let Stored { meta, state } = codec::decode(&bytes).map_err(|e| OpenError::undecodable(path, &e))?;
     Ok(Some(Snapshot {
-        meta,
+        meta: meta.into(),
         snapshot: state,
     }))
 }
@@ -128,13 +128,17 @@ pub(crate) fn load_old(path: &Path) -> Result<Option<(SnapshotMeta, SnapshotByte
     };
     let stored: Stored =
         codec::decode_version(codec::OLD_VERSION, &bytes).map_err(|e| OpenError::undecodable(path, &e))?;
-    Ok(Some((stored.meta, stored.state)))
+    Ok(Some((stored.meta.into(), stored.state)))
 }
 
 /// A snapshot as an earlier build wrote it, of an encoded state.
 #[cfg(test)]
 pub(crate) fn write_old(path: &Path, meta: SnapshotMeta, state: SnapshotBytes) {
-    let mut encoded = codec::encode(&Stored { meta, state }).unwrap();
+    let mut encoded = codec::encode(&Stored {
+        meta: (&meta).into(),
+        state,
+    })
+    .unwrap();
     encoded[0] = codec::OLD_VERSION;
     sealed::write(path, Kind::Snapshot, &encoded).unwrap();
 }
@@ -145,7 +149,10 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_encoded_as_when_its_state_was_a_list_of_numbers() {
-        let (meta, state) = (SnapshotMeta::default(), Vec::from_iter(0..=u8::MAX));
+        let (meta, state) = (
+            crate::wire::SnapshotMeta::from(&SnapshotMeta::default()),
+            Vec::from_iter(0..=u8::MAX),
+        );
         let before = codec::encode(&(&meta, &state)).unwrap();
         assert_eq!(codec::decode::<Stored>(&before).unwrap().state, state);
         assert_eq!(codec::encode(&Stored { meta, state }).unwrap(), before);

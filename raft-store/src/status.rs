@@ -121,8 +121,11 @@ pub struct RaftStatus {
     pub unapplied_voters: Vec<BTreeSet<NodeId>>,
     /// A storage error: this node does not vote or store any more, and must be restarted once it is repaired.
     pub failed: Option<String>,
-    /// In contact with a majority: the raft_leader by its quorum lease, a follower by hearing from the
-    /// raft_leader within the election timeout.
+    /// The time of the last `fsync` in microseconds, or of an unfinished one that has taken longer.
+    pub fsync_us: u64,
+    /// A write to the disk is long overdue.
+    pub is_disk_stalled: bool,
+    /// Recently in contact with a majority: a Raft leader by acknowledgements, and a follower by heartbeats. This is no guarantee.
     pub has_majority: bool,
     /// The Raft leader found that this log lacks entries which it had acknowledged.
     pub is_reverted: bool,
@@ -176,6 +179,8 @@ impl RaftStatus {
             dissolve_in_log: false,
             unapplied_voters: Vec::new(),
             failed,
+            fsync_us: 0,
+            is_disk_stalled: false,
             has_majority: false,
             is_reverted: false,
             unreachable: BTreeSet::new(),
@@ -203,6 +208,7 @@ impl RaftStatus {
         let of_last_age = Self {
             quorum_ack_age_ms: last.quorum_ack_age_ms,
             leader_heard_ms: last.leader_heard_ms,
+            fsync_us: last.fsync_us,
             ..self.clone()
         };
         of_last_age != *last

@@ -4,14 +4,13 @@ use std::fmt;
 
 use sentinel_core::replicated::{Command, Outcome};
 use sentinel_proto::types::NodeId;
-use serde::{Deserialize, Serialize};
 
 /// A command as an entry of the log.
 ///
 /// Version policy: an entry that this build cannot decode (a command of a newer build) is refused, never
 /// skipped. A follower refuses the append and falls behind; a node that finds one in its own log does not
 /// start. So a group is upgraded node by node, and new commands are used only once all nodes know them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Logged(pub(crate) Command);
 
 impl fmt::Display for Logged {

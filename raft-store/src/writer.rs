@@ -18,7 +18,7 @@ use openraft::storage::IOFlushed;
 use redb::{Database, Durability, TableDefinition};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::clock::now;
+use crate::disk::Disk;
 use crate::types::TypeConfig;
 
 /// Entries: index to record.
@@ -63,12 +63,12 @@ pub(crate) struct Writer {
 
 impl Writer {
     /// Starts the thread.
-    pub(crate) fn start(db: Database) -> io::Result<Self> {
+    pub(crate) fn start(db: Database, disk: Disk) -> io::Result<Self> {
         let (queue, requests) = mpsc::channel(QUEUE);
         let (failure, failed) = watch::channel(None);
         thread::Builder::new()
             .name("raft-log".to_owned())
-            .spawn(move || run(db, requests, &failure))?;
+            .spawn(move || run(db, &disk, requests, &failure))?;
         Ok(Self { queue, failed })
     }
 
@@ -103,7 +103,7 @@ fn closed() -> io::Error {
     io::Error::other("the log is closed")
 }
 
-fn run(db: Database, mut requests: mpsc::Receiver<Op>, failure: &watch::Sender<Option<String>>) {
+fn run(db: Database, disk: &Disk, mut requests: mpsc::Receiver<Op>, failure: &watch::Sender<Option<String>>) {
     let mut stopped = None;
     while stopped.is_none() {
         let Some(first) = requests.blocking_recv() else {
@@ -124,7 +124,7 @@ fn run(db: Database, mut requests: mpsc::Receiver<Op>, failure: &watch::Sender<O
             };
         }
         if failure.borrow().is_none() && !group.is_empty() {
-            if let Err(e) = write(&db, &group) {
+            if let Err(e) = disk.timed(|| write(&db, &group)) {
                 tracing::error!(error = %e, "raft log: write failed, this node stops voting and storing");
                 failure.send_replace(Some(e.to_string()));
             }
@@ -167,10 +167,7 @@ fn write(db: &Database, group: &[Op]) -> Result<(), redb::Error> {
             }
         }
     }
-    let began = now();
-    transaction.commit()?;
-    metrics::histogram!("sentinel_raft_fsync_seconds").record(now() - began);
-    Ok(())
+    Ok(transaction.commit()?)
 }
 
 fn complete(op: Op, failed: Option<&str>) {

@@ -12,6 +12,7 @@
 pub mod acl;
 pub mod boot;
 pub mod data;
+pub mod deadlines;
 pub mod drain;
 pub mod durability;
 pub mod engine;
@@ -22,6 +23,7 @@ mod few;
 mod fixture;
 pub mod groups;
 pub mod history;
+pub mod infrastructure;
 pub mod instance;
 pub mod membership;
 pub mod monitor;

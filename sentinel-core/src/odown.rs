@@ -68,8 +68,12 @@ pub fn crash_is_plausible(replicas: &[&InstanceFacts], reports_since: MonoTime) 
     let mut witnesses = replicas
         .iter()
         .filter(|r| r.connected && r.sdown_since.is_none())
-        .filter_map(|r| r.report.as_ref())
-        .filter(|r| r.at >= reports_since && r.role == ReportedRole::Replica)
+        .filter_map(|r| {
+            r.report
+                .as_ref()
+                .filter(|report| report.at.plus(r.round_trip_ms) >= reports_since)
+        })
+        .filter(|r| r.role == ReportedRole::Replica)
         .peekable();
     witnesses.peek().is_some() && witnesses.all(|r| r.link != ReplicationLink::Up)
 }

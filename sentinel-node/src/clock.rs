@@ -74,6 +74,11 @@ pub struct Moment {
 }
 
 impl Moment {
+    /// The time since then, by the monotonic clock.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        Self::now().mono.saturating_duration_since(self.mono)
+    }
     /// Now.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the clock")]

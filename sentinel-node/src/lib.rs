@@ -17,6 +17,7 @@ pub mod cli;
 pub mod clients;
 pub mod clock;
 pub mod connected;
+mod deadlines;
 pub mod file;
 pub mod log;
 pub mod members;

@@ -253,6 +253,11 @@ pub struct HostPort {
 }
 
 impl HostPort {
+    /// The master of a parked server. Nothing can listen on port 0, so the server is read-only and keeps its data.
+    #[must_use]
+    pub fn nowhere() -> Self {
+        Self::new("127.0.0.1", 0)
+    }
     /// Joins a host and a port. IP literals are stored in canonical form, v4-mapped IPv6 as IPv4.
     #[must_use]
     pub fn new(host: impl AsRef<str>, port: u16) -> Self {

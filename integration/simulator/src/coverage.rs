@@ -107,6 +107,7 @@ impl Coverage {
             Reason::Quiet => "reason quiet",
             Reason::Suspended { .. } => "reason suspended",
             Reason::NoRaftLeader(_) => "reason no-raft-leader",
+            Reason::Infrastructure(_) => "reason infrastructure",
             Reason::NoLog => "reason no-log",
             Reason::Dissolving => "reason dissolving",
             Reason::AskRaftLeader(_) => "reason ask-raft-leader",

@@ -210,6 +210,8 @@ impl World {
             Files::None => ACTS_MS,
             _ => return Ok(()),
         };
+        // Forming takes a dozen commits, and two rounds of creating a store.
+        let bound = bound + 12 * schedule.steady.commit() + 20 * schedule.steady.fsync;
         let Some(first) = self.watch.first.filter(|_| plain && enough) else {
             return Ok(());
         };

@@ -10,6 +10,7 @@ pub(crate) const BREAKS_MS: u64 = 2_000;
 
 #[derive(Debug)]
 pub(crate) struct Net {
+    pub(crate) steady: crate::steady::Steady,
     /// By sender: receivers that are not reached.
     cut: [Bits; PLACES],
     /// By name: places that do not reach its servers.
@@ -30,6 +31,7 @@ impl Net {
             loss: schedule.loss,
             duplicates: schedule.duplicates,
             slow: schedule.slow,
+            steady: schedule.steady,
         }
     }
 
@@ -76,6 +78,7 @@ impl Net {
 
     pub(crate) fn heal(&mut self) {
         *self = Self {
+            steady: self.steady,
             cut: [0; PLACES],
             cut_off: [0; NAMES],
             split: None,
@@ -103,10 +106,11 @@ impl Net {
     }
 
     pub(crate) fn delay(&self, rng: &mut Rng) -> u64 {
-        if self.slow > 0 && rng.chance(self.slow) {
+        let varying = if self.slow > 0 && rng.chance(self.slow) {
             rng.range(1, 1_500)
         } else {
             rng.range(1, 25)
-        }
+        };
+        varying + self.steady.round_trip / 2
     }
 }

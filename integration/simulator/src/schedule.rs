@@ -160,6 +160,7 @@ pub(crate) struct Schedule {
     pub(crate) late_servers: u64,
     /// Proposals wait for seconds before Raft takes them.
     pub(crate) sluggish: bool,
+    pub(crate) steady: crate::steady::Steady,
     /// An operator says RESET where something waits for sentinels that do not exist.
     pub(crate) operator: bool,
     /// Names of which a second server says that it is a master, too: a former one, or one that was promoted by hand.
@@ -220,6 +221,7 @@ impl Schedule {
             forged: false,
             late_servers: 0,
             sluggish: false,
+            steady: crate::steady::Steady::of(seed),
             operator: rng.chance(8_000),
             rivals: 0,
             events: Vec::new(),

@@ -414,12 +414,12 @@ impl World {
                     (true, false) => self.rng.pick(&[5, 5, 50, 1_500]),
                     (true, true) => 2_900,
                 };
-                let at = self.now + 1 + self.rng.range(0, longest);
+                let at = self.now + 1 + self.rng.range(0, longest) + self.net.steady.fsync;
                 let boot = self.nodes[from].boot;
                 self.push(at, Event::Propose(from, boot));
             }
             Out::Exchange => {
-                let at = self.now + self.rng.range(0, 300);
+                let at = self.now + self.rng.range(0, 300) + 10 * self.net.steady.fsync;
                 let boot = self.nodes[from].boot;
                 self.push(at, Event::Exchanged(from, boot));
             }
@@ -639,7 +639,7 @@ impl World {
             if memory.next_dial[place] <= now {
                 memory.next_dial[place] = now + DIAL_MS;
                 let delay = if reached {
-                    2 * self.net.delay(&mut self.rng)
+                    2 * self.net.delay(&mut self.rng) + self.net.steady.connecting()
                 } else {
                     DIAL_MS
                 };

@@ -207,7 +207,10 @@ impl Cluster {
 pub fn protected(cluster: &Cluster, port: u16) -> Result<()> {
     wait_for("it is protected", PATIENCE, || {
         let info = cluster.server_at(port)?.info("replication")?;
-        ensure!(info.get("master_port") == Some(&port.to_string()), "{info:?}");
+        ensure!(
+            info.get("master_port").is_some_and(|port| port == "0"),
+            "{info:?}"
+        );
         Ok(())
     })
 }

@@ -322,6 +322,14 @@ impl Deployment {
         self.start_server(server)
     }
 
+    /// Starts a server with a line added to its file.
+    #[cfg(test)]
+    pub(super) fn start_with_line(&mut self, server: usize, line: &str) -> Result<()> {
+        let file = self.file("redis", server, "conf");
+        std::fs::write(&file, std::fs::read_to_string(&file)? + line)?;
+        self.start_server(server)
+    }
+
     /// Starts a server from the file that it last wrote.
     pub(super) fn start_server(&mut self, server: usize) -> Result<()> {
         let program = match self.setup.server {
@@ -510,7 +518,9 @@ impl Deployment {
     }
 
     pub(super) fn wait(&self, what: &str, look: impl FnMut() -> Result<()>) -> Result<()> {
-        let patience = Duration::from_millis(45_000 + self.setup.down_after_ms.unwrap_or(60_000));
+        let patience = Duration::from_millis(
+            45_000 + self.setup.down_after_ms.unwrap_or(60_000) + 80 * self.setup.conditions.fsync_ms,
+        );
         wait_for_every(Duration::from_millis(100), what, patience, look)
     }
 

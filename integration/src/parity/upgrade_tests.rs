@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::conditions_tests::{await_sync, enable_sync};
 use super::deployment::{ALL, Deployment};
+use super::operations::sentinel_failover;
 use super::upkeep_tests::{fail_over, has_syncs, with_servers};
 use crate::harness::sentinel::Program;
 
@@ -50,6 +52,94 @@ fn c481cb4_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
         ensure!(status_by_name(d, d.network.admin_port.number(), "/metrics")? == "403");
         d.await_voters()
     })
+}
+
+/// Restarts Raft leaders, each of which hands over first, until `wanted` leads.
+fn make_leader(d: &mut Deployment, wanted: usize, programs: &[&Program; 3]) -> Result<()> {
+    for _ in 0..20 {
+        d.await_voters()?;
+        let leading = d.raft_leader();
+        if leading == wanted {
+            return Ok(());
+        }
+        // A handover goes to any voter that answers, so the third one is frozen meanwhile. Only a vote of the leader can then elect.
+        let third = ALL.len() - leading - wanted;
+        d.sentinels[third].as_mut().context("not running")?.freeze()?;
+        d.wait("it is missed", || {
+            ensure!(d.cli(leading, &["members"], 0)?.contains("NO FAILURE"));
+            Ok(())
+        })?;
+        d.stop_sentinel(leading)?;
+        ensure!(
+            d.raft_status(wanted)?["role"] == "leader",
+            "sentinel {leading} did not hand over"
+        );
+        d.sentinels[third].as_mut().context("not running")?.thaw()?;
+        d.program = programs[leading].clone();
+        d.start_sentinel(leading)?;
+    }
+    anyhow::bail!("sentinel {wanted} does not become the Raft leader")
+}
+
+fn upgrade_b786344(is_sync: bool) -> Result<()> {
+    with_servers(|d| {
+        let (old, new) = (release("b786344"), d.program.clone());
+        d.program = old.clone();
+        d.start_sentinels()?;
+        d.await_voters()?;
+        if is_sync {
+            enable_sync(d)?;
+        }
+        let mut programs = [&old; 3];
+        // Each stage restarts one sentinel, and names the Raft leader: new, old, old after a rollback, new, new.
+        let stages = [
+            (0, &new, 0),
+            (1, &new, 2),
+            (1, &old, 1),
+            (1, &new, 0),
+            (2, &new, 2),
+        ];
+        for (stage, (sentinel, program, leading)) in (2..).zip(stages) {
+            restart_as(d, sentinel, program)?;
+            programs[sentinel] = program;
+            make_leader(d, leading, &programs)?;
+            d.settle();
+            let master = d.master()?;
+            d.kill(master)?;
+            d.await_failover(master);
+            let own = format!("replicaof {} {}\n", d.network.host(master), d.network.port());
+            d.start_with_line(master, if is_sync { &own } else { "" })?;
+            d.settle();
+            if is_sync {
+                await_sync(d)?;
+            }
+            sentinel_failover(d)?;
+            d.settle();
+            d.order(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
+            has_syncs(d, &format!("{stage}"))?;
+            let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
+            let parks_anew = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
+            ensure!(
+                !d.is_stuck && parks_anew != programs.contains(&&old),
+                "stage {stage}"
+            );
+        }
+        let lost = d.client.finish()?.missing_on(&mut d.connect(d.master()?)?)?;
+        ensure!(lost <= super::IN_FLIGHT * stages.len(), "{lost} writes are lost");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn b786344_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
+    upgrade_b786344(false)
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn b786344_is_upgraded_under_durability_sync() -> Result<()> {
+    upgrade_b786344(true)
 }
 
 #[test]

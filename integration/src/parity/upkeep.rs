@@ -71,7 +71,9 @@ impl Deployment {
                     .iter()
                     .all(|field| one[*field] == all[0][*field]);
                 ensure!(
-                    votes && agrees && one["voters"].split(',').count() == all.len(),
+                    votes
+                        && agrees
+                        && one["voters"].split(',').count() == all.len() + self.hung.iter().count(),
                     "{one:?}"
                 );
             }
@@ -120,6 +122,24 @@ impl Deployment {
             output.status
         );
         Ok(text)
+    }
+
+    /// The status and body of an admin route.
+    #[cfg(test)]
+    pub(super) fn http(&self, sentinel: usize, path: &str) -> Result<(u16, String)> {
+        use std::io::Write as _;
+        let (ip, token) = (self.network.sentinel_ip(sentinel), crate::harness::cli::TOKEN);
+        let mut stream = std::net::TcpStream::connect((ip.as_str(), self.network.admin_port.number()))?;
+        write!(
+            stream,
+            "GET {path} HTTP/1.0\r\nHost: {ip}\r\nAuthorization: Bearer {token}\r\n\r\n"
+        )?;
+        let reply = std::io::read_to_string(stream)?;
+        let (head, body) = reply.split_once("\r\n\r\n").context("no reply")?;
+        Ok((
+            head.split(' ').nth(1).context("no status")?.parse()?,
+            body.to_owned(),
+        ))
     }
 
     /// The fields of `SENTINEL RAFT STATUS`.
@@ -222,6 +242,21 @@ pub(super) fn restore_snapshot(d: &mut Deployment) -> Result<()> {
     d.start_sentinel(sentinel)?;
     d.await_voters()?;
     d.sentinels[(sentinel + 1) % ALL.len()] = None;
+    Ok(())
+}
+
+/// One sentinel's log is overwritten after its first page, and then another sentinel is lost.
+#[cfg(test)]
+pub(super) fn overwrite_log(d: &mut Deployment) -> Result<()> {
+    d.stop_sentinel(0)?;
+    let path = d.store(0).join("gen-1/log.redb");
+    let mut bytes = std::fs::read(&path)?;
+    bytes[4096..].fill(0xA5);
+    std::fs::write(path, bytes)?;
+    d.start_sentinel(0)?;
+    d.await_voters()?;
+    ensure!(d.store(0).join("damaged-1").exists());
+    d.sentinels[1] = None;
     Ok(())
 }
 

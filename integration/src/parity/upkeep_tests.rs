@@ -72,6 +72,11 @@ fn epoch(d: &Deployment, sentinel: usize) -> Result<u64> {
 }
 
 #[test]
+fn an_overwritten_log_is_set_aside() -> Result<()> {
+    survives(super::upkeep::overwrite_log)
+}
+
+#[test]
 fn rolling_replacements_end_with_three_voters() -> Result<()> {
     survives(|d| {
         for round in 0..runs(2, 10) {

@@ -275,7 +275,7 @@ fn every_rule_has_data(port: u16) -> Result<()> {
 
 /// A rule that is true of whatever there is.
 fn whatever_the_value(rule: &str) -> String {
-    let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0", "> 1"];
+    let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0.35", "> 0.6", "> 0", "> 1"];
     let (own, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
     let own = own.replace(" < ", " <= ").replace("absent(", "(");
     conditions

@@ -55,12 +55,15 @@ fn a_paused_master_is_left_alone() {
             cluster.node_mut(2)?.start()?;
             expect_paused(cluster, true)?;
 
-            // Without it a sentinel names nobody whom it does not reach; the restarted one may have been the raft_leader.
-            wait_for("all sentinels have a majority", PATIENCE, || {
-                cluster.nodes.iter().try_for_each(is_ready)
-            })?;
-
             cluster.server_at_mut(old)?.process()?.kill9()?;
+            // During an election no sentinel names a dead master, and the restarted sentinel may have been the Raft leader.
+            wait_for("all sentinels name the dead master", PATIENCE, || {
+                cluster.nodes.iter().try_for_each(|node| {
+                    is_ready(node)?;
+                    ensure!(node.master_port()? == old, "another master");
+                    Ok(())
+                })
+            })?;
             let start = now();
             while ms_since(start) < LEFT_ALONE_MS {
                 for node in &cluster.nodes {

@@ -296,10 +296,7 @@ fn an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet() {
         write(cluster, old, "cached", 100)?;
         wait_for("it would be compared first", PATIENCE, || {
             let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
-            ensure!(
-                told.text.trim() == format!("replicaof 127.0.0.1 {old}"),
-                "{told:?}"
-            );
+            ensure!(told.text.trim() == "replicaof 127.0.0.1 0", "{told:?}");
             Ok(())
         })?;
         cluster.server_at_mut(old)?.process()?.kill9()?;

@@ -92,7 +92,7 @@ fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
     wait_for("it does not look for the master", PATIENCE, || {
         let info = cluster.server_at(best)?.info("replication")?;
         let follows = info.get("master_port").context("it is a master")?;
-        ensure!(*follows == best.to_string(), "it follows {follows}");
+        ensure!(follows == "0", "it follows {follows}");
         Ok(())
     })?;
     cluster.server_at_mut(old)?.restart()?;
@@ -173,12 +173,12 @@ fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
 
 fn starts_and_is_parked(cluster: &mut Cluster, port: u16) -> Result<()> {
     cluster.server_at_mut(port)?.restart()?;
-    wait_for("it follows itself", PATIENCE, || {
+    wait_for("it is parked", PATIENCE, || {
         let follows = cluster
             .server_at(port)?
             .info("replication")?
             .remove("master_port");
-        ensure!(follows == Some(port.to_string()), "{port} follows {follows:?}");
+        ensure!(follows.as_deref() == Some("0"), "{port} follows {follows:?}");
         Ok(())
     })
 }

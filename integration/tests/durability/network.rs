@@ -44,7 +44,7 @@ impl Delay {
             .position(|host| *host == self.sender.load(SeqCst))
     }
 
-    fn holds(&self, host: usize, port: u16, bytes: &[u8]) -> bool {
+    fn holds(&self, host: usize, bytes: &[u8]) -> bool {
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         let armed = self.kind.load(SeqCst);
         if armed == 0 || !has(b"SLAVEOF") || !has(&encode(&["EXEC"])) || has(b"DISCARD") {
@@ -52,7 +52,7 @@ impl Delay {
         }
         let kind = if has(&encode(&["SLAVEOF", "NO", "ONE"])) {
             RoleChange::Promote
-        } else if has(&encode(&["SLAVEOF", "127.0.0.1", &port.to_string()])) {
+        } else if has(&encode(&["SLAVEOF", "127.0.0.1", "0"])) {
             RoleChange::Park
         } else {
             RoleChange::Attach
@@ -77,7 +77,7 @@ struct State {
 impl State {
     fn await_passage(&self, host: usize, bytes: &[u8]) {
         while !self.is_closed.load(SeqCst)
-            && (self.is_cut[host].load(SeqCst) || self.delay.holds(host, self.port.number(), bytes))
+            && (self.is_cut[host].load(SeqCst) || self.delay.holds(host, bytes))
         {
             pause_ms(20);
         }

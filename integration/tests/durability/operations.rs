@@ -47,11 +47,7 @@ fn a_missing_replica_is_reported_and_blocks_a_switchover() {
         contains(group.ask("FAILOVER", "")?, "is unreachable")?;
         group.await_writes()?;
         ensure!(group.master()? == master);
-        group.expect_cli(
-            &format!("boot-role {address}"),
-            0,
-            &format!("replicaof {}", group.host_port(replica)),
-        )?;
+        group.expect_cli(&format!("boot-role {address}"), 0, "replicaof 127.0.0.1 0")?;
         group.start_parked(replica)
     });
 }

@@ -60,6 +60,7 @@ impl World {
             .iter()
             .map(|(command, name)| ((*command).to_owned(), (*name).to_owned()));
         let settings = LinkSettings {
+            answer_limit: std::time::Duration::from_secs(2),
             address: HostPort::new("127.0.0.1", port),
             user: user.map(str::to_owned),
             password: user.map(|_| "pw".to_owned()),

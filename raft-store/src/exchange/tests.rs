@@ -272,7 +272,7 @@ async fn stopped(node: &RaftHandle) {
         "{status:?}"
     );
     assert_eq!(node.watch().borrow().failed, status.failed);
-    assert!(!status.has_majority && !node.has_fresh_lease());
+    assert!(!status.has_majority && !node.leads());
     let answer = node.propose(monitor("refused"), SECOND).await;
     assert!(matches!(answer, Proposal::NoMajority(_)), "{answer:?}");
     let left = node.leave(LeftBecause::HalfMade, Vec::new()).await;
@@ -351,7 +351,7 @@ async fn a_receiver_that_hangs_does_not_keep_the_engine() {
 async fn a_joint_configuration_is_shown_and_finished() {
     let root = tempfile::tempdir().unwrap();
     let (live, _applied) = node(&root, true, StepHook::default()).await;
-    wait(&live, |_| live.has_fresh_lease()).await;
+    wait(&live, |_| live.leads()).await;
     let running = live.shared.running.load_full();
     let Engine::Group(engine) = &running.engine else {
         panic!("no group")

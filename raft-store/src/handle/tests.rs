@@ -36,7 +36,7 @@ async fn ask_for_vote(node: &RaftHandle) -> Reply {
     let envelope = Envelope {
         gid: 5,
         from: 7,
-        body: Request::Vote(rpc),
+        body: Request::Vote(rpc.into()),
     };
     ask(node, 7, &envelope).await
 }
@@ -107,7 +107,7 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
         "{status:?}"
     );
     assert!(!status.has_majority && status.raft_leader.is_none());
-    assert!(!node.has_fresh_lease());
+    assert!(!node.leads());
 
     disk.fail.store(false, Ordering::SeqCst);
     let writes = disk.writes.load(Ordering::SeqCst);
@@ -137,7 +137,7 @@ async fn a_node_that_voted_before_does_not_vote_within_a_lease_of_its_start() {
     let Reply::Vote(vote) = ask_for_vote(&node).await else {
         panic!("a new node votes at once")
     };
-    assert!(vote.vote_granted);
+    assert!(openraft::raft::VoteResponse::from(vote).vote_granted);
     node.shutdown().await;
     drop(node);
     let node = open(&path).await;

@@ -14,7 +14,8 @@ use sentinel_core::replicated::{
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Entry, LogId, Logged, Membership};
+use crate::types::{Entry, Logged};
+use crate::wire::{LogId, Membership};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OldMember {
@@ -196,10 +197,10 @@ impl From<OldEntry> for Entry {
         let payload = match old.payload {
             OldPayload::Blank => EntryPayload::Blank,
             OldPayload::Normal(command) => EntryPayload::Normal(Logged(command.into())),
-            OldPayload::Membership(membership) => EntryPayload::Membership(membership),
+            OldPayload::Membership(membership) => EntryPayload::Membership(membership.into()),
         };
         Self {
-            log_id: old.log_id,
+            log_id: old.log_id.into(),
             payload,
         }
     }

@@ -5,7 +5,6 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use tempfile::TempDir;
 
 use super::*;
-use crate::committed::CommittedFile;
 use crate::identity::DataDir;
 use crate::log::tests::write_old as write_old_log;
 use crate::place;
@@ -179,8 +178,7 @@ fn old_with_log(in_snapshot: Option<u64>) -> Old {
     }
     let purged = in_snapshot.map(id);
     write_old_log(&old.path.join(LOG), NODE, purged, &entries);
-    let (committed, _) = CommittedFile::open(&old.path.join(COMMITTED)).unwrap();
-    committed.write(&id(10)).unwrap();
+    std::fs::write(old.path.join(COMMITTED), crate::committed::encode(&id(10))).unwrap();
     old
 }
 

@@ -14,10 +14,10 @@ impl From<Entry> for OldEntry {
         let payload = match entry.payload {
             EntryPayload::Blank => OldPayload::Blank,
             EntryPayload::Normal(logged) => OldPayload::Normal(logged.0.into()),
-            EntryPayload::Membership(membership) => OldPayload::Membership(membership),
+            EntryPayload::Membership(membership) => OldPayload::Membership((&membership).into()),
         };
         Self {
-            log_id: entry.log_id,
+            log_id: entry.log_id.into(),
             payload,
         }
     }

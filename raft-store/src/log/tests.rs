@@ -88,7 +88,9 @@ async fn a_follower_that_lags_by_much_gets_it_in_pieces() {
     while start < 40 {
         let piece = reader.limited_get_log_entries(start, 40).await.unwrap();
         assert_eq!(piece[0].log_id.index, start, "never empty, never a gap");
-        let bytes = codec::encode(&piece).unwrap().len();
+        let bytes = codec::encode(&piece.iter().cloned().map(wire::Entry::from).collect::<Vec<_>>())
+            .unwrap()
+            .len();
         assert!(piece.len() == 1 || bytes <= MAX_APPEND_BYTES + 64, "{bytes}");
         start += u64::try_from(piece.len()).unwrap();
         pieces += 1;
@@ -304,10 +306,10 @@ pub(crate) fn write_old(path: &Path, owner: u64, purged: Option<LogId>, entries:
         let mut meta = transaction.open_table(META).unwrap();
         let owner = record(OWNER.as_bytes(), &owner);
         meta.insert(OWNER, owner.as_slice()).unwrap();
-        let vote = record(VOTE.as_bytes(), &Vote::new_committed(1, 1));
+        let vote = record(VOTE.as_bytes(), &wire::Vote::from(Vote::new_committed(1, 1)));
         meta.insert(VOTE, vote.as_slice()).unwrap();
         if let Some(purged) = purged {
-            let purged = record(PURGED.as_bytes(), &purged);
+            let purged = record(PURGED.as_bytes(), &wire::LogId::from(purged));
             meta.insert(PURGED, purged.as_slice()).unwrap();
         }
         let mut log = transaction.open_table(LOG).unwrap();

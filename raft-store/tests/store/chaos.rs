@@ -52,18 +52,33 @@ async fn propose(handles: Handles, proposer: usize, out: mpsc::UnboundedSender<(
     }
 }
 
-/// Panics when two nodes rely on their lease at one moment.
+/// Panics when a Raft leader is established while an earlier one may still answer reads from its lease.
+#[allow(clippy::disallowed_methods, reason = "compares leases in real time")]
 async fn watch_leases(handles: Handles) {
     loop {
         let nodes = handles.read().await.clone();
-        for a in &nodes {
-            for b in &nodes {
-                let (a_id, b_id) = (a.status().node, b.status().node);
-                // `a` holds it before and after the look at `b`, so both hold it while `b` is looked at.
-                let both = a_id != b_id && a.has_fresh_lease() && b.has_fresh_lease() && a.has_fresh_lease();
-                assert!(!both, "{a_id} and {b_id} both hold the lease");
+        let leases = nodes.iter().filter(|node| node.leads()).map(|old| async {
+            let (until, term) = (tokio::time::Instant::now() + old.lease(), old.status().raft_term);
+            let confirmed = tokio::time::timeout_at(until, old.confirm_reads(old.lease())).await;
+            if !matches!(confirmed, Ok(Ok(_))) || old.status().raft_term != term {
+                return;
             }
-        }
+            loop {
+                let new = nodes
+                    .iter()
+                    .find(|new| new.status().raft_term > term && new.leads());
+                if tokio::time::Instant::now() >= until {
+                    return;
+                }
+                assert!(
+                    new.is_none(),
+                    "{new:?} was elected within the lease of {:?}",
+                    old.status().node
+                );
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        });
+        futures::future::join_all(leases).await;
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

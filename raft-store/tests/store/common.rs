@@ -73,8 +73,9 @@ impl Net {
         if self.cut.read().await.contains(&(from, to)) {
             return Err(TransportError::Unreachable);
         }
-        if self.silent.read().await.contains(&(from, to)) {
-            std::future::pending::<()>().await;
+        // As over TCP, what was sent arrives when the link works again.
+        while self.silent.read().await.contains(&(from, to)) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
     }

@@ -47,17 +47,17 @@ async fn child_that_aborts() {
     let Ok(path) = std::env::var(DIR) else { return };
     let after = Duration::from_micros(std::env::var(ABORT_AFTER_US).unwrap().parse().unwrap());
     let node = node(&PathBuf::from(path)).await;
-    wait("a raft_leader", 5 * SECOND, || async {
-        node.handle.has_fresh_lease()
-    })
-    .await;
+    wait("a raft_leader", 5 * SECOND, || async { node.handle.leads() }).await;
     let status = node.handle.status();
     say(&format!("term {}", status.raft_term));
-    tokio::spawn(async move {
-        tokio::time::sleep(after).await;
-        std::process::abort();
-    });
     for n in 0u64.. {
+        // The time runs from the first acknowledgement, however slow the disk is.
+        if n == 1 {
+            tokio::spawn(async move {
+                tokio::time::sleep(after).await;
+                std::process::abort();
+            });
+        }
         let name = format!("m{}-{n}", status.raft_term);
         say(&format!("try {name}"));
         node.must_set(&name).await;
@@ -120,10 +120,7 @@ async fn nothing_acknowledged_is_forgotten() {
             let there = node.recovered.groups.contains_key(&master(name));
             assert!(there, "round {round}: {name} was acknowledged and is forgotten");
         }
-        wait("a raft_leader", 5 * SECOND, || async {
-            node.handle.has_fresh_lease()
-        })
-        .await;
+        wait("a raft_leader", 5 * SECOND, || async { node.handle.leads() }).await;
         // What was acknowledged was applied, so it is not news; the last attempt may be.
         for applied in node.applied.read().await.iter().filter(|a| !a.replayed) {
             for change in &applied.changes {

@@ -96,7 +96,7 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
     }
     let authority = node.handle.confirm_authority(SECOND).await;
     assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
-    assert!(!node.handle.has_fresh_lease() && !node.handle.is_initialised());
+    assert!(!node.handle.leads() && !node.handle.is_initialised());
     let change = node.handle.add_learner(NodeId(7), 0, SECOND).await;
     assert!(matches!(change, Err(ChangeError::NotInGroup(_))), "{change:?}");
     let left = node.handle.leave(LeftBecause::HalfMade, Vec::new()).await;
@@ -159,7 +159,7 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
     let node = reopen(&net, node).await;
     assert_eq!(node.id, id);
     assert_eq!(node.recovered, state);
-    wait("a lease", 5 * SECOND, || async { node.handle.has_fresh_lease() }).await;
+    wait("a lease", 5 * SECOND, || async { node.handle.leads() }).await;
     node.must_set("after").await;
     node.stop(&net).await;
 }
@@ -273,7 +273,7 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     ));
     wait("applied", SECOND, || async { b.has("committed") }).await;
     // The other one is gone at once: the raft_leader appends as long as its lease runs.
-    wait("a lease", SECOND, || async { a.handle.has_fresh_lease() }).await;
+    wait("a lease", SECOND, || async { a.handle.leads() }).await;
     net.silence(a.id, b.id).await;
     let answer = a.handle.propose(monitor("tail"), SECOND / 2).await;
     assert!(matches!(answer, Proposal::Unknown(_)), "{answer:?}");
@@ -383,7 +383,7 @@ async fn a_promotion_that_was_late_is_finished_when_the_node_is_back() {
     assert!(matches!(change, Err(ChangeError::Unknown(_))), "{change:?}");
     net.heal().await;
     wait("a raft_leader", 10 * SECOND, || async {
-        [&a, &b].iter().any(|n| n.handle.has_fresh_lease())
+        [&a, &b].iter().any(|n| n.handle.leads())
     })
     .await;
     // Whoever leads finds the change finished, or finishes it.
@@ -582,7 +582,7 @@ async fn an_exchange_ends_though_nobody_waits_for_it_and_none_follows_a_shutdown
     );
     let _ = asked.await;
     wait("it is founded all the same", 5 * SECOND, || async {
-        node.handle.has_fresh_lease()
+        node.handle.leads()
     })
     .await;
     node.stop(&net).await;

@@ -94,14 +94,11 @@ async fn elections() {
     let cluster = Cluster::founded(3, RaftSettings::default()).await;
     for _ in 0..20 {
         let old = cluster.leader().await;
-        wait("a lease", SECOND, || async {
-            cluster.get(old).handle.has_fresh_lease()
-        })
-        .await;
+        wait("a lease", SECOND, || async { cluster.get(old).handle.leads() }).await;
         cluster.net.isolate(old, &cluster.ids()).await;
         let began = Instant::now();
         wait("a new lease", 5 * SECOND, || async {
-            cluster.followers(old).iter().any(|n| n.handle.has_fresh_lease())
+            cluster.followers(old).iter().any(|n| n.handle.leads())
         })
         .await;
         times.push(began.elapsed());

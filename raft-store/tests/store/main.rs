@@ -5,6 +5,7 @@ mod chaos;
 mod cluster;
 mod common;
 mod crash;
+mod damage;
 mod full;
 mod generations;
 mod identity;

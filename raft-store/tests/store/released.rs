@@ -2,8 +2,11 @@
 //! replica on port 17002 was promoted manually and written to. In the group `parked`, the master restarted from an old snapshot.
 //!
 //! `1247ca4/` is a data directory of that release after a failover of `m` to port 17002, and `SENTINEL SET m parallel-syncs 7`.
+//!
+//! `b786344/` has two groups. `m` failed over to port 17003 after a crash, and has `parallel-syncs 7`. `s` has `durability sync`, and
+//! switched over to port 17013.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_store::{DataDir, DirOptions, RaftSettings};
@@ -11,16 +14,46 @@ use sentinel_proto::{HostPort, MasterName};
 
 use crate::common::open;
 
-#[tokio::test]
-async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("raft");
+/// Makes a data directory in `folder` with the store of a release, and returns its path.
+pub(crate) fn released(commit: &str, folder: &Path) -> PathBuf {
+    let path = folder.join("raft");
     drop(DataDir::open(&path, &DirOptions::default()).unwrap());
     std::fs::create_dir_all(path.join("gen-1")).unwrap();
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/store/c481cb4");
+    let released = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/store")
+        .join(commit);
     for file in ["CURRENT", "gen-1/committed", "gen-1/log.redb", "gen-1/snapshot"] {
         std::fs::copy(released.join(file), path.join(file)).unwrap();
     }
+    path
+}
+
+#[tokio::test]
+async fn the_masters_options_and_ledger_of_b786344_are_recovered() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = released("b786344", folder.path());
+    let exported = raft_store::read_state(&path).unwrap().unwrap();
+    let opened = open(&Arc::default(), path, RaftSettings::default())
+        .await
+        .unwrap();
+    assert_eq!(opened.handle.status().voters.len(), 3);
+    for state in [&exported, &opened.recovered] {
+        let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
+        assert_eq!((state.members.len(), state.understood), (3, 8));
+        assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
+        assert_eq!((s.address.port, s.history.len()), (17013, 1));
+        let enrolled = s.ledger.as_ref().unwrap().replicas.keys();
+        assert_eq!(
+            enrolled.map(|replica| replica.port).collect::<Vec<_>>(),
+            [17011, 17012]
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = released("c481cb4", folder.path());
     let state = open(&Arc::default(), path, RaftSettings::default())
         .await
         .unwrap()

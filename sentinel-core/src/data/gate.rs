@@ -35,22 +35,18 @@ pub(crate) enum RoleChange<'a> {
     Protect,
 }
 
-/// The operation for a role change; `None` if the rules forbid it now.
-pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>) -> Option<Operation> {
+/// The operation for a role change; `None` if the rules forbid it now. `parking` is the master that parks this server.
+pub(crate) fn pass(
+    view: &GroupView<'_>,
+    server: &HostPort,
+    change: RoleChange<'_>,
+    parking: HostPort,
+) -> Option<Operation> {
     if let Some(ledger) = &view.group.ledger {
-        return pass_strictly(view, ledger, server, change);
+        return pass_strictly(view, ledger, server, change, parking);
     }
     let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
     let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
-    let is_allowed = match change {
-        RoleChange::Promote { .. } if accepts_loss => true,
-        // A planned failover has compared the two servers itself, and cannot wait for their monitors to reconnect.
-        RoleChange::Follow { resume_writes: true } => {
-            matches!(overwrite(view, server), Overwrite::Allowed | Overwrite::Wait)
-        }
-        RoleChange::Follow { .. } | RoleChange::TakeBack => overwrite(view, server) == Overwrite::Allowed,
-        _ => !is_unrelated(view, server),
-    };
     let shown = view.last_shown(server);
     let recheck = |shown: Option<&Shown>, condition| {
         let run_id = shown
@@ -60,8 +56,8 @@ pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'
     };
     let same_process = || recheck(shown, Condition::None);
     let unchanged = || recheck(shown, before_overwriting(view, server));
-    let (master, itself) = (view.group.address.clone(), server.clone());
-    is_allowed.then(|| match change {
+    let master = view.group.address.clone();
+    is_allowed(view, server, change, accepts_loss).then(|| match change {
         RoleChange::Promote { chosen, is_rehearsed } => {
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(shown);
@@ -86,24 +82,36 @@ pub(crate) fn pass(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'
             recheck: unchanged(),
         },
         RoleChange::StepDown => Operation::StepDown {
-            itself,
+            parking,
             recheck: same_process(),
         },
         RoleChange::StepUp => Operation::StepUp {
             recheck: same_process(),
         },
         RoleChange::Park => Operation::Park {
-            itself,
+            parking,
             recheck: same_process(),
         },
         RoleChange::Unpark | RoleChange::PromoteParked(_) => Operation::Unpark {
             recheck: same_process(),
         },
         RoleChange::Protect => Operation::Protect {
-            itself,
+            parking,
             recheck: same_process(),
         },
     })
+}
+
+fn is_allowed(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>, accepts_loss: bool) -> bool {
+    match change {
+        RoleChange::Promote { .. } if accepts_loss => true,
+        // A planned failover has compared the two servers itself, and cannot wait for their monitors to reconnect.
+        RoleChange::Follow { resume_writes: true } => {
+            matches!(overwrite(view, server), Overwrite::Allowed | Overwrite::Wait)
+        }
+        RoleChange::Follow { .. } | RoleChange::TakeBack => overwrite(view, server) == Overwrite::Allowed,
+        _ => !is_unrelated(view, server),
+    }
 }
 
 /// Under `durability sync`: only the committed choice is promoted, and only enrolled processes are attached.
@@ -112,6 +120,7 @@ fn pass_strictly(
     ledger: &Ledger,
     server: &HostPort,
     change: RoleChange<'_>,
+    parking: HostPort,
 ) -> Option<Operation> {
     let group = view.group;
     let of = |run_id: &str| {
@@ -143,7 +152,7 @@ fn pass_strictly(
             let shown = view.last_shown(server)?;
             let is_alias = shown.run_id == ledger.master && *server != group.address;
             (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
-                itself: server.clone(),
+                parking,
                 recheck: of(&shown.run_id),
             })
         }

@@ -148,7 +148,10 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
         .shown
         .as_ref()
         .map_or(report.offset_at, |shown| shown.at.max(report.offset_at));
-    refuse_if(reported_at < criteria.reports_since, Reason::StaleReport)?;
+    refuse_if(
+        reported_at.plus(replica.round_trip_ms) < criteria.reports_since,
+        Reason::StaleReport,
+    )?;
     let follows_outsider = report
         .follows
         .as_ref()

@@ -333,7 +333,16 @@ fn an_unrelated_server_gets_no_role_change_even_after_its_restart() {
             RoleChange::Unpark,
             RoleChange::Protect,
         ] {
-            assert_eq!(pass(&world.view(), &at(ONE), change), None, "{change:?}");
+            assert_eq!(
+                pass(
+                    &world.view(),
+                    &at(ONE),
+                    change,
+                    sentinel_proto::HostPort::nowhere()
+                ),
+                None,
+                "{change:?}"
+            );
         }
     }
 }
@@ -372,7 +381,13 @@ fn the_gate_notices_changes_since_the_decision() {
         ),
         (RoleChange::Park, &[RESTARTED], Err(Unfit::OtherProcess)),
     ] {
-        let operation = pass(&World::new().view(), &at(ONE), change).unwrap();
+        let operation = pass(
+            &World::new().view(),
+            &at(ONE),
+            change,
+            sentinel_proto::HostPort::nowhere(),
+        )
+        .unwrap();
         assert_eq!(
             operation.recheck().unwrap().judge(&info(ONE, fields)),
             expected,

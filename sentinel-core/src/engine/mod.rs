@@ -55,6 +55,7 @@ impl GroupsCore {
             raft_leader: None,
             has_majority: false,
             connected: BTreeSet::new(),
+            infrastructure: crate::infrastructure::Infrastructure::default(),
             presence: Presence::default(),
             proposed_epoch: 0,
             attended: Attended::default(),
@@ -160,6 +161,7 @@ impl GroupsCore {
                 has_majority,
             } => self.take_role(raft_leader, has_majority),
             GroupsInput::Peers(connected) => self.take_peers(connected, now),
+            GroupsInput::Infrastructure(measured) => self.take_infrastructure(measured),
             GroupsInput::Opinions(from, said) => Touched::Some(self.take_opinions(now, from, said, effects)),
             GroupsInput::Digest(from, digest) => {
                 self.take_digest(from, &digest, now, effects);
@@ -212,6 +214,14 @@ impl GroupsCore {
         self.connected = connected;
         self.presence.update(self.me, &self.state, &self.connected, now);
         Touched::All
+    }
+
+    fn take_infrastructure(&mut self, measured: crate::infrastructure::Infrastructure) -> Touched {
+        let before = std::mem::replace(&mut self.infrastructure, measured);
+        match before.stalled == self.infrastructure.stalled {
+            true => Touched::None,
+            false => Touched::All,
+        }
     }
 
     fn take_instance(

@@ -39,14 +39,11 @@ use crate::instance::InstanceFacts;
 use crate::operation::Operation;
 use crate::quorum::witness;
 use crate::replicated::{Plan, PlanOutcome};
-use crate::time::MonoTime;
 
 /// With less than this left of failover-timeout nothing is begun.
 const LEAST_MS: u64 = 1_000;
 /// The master holds writes back for at most this long, then it gives up by itself.
 const HOLD_MS: u64 = 4_500;
-/// A master without an answer for this long is not reachable.
-const MASTER_PATIENCE_MS: u64 = 1_000;
 /// The master is asked this often how far it is.
 pub(super) const MASTER_POLL_MS: u64 = 100;
 /// The replica is asked often for this long, for a hand-over mostly takes a few milliseconds ...
@@ -307,10 +304,7 @@ impl GroupsCore {
             let Some(soft) = self.groups.get_mut(scene.name) else {
                 return false;
             };
-            let reachable = soft
-                .instances
-                .get(instance)
-                .is_some_and(|f| answers(f, scene.now));
+            let reachable = scene.may_answer(soft.instances.get(instance));
             let Some(attempt) = soft.work.reconfiguring() else {
                 return false;
             };
@@ -339,18 +333,11 @@ impl GroupsCore {
     }
 }
 
-/// Unlike [`InstanceFacts::is_reachable`] also for a server that is subjectively down for what it says: a master that
-/// hands over says that it is a replica.
-fn answers(facts: &InstanceFacts, now: MonoTime) -> bool {
-    let silent = |since: MonoTime| now.ms_since(since) > MASTER_PATIENCE_MS;
-    facts.connected && !facts.silent_since.is_some_and(silent)
-}
-
 fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> Option<(Handover, Sight)> {
     let attempt = soft.work.promoting()?;
     let master = soft.instances.get(&plan.old_address);
     let spent = scene.now.ms_since(attempt.tenure.started);
-    let master_reachable = master.is_some_and(|f| answers(f, scene.now));
+    let master_reachable = scene.may_answer(master);
     let record = scene.group.lineage.servers.get(&plan.old_address);
     let same = master.filter(|f| record.is_some_and(|record| record.run_id == f.run_id));
     let followed = same.and(attempt.old.follows.as_ref());
@@ -365,7 +352,7 @@ fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -
             .report
             .as_ref()
             .is_some_and(|r| r.role == ReportedRole::Replica && r.at > since);
-        says_so && answers(f, scene.now) && scene.now.ms_since(since) > EAGER_MS
+        says_so && f.answers(scene.now, EAGER_MS) && scene.now.ms_since(since) > scene.allow(EAGER_MS)
     };
     let is_other = matches!(
         attempt.handover,

@@ -25,11 +25,13 @@ impl GroupsCore {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let name = &group.name;
+        let round_trip_ms = self.groups.get(name).map_or(0, |soft| soft.round_trip_ms());
         let scene = Scene {
             name,
             group,
             now,
             wall,
+            slack_ms: self.infrastructure.slack_ms(round_trip_ms),
         };
         if let Some(soft) = self.groups.get_mut(name) {
             soft.work.wake = None;

@@ -5,13 +5,14 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::inquire::{ANSWERS_WITHIN_MS, may_choose};
+use super::inquire::{answers_within_ms, may_choose};
 use super::park::skip_revocation;
 use super::reselection::is_usurped;
 use super::revoke::renewed;
 use crate::data::gate::RoleChange;
 use crate::data::selection::Selection;
 use crate::data::unrelated::is_unrelated;
+use crate::deadlines::silence_ms;
 use crate::groups::execution::{Handover, Order, Promoting, Revoke, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
@@ -90,8 +91,12 @@ impl GroupsCore {
             .refused
             .iter()
             .any(|r| r.reason == RefusalReason::StaleReport);
-        if incomplete && waited < ANSWERS_WITHIN_MS
-            || selection.chosen.is_none() && waited < NO_REPLICA_PATIENCE_MS
+        let patience_ms = match soft.has_slow_candidate(scene.group, &selection, scene.now) {
+            true => silence_ms(scene.group.options.down_after_ms),
+            false => NO_REPLICA_PATIENCE_MS,
+        };
+        if incomplete && waited < answers_within_ms(soft)
+            || selection.chosen.is_none() && waited < scene.allow(patience_ms)
             || selection.is_early(&scene.view(soft))
         {
             return wake_at(soft, scene.now.plus(LOOK_AGAIN_MS));
@@ -194,7 +199,7 @@ impl GroupsCore {
         // It says that it is a master: whether as the process that was chosen, it says in a moment.
         let facts = soft.instances.get(replica);
         if facts.is_some_and(|f| !f.is_shown && f.connected && f.role() == Some(ReportedRole::Master))
-            && facts.is_some_and(|f| scene.now.ms_since(f.class_since) < UNREAD_PATIENCE_MS)
+            && facts.is_some_and(|f| scene.now.ms_since(f.class_since) < scene.allow(UNREAD_PATIENCE_MS))
         {
             wake_at(soft, scene.now.plus(LOOK_AGAIN_MS));
             return true;
@@ -250,9 +255,13 @@ impl GroupsCore {
             return;
         }
         let chosen = soft.work.chosen_shows(replica).cloned();
-        let not_after = soft.work.promoting().and_then(Promoting::may_order_until);
+        let not_after = soft
+            .work
+            .promoting()
+            .and_then(|attempt| attempt.may_order_until(scene));
         // A replica that stands still takes the order when it wakes: the others may hold more by then.
-        let not_after = not_after.or_else(|| may_choose(plan).then(|| scene.now.plus(ORDER_STANDS_MS)));
+        let not_after =
+            not_after.or_else(|| may_choose(plan).then(|| scene.now.plus(scene.allow(ORDER_STANDS_MS))));
         let is_rehearsed = |a: &Promoting| a.target.is_rehearsed && a.is_compared_with(replica);
         let is_rehearsed = soft.work.promoting().is_some_and(is_rehearsed);
         let change = RoleChange::Promote {

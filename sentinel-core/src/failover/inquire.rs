@@ -11,6 +11,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use crate::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::data::unrelated::is_unrelated;
+use crate::deadlines::ROUND_TRIPS_TO_ASK;
 use crate::groups::choice::FRESH_REPORT_MS;
 use crate::groups::execution::{Inquiry, Question, Scene, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
@@ -20,10 +21,17 @@ use crate::operation::{NoChoice, Operation, Prospect, Wish};
 use crate::replicated::{Plan, PlanCause};
 use crate::time::MonoTime;
 
-/// Answers are waited for this long.
-pub(super) const ANSWERS_WITHIN_MS: u64 = 200;
+/// On a local network, a choice waits this long for a replica's answer if another replica qualifies.
+const ANSWERS_WITHIN_MS: u64 = 200;
 /// Clients that may wait for one group.
 const MAX_QUESTIONS: usize = 16;
+
+/// [`ANSWERS_WITHIN_MS`], plus the time to ask the most distant server over a new connection.
+pub(super) fn answers_within_ms(soft: &GroupSoft) -> u64 {
+    soft.round_trip_ms()
+        .saturating_mul(ROUND_TRIPS_TO_ASK)
+        .saturating_add(ANSWERS_WITHIN_MS)
+}
 
 impl GroupsCore {
     /// Asks the replicas, unless that was done a moment ago. Returns whether all that can be known is known.
@@ -31,9 +39,11 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return false;
         };
-        let fresh = |inquiry: &&Inquiry| scene.now.ms_since(inquiry.since) <= FRESH_REPORT_MS;
+        let within_ms = answers_within_ms(soft);
+        let fresh_ms = within_ms.saturating_add(FRESH_REPORT_MS - ANSWERS_WITHIN_MS);
+        let fresh = |inquiry: &&Inquiry| scene.now.ms_since(inquiry.since) <= fresh_ms;
         if let Some(inquiry) = soft.work.inquiry.as_ref().filter(fresh) {
-            let until = inquiry.since.plus(ANSWERS_WITHIN_MS);
+            let until = inquiry.since.plus(within_ms);
             let ready = inquiry.waiting.is_empty() || scene.now >= until;
             if !ready {
                 wake_at(soft, until);
@@ -59,7 +69,7 @@ impl GroupsCore {
                 waiting,
             });
             if !ready {
-                wake_at(soft, scene.now.plus(ANSWERS_WITHIN_MS));
+                wake_at(soft, scene.now.plus(within_ms));
             }
         }
         ready
@@ -113,9 +123,9 @@ impl GroupsCore {
         for question in std::mem::take(&mut soft.work.questions) {
             let answer = match &scene.group.plan {
                 Some(_) => Err(NoChoice::PlanOpen),
-                None => choice(soft, scene, &question.wish).map(|replica| Prospect {
+                None => choice(soft, scene, &question.wish).map(|target| Prospect {
                     executor: self.me,
-                    target: Some(replica),
+                    target,
                 }),
             };
             let number = question.number;
@@ -124,21 +134,34 @@ impl GroupsCore {
     }
 }
 
-/// The replica that a plan of this cause would promote now.
-fn choice(soft: &GroupSoft, scene: &Scene<'_>, wish: &Wish) -> Result<HostPort, NoChoice> {
+/// The replica that a plan of this cause would promote now; `None` if the plan must first wait for a slow replica.
+fn choice(soft: &GroupSoft, scene: &Scene<'_>, wish: &Wish) -> Result<Option<HostPort>, NoChoice> {
     if let Some(ledger) = &scene.group.ledger {
-        return crate::data::sync::requested(&scene.view(soft), ledger, wish);
+        let is_slow = |server| soft.is_slow(scene.group, server, scene.now);
+        return match crate::data::sync::requested(&scene.view(soft), ledger, wish) {
+            Err(NoChoice::Unproven(_) | NoChoice::Unreachable(_))
+                if !wish.accept_loss && ledger.replicas.keys().any(is_slow) =>
+            {
+                Ok(wish.target.clone())
+            }
+            chosen => chosen.map(Some),
+        };
     }
     if let Some(named) = &wish.target {
-        return judge_named(soft, scene, named, wish.accept_loss);
+        return judge_named(soft, scene, named, wish.accept_loss).map(Some);
     }
     let master = &scene.group.address;
     if wish.coordinated && is_unrelated(&scene.view(soft), master) {
         return Err(NoChoice::ForeignMaster(master.clone()));
     }
-    let chosen = scene.choose(soft, &[], scene.now).chosen;
-    chosen
+    let selection = scene.choose(soft, &[], scene.now);
+    if selection.chosen.is_none() && soft.has_slow_candidate(scene.group, &selection, scene.now) {
+        return Ok(None);
+    }
+    selection
+        .chosen
         .filter(|replica| !lost_a_serving_master(soft, scene, replica))
+        .map(Some)
         .ok_or(NoChoice::NoGoodReplica)
 }
 
@@ -168,11 +191,10 @@ fn judge_named(
     named: &HostPort,
     accept_loss: bool,
 ) -> Result<HostPort, NoChoice> {
-    let (group, now) = (scene.group, scene.now);
-    if !group.replicas.contains_key(named) {
+    if !scene.group.replicas.contains_key(named) {
         return Err(NoChoice::NotAReplica(named.clone()));
     }
-    let reachable = |f: &&InstanceFacts| f.is_reachable(now, 1_000) && f.report.is_some();
+    let reachable = |f: &&InstanceFacts| scene.may_serve(Some(f)) && f.report.is_some();
     if soft.instances.get(named).filter(reachable).is_none() {
         return Err(NoChoice::Unreachable(named.clone()));
     }

@@ -350,7 +350,7 @@ impl Late {
                     server.paused_until = 0;
                 }
             }
-            Operation::StepDown { itself, .. } => {
+            Operation::StepDown { parking: itself, .. } => {
                 report = Some(Box::new(server.info()));
                 server.follows = Some(itself.clone());
             }

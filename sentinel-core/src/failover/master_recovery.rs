@@ -7,10 +7,10 @@ use sentinel_proto::types::NodeId;
 
 use super::drive::close;
 use crate::data::restart::{Verdict, verdict};
+use crate::deadlines::ANSWERING_MS;
 use crate::groups::execution::{Scene, Unknown, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::operation::MASTER_PATIENCE_MS;
 use crate::quorum::{is_just_back, is_seen_serving, witness};
 use crate::replicated::{Phase, Plan, PlanCause, PlanOutcome};
 
@@ -153,9 +153,8 @@ fn is_coming_back(scene: &Scene<'_>, soft: &GroupSoft, plan: &Plan) -> bool {
 /// to since. A switch that was proposed may be committed at any moment.
 fn may_undo(scene: &Scene<'_>, soft: &GroupSoft, plan: &Plan) -> bool {
     let master = soft.instances.get(&plan.old_address);
-    let serves = |f: &InstanceFacts| {
-        f.is_reachable(scene.now, MASTER_PATIENCE_MS) && f.role() == Some(ReportedRole::Master)
-    };
+    let serves =
+        |f: &InstanceFacts| f.is_reachable(scene.now, ANSWERING_MS) && f.role() == Some(ReportedRole::Master);
     let is_proposed = soft.work.promoting().is_none_or(|a| a.target.switch_proposed);
     !is_proposed && master.is_some_and(serves) && scene.view(soft).is_recorded_process(&plan.old_address)
 }

@@ -45,6 +45,7 @@ pub mod request;
 mod reselection;
 mod revoke;
 mod revoked;
+mod rollback;
 mod switch;
 mod sync_failover;
 mod sync_replicas;

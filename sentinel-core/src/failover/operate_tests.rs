@@ -81,7 +81,7 @@ impl World {
             // Unlike the others it is not worth a line: it says what probes say.
             Operation::ReadAll => return Err(server.answer(what)),
             Operation::ReadReplication => "INFO".to_owned(),
-            Operation::StepDown { itself, .. } => {
+            Operation::StepDown { parking: itself, .. } => {
                 server.follows = Some(itself.clone());
                 "steps down".to_owned()
             }
@@ -89,7 +89,7 @@ impl World {
                 server.follows = None;
                 "steps up".to_owned()
             }
-            Operation::Park { itself, .. } | Operation::Protect { itself, .. } => {
+            Operation::Park { parking: itself, .. } | Operation::Protect { parking: itself, .. } => {
                 server.follows = Some(itself.clone());
                 "is parked".to_owned()
             }

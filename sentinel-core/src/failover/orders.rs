@@ -32,10 +32,14 @@ impl GroupsCore {
         not_after: Option<MonoTime>,
         effects: &mut Vec<GroupsEffect>,
     ) -> bool {
-        let operation = self
-            .groups
-            .get(scene.name)
-            .and_then(|soft| gate::pass(&scene.view(soft), server, change));
+        let operation = self.groups.get(scene.name).and_then(|soft| {
+            gate::pass(
+                &scene.view(soft),
+                server,
+                change,
+                self.state.parking_address(server),
+            )
+        });
         operation.is_some_and(|operation| self.execute_until(scene, server, (operation, not_after), effects))
     }
 

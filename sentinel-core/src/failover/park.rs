@@ -44,7 +44,7 @@ impl GroupsCore {
         if repair.not_before > Some(scene.now) {
             return repair.not_before;
         }
-        let again = Some(scene.now.plus(AGAIN_MS));
+        let again = Some(scene.now.plus(scene.allow(AGAIN_MS)));
         repair.not_before = again;
         self.change_role(scene, server, order, None, effects);
         again

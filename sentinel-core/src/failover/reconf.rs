@@ -188,11 +188,9 @@ impl GroupsCore {
             .instances
             .get(replica)
             .is_some_and(|f| f.is_reachable(scene.now, 1_000));
-        let just_sent = soft
-            .work
-            .repairs
-            .get(replica)
-            .is_some_and(|r| r.stage.is_some() && scene.now.ms_since(r.sent_at) < RECONNECT_PATIENCE_MS);
+        let just_sent = soft.work.repairs.get(replica).is_some_and(|r| {
+            r.stage.is_some() && scene.now.ms_since(r.sent_at) < scene.allow(RECONNECT_PATIENCE_MS)
+        });
         match need {
             Need::Nothing | Need::Loading | Need::Foreign | Need::Held(_) => false,
             // The transaction itself cuts this node's own probe link: it is back in a moment.
@@ -334,7 +332,7 @@ impl GroupsCore {
             .saturating_mul(1 << repair.tries.min(3))
             .min(REPAIR_PAUSE_MAX_MS);
         repair.tries = repair.tries.saturating_add(1);
-        repair.not_before = Some(scene.now.plus(pause));
+        repair.not_before = Some(scene.now.plus(scene.allow(pause)));
         let name = match need {
             Need::Demotion => EventName::ConvertToSlave,
             _ if in_plan => EventName::SlaveReconfSent,

@@ -57,7 +57,7 @@ impl GroupsCore {
 
     /// An executor that has just been started hears the other replicas before it goes on with a choice. Returns whether to wait.
     pub(super) fn awaits_first_words(&mut self, scene: &Scene<'_>, plan: &Plan) -> bool {
-        let is_new = scene.now.ms_since(self.started) < FIRST_WORD_MS;
+        let is_new = scene.now.ms_since(self.started) < scene.allow(FIRST_WORD_MS);
         let Some(soft) = self.groups.get_mut(scene.name).filter(|_| is_new) else {
             return false;
         };

@@ -1,4 +1,4 @@
-//! Revoking a master that can still be reached, and the way back.
+//! Revoking a master that can still be reached. The way back is in `rollback.rs`.
 //!
 //! ```text
 //! Idle --CLIENT PAUSE, INFO--> Paused --the replica has that offset--> promote --> the master steps down --> switch
@@ -10,9 +10,8 @@
 //! ```
 //!
 //! Invariants:
-//! * a comparison counts only for the replica that was compared, and only while the server certainly takes no writes: it is a
-//!   replica by then, or still holds them back (counted from before the order was sent, and less than was asked for, for its
-//!   clock may be the faster one);
+//! * a comparison counts only for the replica that was compared. If the master steps down so late that the pause may have ended, it
+//!   counts only if the master has taken no write;
 //! * no promotion is sent without one, and no switch proposed before the master is a replica, as long as it can be reached;
 //! * a promotion that is found later is compared anew, with where the replica branched off; if the master has more, it is
 //!   taken back;
@@ -25,13 +24,13 @@
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::HostPort;
 
-use super::drive::{OFFSET_POLL_MS, close};
+use super::drive::OFFSET_POLL_MS;
+use super::inquire::answers_within_ms;
 use crate::data::gate::RoleChange;
-use crate::data::protection::{Overwrite, overwrite};
+use crate::groups::execution::Order;
 use crate::groups::execution::{Pause, Pausing, Promoting, Revoke, Scene, Unknown, pausing, wake_at};
 use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
-use crate::instance::InstanceFacts;
-use crate::operation::MASTER_PATIENCE_MS;
+use crate::instance::{ChangeMark, InstanceFacts};
 use crate::operation::Operation;
 use crate::replicated::{Command, Plan, PlanCause, PlanOutcome};
 use crate::time::MonoTime;
@@ -40,21 +39,31 @@ use crate::time::MonoTime;
 const PAUSE_MS: u64 = 4_500;
 /// A replica that has not got everything by then, in parts of the pause, does not get it.
 const EQUAL_WITHIN: (u64, u64) = (1, 4);
-/// So long the order that ends all writes may still be given, in parts of the pause. The rest is for its way: it is given up,
-/// and its connection cut, before the pause is over, also if the server's clock is the faster one.
+/// So long the order that ends all writes may still be given, in parts of the pause. The rest is for its way.
 const TRUSTED: (u64, u64) = (2, 5);
+/// Slow links extend both up to this part. So much of the pause is also certain, even if the server's clock runs faster.
+const LATEST: (u64, u64) = (4, 5);
 /// Pauses of one executor before a promotion ...
 const MAX_PAUSES: u32 = 2;
 /// ... and one more to compare a promotion that was found late.
 const MAX_PAUSES_PROMOTED: u32 = 3;
-/// What a promoted replica holds is looked for this long before it is left as it is.
-const LOOK_PATIENCE_MS: u64 = 3_000;
 /// A replica whose promotion is unresolved is asked this often.
 pub(super) const ASK_AGAIN_MS: u64 = 100;
 
 impl Pause {
-    fn until(&self, (part, of): (u64, u64)) -> MonoTime {
-        self.sent.plus(self.ms.saturating_mul(part) / of)
+    fn part(&self, (part, of): (u64, u64)) -> u64 {
+        self.ms.saturating_mul(part) / of
+    }
+
+    fn until(&self, part: (u64, u64), scene: &Scene<'_>) -> MonoTime {
+        self.answered
+            .plus(scene.allow(self.part(part)).min(self.part(LATEST)))
+    }
+
+    /// Whether a master that gave this report as it stepped down may have taken a write since the pause. `PING`s move its offset too.
+    fn may_have_leaked(&self, offset: u64, report: Option<&InstanceReport>, now: MonoTime) -> bool {
+        let is_unwritten = self.mark.is_some() && self.mark == report.and_then(ChangeMark::of);
+        offset > self.offset && now > self.sent.plus(self.part(LATEST)) && !is_unwritten
     }
 
     /// From then on it is certainly over.
@@ -75,7 +84,7 @@ impl Pause {
     }
 }
 
-fn old_master<'a>(soft: &'a GroupSoft, plan: &Plan) -> Option<&'a InstanceFacts> {
+pub(super) fn old_master<'a>(soft: &'a GroupSoft, plan: &Plan) -> Option<&'a InstanceFacts> {
     soft.instances.get(&plan.old_address)
 }
 
@@ -91,7 +100,10 @@ impl GroupsCore {
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return true;
         };
-        let reachable = old_master(soft, plan).is_some_and(|f| f.is_reachable(scene.now, MASTER_PATIENCE_MS));
+        let reachable = scene.may_serve(old_master(soft, plan));
+        let is_overdue = |order: &Order| scene.now.ms_since(order.sent) > answers_within_ms(soft);
+        let has_stalled = soft.is_slow(scene.group, replica, scene.now)
+            && soft.work.on_the_way.get(replica).is_some_and(is_overdue);
         let is_answered = !soft.work.on_the_way.contains_key(&plan.old_address);
         let Some(attempt) = soft.work.promoting_mut() else {
             return true;
@@ -110,16 +122,22 @@ impl GroupsCore {
             Revoke::Blind => return false,
             Revoke::Idle | Revoke::NoPause if !is_answered => return true,
             Revoke::Idle | Revoke::NoPause if !reachable => return false,
-            Revoke::Idle => return self.pause(scene, plan, replica, effects),
+            Revoke::Idle => {
+                return self.awaits_replica(scene, plan, replica)
+                    || self.pause(scene, plan, replica, effects);
+            }
             Revoke::NoPause => return self.step_down(scene, plan, effects),
             Revoke::Paused(pause) => pause,
         };
         let (compared, stepped) = (pause.equal.as_ref() == Some(replica), attempt.old.stepped_down);
-        let until = pause.until(if promoted || compared {
-            TRUSTED
-        } else {
-            EQUAL_WITHIN
-        });
+        let until = pause.until(
+            if promoted || compared {
+                TRUSTED
+            } else {
+                EQUAL_WITHIN
+            },
+            scene,
+        );
         if compared && stepped {
             return false;
         }
@@ -130,17 +148,7 @@ impl GroupsCore {
             }
             // It was, or another was: worth another pause, once this one is over.
             let (again, over) = (promoted || pause.equal.is_some(), pause.over());
-            if may_lose(plan) {
-                attempt.old.revoke = Revoke::Blind;
-            } else if stepped || !again {
-                attempt.way_back = Some(PlanOutcome::RevokeTimeout);
-            } else if scene.now >= over {
-                attempt.forget_pause();
-            } else {
-                wake_at(soft, over);
-                return true;
-            }
-            wake_at(soft, scene.now);
+            self.end_comparison(scene, plan, again.then_some(over), has_stalled, effects);
             return true;
         }
         if compared {
@@ -151,12 +159,67 @@ impl GroupsCore {
         true
     }
 
-    /// Ends all writes to the master: it follows itself, which comes to nothing, so it keeps its data, and its replicas still get the
+    /// The time for a comparison is up. `again` is when to pause once more, if that is worthwhile.
+    fn end_comparison(
+        &mut self,
+        scene: &Scene<'_>,
+        plan: &Plan,
+        again: Option<MonoTime>,
+        has_stalled: bool,
+        effects: &mut Vec<GroupsEffect>,
+    ) {
+        let Some(soft) = self.groups.get_mut(scene.name) else {
+            return;
+        };
+        let Some(attempt) = soft.work.promoting_mut() else {
+            return;
+        };
+        match again {
+            _ if may_lose(plan) => attempt.old.revoke = Revoke::Blind,
+            Some(over) if !attempt.old.stepped_down && scene.now < over => return wake_at(soft, over),
+            Some(_) if !attempt.old.stepped_down => attempt.forget_pause(),
+            None if !attempt.old.stepped_down && has_stalled => {
+                // The next pause begins when the replica has answered.
+                attempt.forget_pause();
+                self.execute(scene, &plan.old_address, Operation::ResumeWrites, effects);
+                return;
+            }
+            _ => attempt.way_back = Some(PlanOutcome::RevokeTimeout),
+        }
+        wake_at(soft, scene.now);
+    }
+
+    /// Clients do not wait for a replica that has stalled, and no second pause is spent on one that is gone. Returns whether to wait.
+    fn awaits_replica(&mut self, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> bool {
+        let Some(soft) = self.groups.get_mut(scene.name).filter(|_| !may_lose(plan)) else {
+            return false;
+        };
+        let is_slow = soft.is_slow(scene.group, replica, scene.now);
+        let is_gone = !scene.may_serve(soft.instances.get(replica));
+        let Some(attempt) = soft
+            .work
+            .promoting_mut()
+            .filter(|attempt| attempt.target.promoted_at.is_none())
+        else {
+            return false;
+        };
+        if is_gone && attempt.old.pauses > 0 {
+            attempt.way_back = Some(PlanOutcome::RevokeTimeout);
+        } else if !is_slow {
+            return false;
+        }
+        wake_at(soft, scene.now.plus(if is_slow { ASK_AGAIN_MS } else { 0 }));
+        true
+    }
+
+    /// Ends all writes to the master by parking it, so it keeps its data, and its replicas still get the
     /// rest from it. Behind the chosen replica it would copy whoever is at that address by now: one that lacks something, or
     /// somebody else's server. It follows that one after the switch, like the others. Always to be waited for.
     fn step_down(&mut self, scene: &Scene<'_>, plan: &Plan, effects: &mut Vec<GroupsEffect>) -> bool {
         if !self.cut_former_executor(scene, plan, &plan.old_address, effects) {
-            let not_after = self.promoting(scene.name).and_then(Promoting::may_order_until);
+            let not_after = self
+                .promoting(scene.name)
+                .and_then(|attempt| attempt.may_order_until(scene));
             let sent = self.change_role(scene, &plan.old_address, RoleChange::StepDown, not_after, effects);
             if let Some(attempt) = self.promoting_mut(scene.name) {
                 attempt.old.may_have_stepped |= sent;
@@ -252,110 +315,6 @@ impl GroupsCore {
         };
         self.execute(scene, replica, question, effects);
     }
-
-    /// Ends the plan with everything as it was: one step.
-    pub(super) fn go_back(
-        &mut self,
-        scene: &Scene<'_>,
-        plan: &Plan,
-        replica: &HostPort,
-        outcome: &PlanOutcome,
-        effects: &mut Vec<GroupsEffect>,
-    ) {
-        let Some(soft) = self.groups.get_mut(scene.name) else {
-            return;
-        };
-        let master = old_master(soft, plan);
-        let answering = answers(master, scene.now);
-        let master_is_down = !answering && master.is_none_or(|f| f.sdown_since.is_some());
-        let reachable = master.is_some_and(|f| f.is_reachable(scene.now, MASTER_PATIENCE_MS));
-        wake_at(soft, scene.now.plus(ASK_AGAIN_MS));
-        let Some(attempt) = soft.work.promoting_mut() else {
-            return;
-        };
-        if attempt.target.switch_proposed {
-            // Whatever was proposed under this generation is void from then on.
-            self.propose(scene, renewed(scene, plan), effects);
-            return;
-        }
-        if let Some(instance) = to_be_cut(attempt, plan, replica, answering) {
-            if attempt.backoff.not_before.is_none_or(|t| t <= scene.now) {
-                self.cut_former_executor(scene, plan, instance, effects);
-            }
-            return;
-        }
-        if (attempt.old.stepped_down || attempt.old.may_have_stepped) && answering {
-            self.change_role(scene, &plan.old_address, RoleChange::StepUp, None, effects);
-            return;
-        }
-        if attempt.old.paused_until.is_some_and(|until| until > scene.now) && reachable {
-            self.execute(scene, &plan.old_address, Operation::ResumeWrites, effects);
-            return;
-        }
-        if master_is_down && (attempt.target.promoted_at.is_some() || attempt.target.is_unresolved) {
-            // There is nobody to go back to.
-            attempt.begin_again(scene.now);
-            return;
-        }
-        if let Some(not_before) = attempt.backoff.not_before.filter(|t| *t > scene.now) {
-            return wake_at(soft, not_before);
-        }
-        attempt.backoff.not_before = Some(scene.now.plus(ASK_AGAIN_MS));
-        // Nor may a promotion arrive later that a predecessor sent.
-        if self.cut_former_executor(scene, plan, replica, effects) {
-            return;
-        }
-        let Some(attempt) = self.promoting_mut(scene.name) else {
-            return;
-        };
-        if attempt.target.promoted_at.is_some() && !attempt.target.is_left {
-            self.take_back(scene, replica, effects);
-        } else if attempt.target.is_unresolved && !attempt.target.is_left {
-            self.execute(scene, replica, Operation::ReadRole, effects);
-        } else {
-            attempt.backoff.not_before = None;
-            let command = close(scene, plan, outcome.clone(), None);
-            self.propose(scene, command, effects);
-        }
-    }
-
-    /// Makes a promoted replica a replica again, unless it holds writes that the master does not have: somebody made it a
-    /// master by hand, or clients found it. It is left as it is then, as between plans.
-    fn take_back(&mut self, scene: &Scene<'_>, replica: &HostPort, effects: &mut Vec<GroupsEffect>) {
-        let Some(soft) = self.groups.get_mut(scene.name) else {
-            return;
-        };
-        let attachment = overwrite(&scene.view(soft), replica);
-        let Some(attempt) = soft.work.promoting_mut() else {
-            return;
-        };
-        let since = *attempt.target.taking_back_since.get_or_insert(scene.now);
-        match attachment {
-            Overwrite::Allowed => {
-                self.change_role(scene, replica, RoleChange::TakeBack, None, effects);
-            }
-            Overwrite::Wait if scene.now.ms_since(since) < LOOK_PATIENCE_MS => {
-                self.execute(scene, replica, Operation::ReadAll, effects);
-            }
-            _ => {
-                attempt.target.is_left = true;
-                attempt.backoff.not_before = None;
-                wake_at(soft, scene.now);
-            }
-        }
-    }
-}
-
-/// Whose connections a predecessor of this executor may still use.
-fn to_be_cut<'a>(
-    attempt: &Promoting,
-    plan: &'a Plan,
-    replica: &'a HostPort,
-    master_answers: bool,
-) -> Option<&'a HostPort> {
-    let is_to_be = |server: &&HostPort| attempt.tenure.recut.contains(*server);
-    let master = Some(&plan.old_address).filter(|_| master_answers);
-    master.filter(is_to_be).or(Some(replica).filter(is_to_be))
 }
 
 impl Promoting {
@@ -388,21 +347,25 @@ impl Promoting {
     }
 
     /// Until when an order may be sent that rests on a pause; `None` = on none.
-    pub(super) fn may_order_until(&self) -> Option<MonoTime> {
+    pub(super) fn may_order_until(&self, scene: &Scene<'_>) -> Option<MonoTime> {
         match &self.old.revoke {
-            Revoke::Paused(pause) if !self.old.stepped_down => Some(pause.until(TRUSTED)),
+            Revoke::Paused(pause) if !self.old.stepped_down => Some(pause.until(TRUSTED, scene)),
             _ => None,
         }
     }
 
     /// Where the master's stream ended when it became a replica.
-    pub(super) fn note_step_down(&mut self, report: Option<&InstanceReport>, sent: MonoTime) {
+    pub(super) fn note_step_down(
+        &mut self,
+        report: Option<&InstanceReport>,
+        (sent, now): (MonoTime, MonoTime),
+    ) {
         self.old.stepped_down = true;
         let offset = report.and_then(|r| r.master_repl_offset);
         let offset = offset.and_then(|o| u64::try_from(o).ok());
         match (&self.old.revoke, offset) {
-            // Zero, but for an order that was on its way for longer than the pause.
-            (Revoke::Paused(pause), Some(offset)) => {
+            // Only `PING`s can have moved the offset. Otherwise the replica is compared again.
+            (Revoke::Paused(pause), Some(offset)) if !pause.may_have_leaked(offset, report, now) => {
                 self.old.written_late = Some(offset.saturating_sub(pause.offset));
             }
             (Revoke::Paused(_), None) => self.old.written_late = None,
@@ -410,8 +373,9 @@ impl Promoting {
                 self.old.written_late = Some(0);
                 self.old.revoke = Revoke::Paused(Pause {
                     sent,
-                    answered: sent,
+                    answered: now,
                     ms: PAUSE_MS,
+                    mark: None,
                     offset,
                     replid: report.and_then(|r| r.replid.clone()),
                     equal: None,
@@ -430,12 +394,6 @@ impl Promoting {
         self.forget_pause();
         self.restart_clock(now);
     }
-}
-
-/// Also one that is subjectively down for saying that it is a replica, which it was told to be.
-fn answers(master: Option<&InstanceFacts>, now: MonoTime) -> bool {
-    let silent = |since: MonoTime| now.ms_since(since) > MASTER_PATIENCE_MS;
-    master.is_some_and(|f| f.connected && !f.silent_since.is_some_and(silent))
 }
 
 fn may_lose(plan: &Plan) -> bool {

@@ -28,7 +28,7 @@ pub(super) fn advance(
         (Operation::ResumeWrites, OperationResult::Refused(_)) => attempt.resumed(true, now),
         (Operation::StepDown { .. }, OperationResult::Done { role, report }) => {
             if matches!(role, Some(RoleReport::Replica { .. })) {
-                attempt.note_step_down(report.as_deref(), sent);
+                attempt.note_step_down(report.as_deref(), (sent, now));
             }
         }
         // One that cannot be demoted must not get a second master beside it.
@@ -49,6 +49,9 @@ pub(super) fn advance(
                 (attempt.old.stepped_down, attempt.old.may_have_stepped) = (false, false);
                 attempt.old.revoke = Revoke::Idle;
             }
+        }
+        (Operation::StepUp { .. }, OperationResult::Refused(_) | OperationResult::Unfit(_)) => {
+            attempt.old.step_up_after = Some(now.plus(super::revoke::ASK_AGAIN_MS))
         }
         (Operation::TakeBack { .. }, OperationResult::Done { role, .. }) => {
             if matches!(role, Some(RoleReport::Replica { .. })) {
@@ -86,7 +89,7 @@ fn paused(
                 .as_ref()
                 .is_some_and(|r| r.role == Some(ReportedRole::Replica)) =>
         {
-            attempt.note_step_down(report.as_deref(), sent);
+            attempt.note_step_down(report.as_deref(), (sent, now));
         }
         OperationResult::Done { report, .. } => {
             let offset = report.as_ref().and_then(|r| r.master_repl_offset);
@@ -99,6 +102,7 @@ fn paused(
                     answered: now,
                     ms,
                     offset,
+                    mark: report.as_deref().and_then(crate::instance::ChangeMark::of),
                     replid: report.as_ref().and_then(|r| r.replid.clone()),
                     equal: None,
                 }),
@@ -185,6 +189,7 @@ mod tests {
     #[test]
     fn an_offset_of_another_stream_says_nothing() {
         let pause = Pause {
+            mark: Default::default(),
             sent: MonoTime(1),
             answered: MonoTime(2),
             ms: 1_000,

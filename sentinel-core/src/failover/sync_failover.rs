@@ -12,6 +12,7 @@ use sentinel_proto::types::HostPort;
 
 use crate::data::gate::RoleChange;
 use crate::data::{GroupView, sync};
+use crate::deadlines::silence_ms;
 use crate::durability::Ledger;
 use crate::groups::execution::{Catchup, Scene, SyncWork, wake_at};
 use crate::groups::{GroupsCore, GroupsEffect};
@@ -24,6 +25,8 @@ use super::switch::switch_to;
 
 /// Short, because a successor pauses again. If it runs out, the old master is ahead when it is parked, and is promoted again.
 const PAUSE_MS: u64 = 1_500;
+/// Slow links lengthen the pause, up to that of a failover without `sync`.
+const LONGEST_PAUSE_MS: u64 = 4_500;
 /// All replicas get this long to catch up, so that priority can decide between them.
 const ALL_CAUGHT_UP_MS: u64 = 100;
 const ONE_CAUGHT_UP_MS: u64 = 1_000;
@@ -53,6 +56,10 @@ impl GroupsCore {
         {
             return self.abandon_sync(scene, plan, PlanOutcome::MasterReturned, effects);
         }
+        if self.awaits_slow_servers(scene, plan, ledger)? {
+            return Some(());
+        }
+        let work = self.groups.get(scene.name)?.work.sync.as_deref()?;
         if plan.cause.is_requested()
             && (is_serving || work.catchup != Catchup::NotStarted)
             && !matches!(work.catchup, Catchup::Done(_))
@@ -64,7 +71,9 @@ impl GroupsCore {
 
         let soft = self.groups.get(scene.name)?;
         let (view, work) = (scene.view(soft), soft.work.sync.as_deref()?);
-        let age_ms = scene.now.ms_since(soft.work.tenure()?.started);
+        let age_ms = scene
+            .now
+            .ms_since(work.waited_at.unwrap_or(soft.work.tenure()?.started));
         // A planned failover also keeps unconfirmed writes, so it needs the master's last offset.
         let awaits_master = plan.cause.is_requested()
             && (is_serving || soft.work.on_the_way.contains_key(master))
@@ -82,16 +91,35 @@ impl GroupsCore {
             {
                 self.announce_waiting(scene, &server, effects);
             }
-        } else if !awaits_master && let Some(change) = choice(&view, scene, plan, ledger, work, age_ms) {
+        } else if !awaits_master && let Some(change) = choice(&view, scene, plan, ledger, work) {
             self.propose(
                 scene,
                 Command::Ledger(scene.name.clone(), Box::new(change)),
                 effects,
             );
-        } else if age_ms > CHOICE_MS {
+        } else if age_ms > CHOICE_MS.saturating_add(scene.slack_ms.saturating_mul(3)) {
             self.abandon_sync(scene, plan, PlanOutcome::NoGoodReplica, effects);
         }
         Some(())
+    }
+
+    /// A planned failover needs the master and every sync replica, so it does not pause writes while one of them is slow.
+    fn awaits_slow_servers(&mut self, scene: &Scene<'_>, plan: &Plan, ledger: &Ledger) -> Option<bool> {
+        let soft = self.groups.get(scene.name)?;
+        let work = soft.work.sync.as_deref()?;
+        let waited_ms = scene.now.ms_since(soft.work.tenure()?.started);
+        let mut servers = ledger.replicas.keys().chain([&scene.group.address]);
+        let waits = plan.cause.is_requested()
+            && !accepts_loss(plan)
+            && work.catchup == Catchup::NotStarted
+            && work.paused_until.is_none()
+            && work.parked.is_empty()
+            && waited_ms < scene.allow(silence_ms(scene.group.options.down_after_ms))
+            && servers.any(|server| soft.is_slow(scene.group, server, scene.now));
+        if waits {
+            self.sync_work(scene)?.waited_at = Some(scene.now);
+        }
+        Some(waits)
     }
 
     /// Returns `Some` once the servers may be parked.
@@ -102,19 +130,21 @@ impl GroupsCore {
         ledger: &Ledger,
         effects: &mut Vec<GroupsEffect>,
     ) -> Option<()> {
+        let round_trip_ms = self.groups.get(scene.name)?.round_trip_ms();
         let work = self.sync_work(scene)?;
         let (offset, waited) = match work.catchup {
             Catchup::Paused(offset, since) => (offset, scene.now.ms_since(since)),
             Catchup::Done(_) | Catchup::Failed => (u64::MAX, u64::MAX),
             Catchup::NotStarted => {
+                let ms = PAUSE_MS
+                    .saturating_add(scene.slack_ms.saturating_mul(2))
+                    .min(LONGEST_PAUSE_MS);
                 work.owes_resume = true;
+                work.paused_until.get_or_insert(scene.now.plus(ms));
                 self.execute(
                     scene,
                     &scene.group.address,
-                    Operation::PauseWrites {
-                        ms: PAUSE_MS,
-                        rehearsal: None,
-                    },
+                    Operation::PauseWrites { ms, rehearsal: None },
                     effects,
                 );
                 return None;
@@ -129,8 +159,8 @@ impl GroupsCore {
                 .get(*server)
                 .is_some_and(|receipt| receipt.position.offset >= offset)
         });
-        let is_late = waited > ONE_CAUGHT_UP_MS;
-        if !ready.is_empty() && (behind.is_empty() || waited > ALL_CAUGHT_UP_MS)
+        let is_late = waited > scene.allow(ONE_CAUGHT_UP_MS);
+        if !ready.is_empty() && (behind.is_empty() || waited > ALL_CAUGHT_UP_MS.saturating_add(round_trip_ms))
             || is_late && accepts_loss(plan)
         {
             work.catchup = Catchup::Done(offset);
@@ -256,10 +286,9 @@ fn choice(
     plan: &Plan,
     ledger: &Ledger,
     work: &SyncWork,
-    age_ms: u64,
 ) -> Option<LedgerChange> {
     let paused_at = match work.catchup {
-        Catchup::Done(offset) if age_ms < PAUSE_MS => Some(offset),
+        Catchup::Done(offset) if Some(scene.now) < work.paused_until => Some(offset),
         _ => None,
     };
     let mut next = match named(plan).filter(|_| accepts_loss(plan)) {

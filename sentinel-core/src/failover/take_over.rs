@@ -1,4 +1,4 @@
-//! Replacing an executor that is gone, does not watch the name any more, or makes no progress.
+//! Replacing an executor that is gone, has a stalled disk, does not watch the name any more, or makes no progress.
 
 use crate::groups::execution::{Scene, wake_at};
 use crate::groups::{GroupsCore, GroupsEffect};
@@ -27,7 +27,9 @@ impl GroupsCore {
     ) {
         // Who does not watch the name any more cannot go on, either.
         let watches = self.state.watches(plan.executor, scene.name);
-        let connected = watches && self.connected.contains(&plan.executor);
+        let stalled = &self.infrastructure.stalled;
+        let is_stalled = stalled.contains(&plan.executor) && !stalled.contains(&self.me);
+        let connected = watches && self.connected.contains(&plan.executor) && !is_stalled;
         let leads = self.raft_leader == Some(self.me) && self.has_majority;
         let Some(soft) = self.groups.get_mut(scene.name) else {
             return;
@@ -49,6 +51,8 @@ impl GroupsCore {
             (_, PlanCause::Forced | PlanCause::Named { .. }) => FORCED_PATIENCE_MS,
             _ => PROGRESS_PATIENCE_MS,
         };
+        // A phase has up to three steps.
+        let patience = patience.saturating_add(scene.slack_ms.saturating_mul(3));
         let due = match missing_since {
             Some(since) => since.plus(EXECUTOR_GRACE_MS).min(seen.plus(patience)),
             None => seen.plus(patience),

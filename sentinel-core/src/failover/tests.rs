@@ -424,7 +424,7 @@ fn a_forced_failover_pauses_waits_for_equal_offsets_and_demotes_at_once() {
             assert_eq!(world.servers[instance].offset, 500, "nothing may be lost");
         }
         // Somebody else may be at the address of the promoted one by now.
-        if let Operation::StepDown { itself, .. } = what {
+        if let Operation::StepDown { parking: itself, .. } = what {
             assert_eq!(itself, instance, "it would copy whoever is there");
         }
     });

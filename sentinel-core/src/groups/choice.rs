@@ -44,6 +44,42 @@ impl GroupSoft {
         replicas.filter_map(|r| self.instances.get(r)).collect()
     }
 
+    /// The longest round trip to one of the group's servers.
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        self.instances
+            .values()
+            .map(|facts| facts.round_trip_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Whether a server is late with an answer, and not yet taken for broken.
+    pub(crate) fn is_slow(&self, group: &Group, server: &HostPort, now: MonoTime) -> bool {
+        let is_asked = self
+            .work
+            .on_the_way
+            .get(server)
+            .is_some_and(|order| order.what.is_read());
+        self.instances.get(server).is_some_and(|facts| {
+            (is_asked || !facts.connected || facts.silent_since.is_some())
+                && facts.may_serve(now, group.options.down_after_ms)
+        })
+    }
+
+    /// Whether a selection passed over a replica only because it is slow. That is never a reason to refuse a failover.
+    pub(crate) fn has_slow_candidate(&self, group: &Group, selection: &Selection, now: MonoTime) -> bool {
+        use RefusalReason::{Disconnected, StalePing, StaleReport};
+        selection.refused.iter().any(|refusal| {
+            let may_be_promoted = self
+                .instances
+                .get(&refusal.replica)
+                .is_some_and(|facts| facts.priority > 0);
+            matches!(refusal.reason, Disconnected | StalePing | StaleReport)
+                && may_be_promoted
+                && self.is_slow(group, &refusal.replica, now)
+        })
+    }
+
     /// Whether nobody is promoted for now, for the sake of what may come back.
     pub(crate) fn awaits_others(&self, group: &Group, now: MonoTime, wall: WallTime) -> bool {
         let selection = self.choose(group, Occasion::now(now), (now, wall));

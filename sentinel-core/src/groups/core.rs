@@ -25,6 +25,7 @@ pub struct GroupsCore {
     pub(crate) raft_leader: Option<NodeId>,
     pub(crate) has_majority: bool,
     pub(crate) connected: BTreeSet<NodeId>,
+    pub(crate) infrastructure: crate::infrastructure::Infrastructure,
     pub(crate) presence: Presence,
     /// Highest failover epoch proposed: proposals for several groups may be on their way at once.
     pub(crate) proposed_epoch: u64,

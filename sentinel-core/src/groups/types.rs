@@ -52,6 +52,8 @@ pub enum GroupsInput {
     },
     /// Sentinels that this node is connected to.
     Peers(BTreeSet<NodeId>),
+    /// New measurements of the sentinels' links and disks.
+    Infrastructure(crate::infrastructure::Infrastructure),
     /// A proposal for this group got its answer: applied at this log index, `None` = refused or lost.
     Proposed(MasterName, Proposer, Option<u64>),
     /// An operation ended. It counts once, and only while its guard holds.

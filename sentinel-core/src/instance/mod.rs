@@ -60,6 +60,7 @@ pub struct Report {
 /// second took longer than the probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
+    round_trip_ms: u64,
     last_ok: MonoTime,
     offset: u64,
     offset_at: MonoTime,
@@ -123,6 +124,8 @@ pub struct InstanceFacts {
     pub shown: Option<Arc<Shown>>,
     /// ... and it did so on the present connection.
     pub is_shown: bool,
+    /// The time that a probe takes; 0 on a local network.
+    pub round_trip_ms: u64,
 }
 
 impl InstanceFacts {
@@ -155,6 +158,7 @@ impl InstanceFacts {
             script_kill_sent: false,
             shown: None,
             is_shown: false,
+            round_trip_ms: 0,
         }
     }
 
@@ -227,6 +231,7 @@ impl InstanceFacts {
     pub fn progress(&self) -> Progress {
         let report = self.report.as_ref();
         Progress {
+            round_trip_ms: self.round_trip_ms,
             last_ok: self.last_ok,
             offset: report.map_or(0, |r| r.offset),
             offset_at: report.map(|r| r.offset_at).unwrap_or_default(),
@@ -237,7 +242,7 @@ impl InstanceFacts {
 
     /// It has come so far, and nothing else is new.
     pub fn go_on(&mut self, progress: Progress) {
-        self.last_ok = progress.last_ok;
+        (self.last_ok, self.round_trip_ms) = (progress.last_ok, progress.round_trip_ms);
         if let Some(report) = &mut self.report {
             (report.offset, report.offset_at) = (progress.offset, progress.offset_at);
             (report.received_after, report.at) = (progress.received_after, progress.reported_at);
@@ -269,6 +274,20 @@ impl InstanceFacts {
     #[must_use]
     pub fn is_reachable(&self, now: MonoTime, patience_ms: u64) -> bool {
         self.sdown_since.is_none() && self.answers(now, patience_ms)
+    }
+
+    /// Whether it answers, or may only be slow. Its probe connection may be gone: a role change closes it, and a stall replaces it.
+    #[must_use]
+    pub fn may_answer(&self, now: MonoTime, down_after_ms: u64) -> bool {
+        let is_recent = |since| now.ms_since(since) <= crate::deadlines::silence_ms(down_after_ms);
+        let is_connecting = matches!(self.class, EvidenceClass::Alive | EvidenceClass::Hung);
+        (self.connected || is_connecting) && self.silent_since.is_none_or(is_recent)
+    }
+
+    /// Whether it [may answer](Self::may_answer), and is not subjectively down.
+    #[must_use]
+    pub fn may_serve(&self, now: MonoTime, down_after_ms: u64) -> bool {
+        self.sdown_since.is_none() && self.may_answer(now, down_after_ms)
     }
 
     /// Connected, and nothing pending for longer than `patience_ms`. A master that says that it is a replica is subjectively down

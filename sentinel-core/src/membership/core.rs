@@ -83,6 +83,7 @@ pub struct MembershipCore {
     pub(super) word: Option<Word>,
     /// Somebody else has our key: nothing is done any more.
     pub(super) copied: Option<HostPort>,
+    pub(super) measured: Arc<crate::infrastructure::Measurements>,
     pub(super) proposals: BTreeMap<Topic, MonoTime>,
     pub(super) change: Option<MonoTime>,
     /// The generation that is being left, since when.
@@ -142,6 +143,7 @@ impl MembershipCore {
             lines_agreed: false,
             word: None,
             copied: None,
+            measured: Arc::default(),
             proposals: BTreeMap::new(),
             change: None,
             exchange: None,

@@ -103,6 +103,7 @@ impl MembershipCore {
                 self.exchange_failed = Some(why);
             }
             Input::Copied(address) => self.copied = Some(address),
+            Input::Measured(measured) => self.take_measured(measured, effects),
             // Taken in by `take`.
             Input::Tick
             | Input::Raft(_)

@@ -3,6 +3,7 @@
 use super::core::MembershipCore;
 use super::types::{Input, Published, RaftFacts};
 use super::{HELLO_SETTLED_MS, LOOKS_MS, TICK_MS};
+use crate::infrastructure::Infrastructure;
 
 /// Looks at the applied state take one part in so many of the time, and so do ticks ...
 const LOOK_SHARE: u64 = 20;
@@ -54,6 +55,9 @@ impl MembershipCore {
     pub(super) fn stirs(&self, input: &Input) -> bool {
         match input {
             Input::Raft(raft) => outline(raft) != outline(&self.raft),
+            Input::Measured(measured) => {
+                Infrastructure::of(measured).stalled != Infrastructure::of(&self.measured).stalled
+            }
             Input::Heard(_, hello) => hello.gid != self.raft.gid,
             other => !matches!(
                 other,

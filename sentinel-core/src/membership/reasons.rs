@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 use super::core::MembershipCore;
 use super::recovery::NO_MAJORITY_REMEDY;
 use super::{GONE_MS, NO_LEADER_MS};
+use crate::infrastructure::{Infrastructure, Trouble};
 use crate::standstill::BY_OPERATOR;
 use crate::time::MonoTime;
 
@@ -121,6 +122,8 @@ pub enum Reason {
     },
     /// No raft_leader: these voters are not connected.
     NoRaftLeader(Vec<HostPort>),
+    /// A majority is connected, but the network or a disk keeps it from committing.
+    Infrastructure(Trouble),
     /// The log of the group did not come yet.
     NoLog,
     /// The group ends.
@@ -243,11 +246,8 @@ impl fmt::Display for Reason {
                 "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories, or let this one continue with SENTINEL RAFT RESUME <name>"
             ),
             Self::NoRaftLeader(away) if away.is_empty() => f.write_str("no Raft leader at the moment"),
-            Self::NoRaftLeader(away) => write!(
-                f,
-                "no majority; not connected: {}; {NO_MAJORITY_REMEDY}",
-                list(away)
-            ),
+            Self::NoRaftLeader(away) => write!(f, "no majority; not connected: {}; {NO_MAJORITY_REMEDY}", list(away)),
+            Self::Infrastructure(trouble) => write!(f, "cannot commit, because {trouble}: {}", trouble.remedy()),
             Self::NoLog => f.write_str("joined, waiting for the cluster's log"),
             Self::Dissolving => f.write_str("the cluster is merging into another one"),
             Self::AskRaftLeader(at) => write!(f, "run SENTINEL RAFT MEMBERS on {at} (the Raft leader) for the reason"),
@@ -345,6 +345,18 @@ impl MembershipCore {
     }
 
     /// Of a member.
+    /// The trouble, if it has stopped this sentinel or a connected majority.
+    fn blocking_trouble(&self, now: MonoTime) -> Option<Trouble> {
+        let infrastructure = Infrastructure::of(&self.measured);
+        let trouble = infrastructure.trouble(&self.raft.state)?;
+        let (config, connected) = (&self.raft.config, self.connected_members());
+        let is_stuck = self.leaderless_ms(now) >= NO_LEADER_MS / 4
+            || self.has_idle_leader()
+            || !config.is_majority(&(&connected - &infrastructure.stalled));
+        (infrastructure.stalled.contains(&self.raft.raft_id) || is_stuck && config.is_majority(&connected))
+            .then_some(trouble)
+    }
+
     pub(super) fn explain(&mut self, now: MonoTime) {
         if let Some(at) = self.copied.clone() {
             self.general(Reason::Copied(at));
@@ -352,6 +364,8 @@ impl MembershipCore {
             self.general(Reason::Exchange(why));
         } else if self.raft.dissolve_in_log {
             self.general(Reason::Dissolving);
+        } else if let Some(trouble) = self.blocking_trouble(now) {
+            self.general(Reason::Infrastructure(trouble));
         } else if !self.raft.has_log {
             self.general(match self.refused.clone() {
                 Some((by, why, _)) => Reason::Refused { by, why },

@@ -7,6 +7,8 @@ use sentinel_proto::peer::LOG_VERSION;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 
 use super::core::MembershipCore;
+use super::types::Effect;
+use crate::infrastructure::{Infrastructure, Measured, Measurements, Trouble};
 use crate::time::MonoTime;
 
 /// What somebody is to the group.
@@ -52,7 +54,7 @@ pub struct MemberShown {
     pub leads: bool,
     /// Names that it watches.
     pub watches: Arc<BTreeSet<MasterName>>,
-    /// It is connected, or this node itself.
+    /// It is connected, or this node itself, and its disk works.
     pub healthy: bool,
     /// Milliseconds since it was last heard; `None` = never since this node started.
     pub last_contact_ms: Option<u64>,
@@ -62,6 +64,8 @@ pub struct MemberShown {
     pub stable_ms: Option<u64>,
     /// Version of what it speaks.
     pub version: Option<u32>,
+    /// Its round trip and disk.
+    pub measured: Measured,
 }
 
 /// One name.
@@ -98,6 +102,16 @@ pub struct MembersShown {
     pub reason: Option<String>,
 }
 
+impl MembersShown {
+    /// Whether stalled disks leave too few voters to commit. Heartbeats do not show that.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        let voters = || self.members.iter().filter(|member| member.role == Role::Voter);
+        voters().any(|voter| voter.measured.is_stalled())
+            && voters().filter(|voter| voter.healthy).count() <= voters().count() / 2
+    }
+}
+
 impl MembershipCore {
     /// The group as of now.
     #[must_use]
@@ -131,6 +145,7 @@ impl MembershipCore {
                 last_index: None,
                 stable_ms: Some(now.ms_since(peer.since)),
                 version: Some(said.version),
+                measured: Measured::default(),
             });
         }
         let general = self.reasons.get(&None).map(ToString::to_string);
@@ -189,7 +204,7 @@ impl MembershipCore {
     #[must_use]
     pub fn failures_tolerated(&self, without: &BTreeSet<NodeId>) -> u64 {
         let mut connected = self.connected_members();
-        connected.retain(|node| self.is_caught_up(*node));
+        connected.retain(|node| self.is_caught_up(*node) && !self.measured_of(*node).is_stalled());
         let tolerated = |voters: &BTreeSet<NodeId>| {
             let voters: BTreeSet<NodeId> = voters.difference(without).copied().collect();
             let alive = voters.intersection(&connected).count();
@@ -220,6 +235,21 @@ impl MembershipCore {
                 .is_none_or(|at| at.saturating_add(super::placement::ON_THEIR_WAY) >= raft.committed)
     }
 
+    pub(super) fn measured_of(&self, node: NodeId) -> Measured {
+        self.measured.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Logs each new kind of trouble. All members do, because the log of a stalled one may be on the same disk.
+    pub(super) fn take_measured(&mut self, measured: Arc<Measurements>, effects: &mut Vec<Effect>) {
+        let trouble = |measured| Infrastructure::of(measured).trouble(&self.raft.state);
+        let kind = |trouble: &Option<Trouble>| trouble.as_ref().map(std::mem::discriminant);
+        let (before, now) = (trouble(&self.measured), trouble(&measured));
+        if let Some(new) = now.as_ref().filter(|_| kind(&now) != kind(&before)) {
+            effects.push(Effect::Log(format!("{new}: {}", new.remedy())));
+        }
+        self.measured = measured;
+    }
+
     fn watched_by(&self, node: NodeId) -> Arc<BTreeSet<MasterName>> {
         let state = &self.raft.state;
         let names = state.groups.keys().filter(|name| state.watches(node, name));
@@ -238,7 +268,10 @@ impl MembershipCore {
             is_self: true,
             leads: self.raft.leads,
             watches,
-            healthy: self.copied.is_none() && self.exchange_failed.is_none(),
+            healthy: self.copied.is_none()
+                && self.exchange_failed.is_none()
+                && !self.measured_of(self.raft.raft_id).is_stalled(),
+            measured: self.measured_of(self.raft.raft_id),
             last_contact_ms: Some(0),
             last_index: Some(self.raft.last.1),
             stable_ms: None,
@@ -273,7 +306,8 @@ impl MembershipCore {
             is_self: false,
             leads: raft.raft_leader == Some(node),
             watches,
-            healthy: fellow.is_some(),
+            healthy: fellow.is_some() && !self.measured_of(node).is_stalled(),
+            measured: self.measured_of(node),
             last_contact_ms: (heard > self.started || peer.is_some()).then(|| now.ms_since(heard)),
             last_index: raft.matched.get(&node).copied(),
             stable_ms: fellow.map(|p| now.ms_since(p.since)),
@@ -305,6 +339,7 @@ impl MembershipCore {
                     last_index: None,
                     stable_ms: None,
                     version: None,
+                    measured: Measured::default(),
                 }),
             }
         }

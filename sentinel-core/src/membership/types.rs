@@ -202,6 +202,8 @@ pub enum Input {
     ExchangeFailed(String),
     /// Another process has our key.
     Copied(HostPort),
+    /// The round trips and disks of the members.
+    Measured(Arc<crate::infrastructure::Measurements>),
     /// An operator's word.
     Word(Word),
 }

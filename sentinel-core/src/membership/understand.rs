@@ -6,7 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::{DURABILITY_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, SIGNATURES_SINCE};
+use sentinel_proto::peer::{
+    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, SIGNATURES_SINCE,
+};
 use sentinel_proto::types::NodeId;
 
 use super::core::MembershipCore;
@@ -15,7 +17,8 @@ use crate::replicated::Command;
 use crate::time::MonoTime;
 
 /// The versions that changed the log, the latest first.
-const VERSIONS: [u32; 4] = [
+const VERSIONS: [u32; 5] = [
+    NOWHERE_SINCE,
     DURABILITY_SINCE,
     PROTECTION_SINCE,
     POSITIONS_SINCE,

@@ -49,6 +49,7 @@ pub struct MonitorCore {
     pub(super) report_asked: MonoTime,
     /// When the probe that is on its way on the present link was sent.
     pub(super) in_flight: Option<MonoTime>,
+    round_trip: crate::infrastructure::RoundTrip,
     pub(super) role_refused: bool,
     /// Since when no connection can be made by fault of this host: nothing is learned of the server meanwhile.
     pub(super) blind_since: Option<MonoTime>,
@@ -98,6 +99,7 @@ impl MonitorCore {
             answered_probe: None,
             report_asked: now,
             in_flight: None,
+            round_trip: crate::infrastructure::RoundTrip::default(),
             role_refused: false,
             blind_since: None,
             failures: 0,
@@ -307,6 +309,10 @@ impl MonitorCore {
 
     fn probed(&mut self, ping: &PingAnswer, now: MonoTime) {
         let sent = self.in_flight.take();
+        if let Some(sent) = sent {
+            self.round_trip.measured(now.ms_since(sent));
+            self.facts.round_trip_ms = crate::infrastructure::coarse_ms(self.round_trip.get());
+        }
         self.failures = 0;
         self.last_reply = now;
         let class = classify(ping);
@@ -402,7 +408,8 @@ impl MonitorCore {
 
     /// A probe that is unanswered for this long makes the instance suspect.
     pub(super) fn suspicion_ms(&self) -> u64 {
-        self.period_ms().clamp(50, self.assignment.down_after_ms.max(50))
+        let usual_ms = self.period_ms().saturating_add(self.facts.round_trip_ms);
+        usual_ms.clamp(50, self.assignment.down_after_ms.max(50))
     }
 
     pub(super) fn abandon_after_ms(&self) -> u64 {

@@ -41,7 +41,11 @@ impl MonitorCore {
         self.spelled(&raw)
     }
 
+    /// A parked server is shown as a replica of itself, in whichever way it was parked.
     fn spelled(&self, address: &HostPort) -> Option<HostPort> {
+        if *address == HostPort::nowhere() {
+            return Some(self.facts.address.clone());
+        }
         match self.names.spelling(address, &*self.assignment.group) {
             Spelling::Known(known) => Some(known.clone()),
             Spelling::New => Some(address.clone()),

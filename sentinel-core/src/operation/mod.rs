@@ -41,7 +41,7 @@ pub enum Operation {
         /// `myid` of the former executor.
         of: SentinelId,
     },
-    /// `CLIENT PAUSE <ms> WRITE`, then `INFO replication`.
+    /// `CLIENT PAUSE <ms> WRITE`, then `INFO`.
     PauseWrites {
         /// Milliseconds after which the server ends the pause by itself.
         ms: u64,
@@ -96,11 +96,11 @@ pub enum Operation {
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// To the old master, before the switch: MULTI, INFO replication, SLAVEOF its own address, EXEC; then ROLE. It takes no write
+    /// To the old master, before the switch: MULTI, INFO, SLAVEOF `<parking>`, EXEC; then ROLE. It takes no write
     /// any more, its data and its clients stay, and the report says where its stream ended.
     StepDown {
-        /// Its own address.
-        itself: HostPort,
+        /// See [`State::parking_address`].
+        parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
@@ -109,11 +109,11 @@ pub enum Operation {
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// MULTI, INFO replication, SLAVEOF its own address, CLIENT KILL TYPE slave, EXEC; then ROLE. Its data stays, it is
+    /// MULTI, INFO replication, SLAVEOF `<parking>`, CLIENT KILL TYPE slave, EXEC; then ROLE. Its data stays, it is
     /// read-only, and no replica can copy it. The file is not rewritten: a restart ends it.
     Park {
-        /// Its own address.
-        itself: HostPort,
+        /// See [`State::parking_address`].
+        parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
@@ -124,8 +124,8 @@ pub enum Operation {
     },
     /// The transaction of `Park`, which also disconnects clients and rewrites the file, so that it survives a restart.
     Protect {
-        /// Its own address.
-        itself: HostPort,
+        /// See [`State::parking_address`].
+        parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
@@ -162,7 +162,7 @@ impl Operation {
     #[must_use]
     pub fn strict_role(&self) -> Option<Option<&HostPort>> {
         (self.recheck()?.condition == Condition::Strict).then_some(match self {
-            Self::Follow { master, .. } | Self::Park { itself: master, .. } => Some(master),
+            Self::Follow { master, .. } | Self::Park { parking: master, .. } => Some(master),
             _ => None,
         })
     }
@@ -381,6 +381,3 @@ pub enum NoChoice {
     #[error("the master is serving, so there is no loss to accept: name a replica to promote it anyway")]
     NothingHeld,
 }
-
-/// A master without an answer for this long is not reachable.
-pub(crate) const MASTER_PATIENCE_MS: u64 = 1_000;

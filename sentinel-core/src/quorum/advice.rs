@@ -28,6 +28,7 @@ impl Obstacle {
     pub fn name(&self) -> &'static str {
         match self {
             Self::NoRaftLeader => "no-raft-leader",
+            Self::Infrastructure(_) => "infrastructure",
             Self::TooFewSentinels { .. } => "too-few-sentinels",
             Self::NoReplica => "no-replica",
             Self::Held(hold) => match hold {
@@ -56,6 +57,7 @@ impl Obstacle {
     pub fn text(&self) -> String {
         match self {
             Self::NoRaftLeader => "the sentinels have no Raft leader at the moment".to_owned(),
+            Self::Infrastructure(trouble) => trouble.to_string(),
             Self::TooFewSentinels {
                 present,
                 odown_quorum,
@@ -72,6 +74,7 @@ impl Obstacle {
             Self::NoRaftLeader => {
                 "wait a second for the election; if this lasts, check SENTINEL RAFT MEMBERS"
             }
+            Self::Infrastructure(trouble) => trouble.remedy(),
             Self::TooFewSentinels { .. } => {
                 return format!(
                     "start the missing sentinels (SENTINEL RAFT MEMBERS shows them), or run SENTINEL SET {master} quorum N"

@@ -30,6 +30,7 @@ mod open;
 mod opinion;
 mod parking;
 mod remark;
+mod reporting;
 mod unrelated;
 mod why;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use sentinel_proto::EvidenceClass;
-use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::judge::set_hold;
 use super::linking::{is_attaching, is_dialling, is_waking};
+use super::reporting::{announce, evidence, steps_before};
 use crate::data::GroupView;
 use crate::data::restart::{Verdict, verdict};
 use crate::data::selection::{Criteria, Selection, is_to_serve_again, select};
@@ -20,7 +20,7 @@ use crate::groups::choice::FRESH_REPORT_MS;
 use crate::groups::choice::Occasion;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::replicated::{Command, EvidenceNote, Group, Phase, PlanCause, RefusalReason, State, Step};
+use crate::replicated::{Command, Group, Phase, PlanCause, RefusalReason, State};
 use crate::settle::{Presence, is_followed, settled_at};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
@@ -53,12 +53,7 @@ pub(super) fn consider(
     if let Some(hold) = bar {
         return set_hold(soft, hold, name, effects);
     }
-    if !leads
-        && matches!(
-            soft.hold,
-            Some(Hold::NotSettled(_) | Hold::NoMajority | Hold::ByHand | Hold::MasterRests)
-        )
-    {
+    if !leads && soft.hold.as_ref().is_some_and(is_bar) {
         set_hold(soft, None, name, effects);
     }
     if !leads || tilt || soft.proposing.busy(now).is_some() {
@@ -70,6 +65,7 @@ pub(super) fn consider(
         watches: watches_here(&core.state, core.me, name),
         connected: &core.connected,
         presence: core.presence,
+        round_trip_ms: core.infrastructure.round_trip_ms,
     };
     let (executor, selection) = match decide(group, soft, &council, odown_since, (now, wall)) {
         Ok(decision) => decision,
@@ -99,6 +95,13 @@ pub(super) fn consider(
     core.proposed_epoch = failover_epoch;
     soft.work.plan_proposed = Some(failover_epoch);
     soft.propose(name, command, now, effects);
+}
+
+fn is_bar(hold: &Hold) -> bool {
+    matches!(
+        hold,
+        Hold::NotSettled(_) | Hold::NoMajority | Hold::ByHand | Hold::MasterRests
+    )
 }
 
 /// What keeps everybody from opening a failover; `Some(None)` = there is a plan, nothing holds.
@@ -215,46 +218,6 @@ pub(crate) fn is_just_back(group: &Group, soft: &GroupSoft, now: MonoTime) -> bo
     mine || others.any(|(o, at)| since(o.class, o.class_age_ms.saturating_add(now.ms_since(*at))))
 }
 
-/// What came before the plan, and when.
-fn steps_before(soft: &GroupSoft) -> Vec<(Step, WallTime)> {
-    let steps = [
-        (Step::FirstDown, soft.first_down),
-        (Step::ObjectivelyDown, soft.odown_at),
-    ];
-    let known = steps.into_iter().filter_map(|(step, at)| Some((step, at?)));
-    known.collect()
-}
-
-/// Says what an operator should know of a hold, once for each ODOWN and reason.
-fn announce(hold: &Hold, soft: &mut GroupSoft, group: &Group, effects: &mut Vec<GroupsEffect>) {
-    match hold {
-        Hold::NoGoodReplica | Hold::ReplicaRests(_) | Hold::Unproven(_) => {
-            announce_no_good_replica(soft, &group.name, group, effects)
-        }
-        Hold::Awaiting(servers) if soft.awaited_announced != *servers => {
-            soft.awaited_announced.clone_from(servers);
-            let master = InstanceRef::master(&group.name, &group.address);
-            let event = Event::data_awaited(&master, servers, group.options.data_grace_ms);
-            effects.push(GroupsEffect::Event(event));
-        }
-        _ => {}
-    }
-}
-
-/// Says once for each ODOWN that no replica can be promoted.
-fn announce_no_good_replica(
-    soft: &mut GroupSoft,
-    name: &MasterName,
-    group: &Group,
-    effects: &mut Vec<GroupsEffect>,
-) {
-    if !std::mem::replace(&mut soft.no_good_announced, true) {
-        let master = InstanceRef::master(name, &group.address);
-        let event = Event::about(EventName::FailoverAbortNoGoodSlave, &master);
-        effects.push(GroupsEffect::Event(event));
-    }
-}
-
 /// How long to wait for the word of a sentinel that is asked.
 const WORD_PATIENCE_MS: u64 = 50;
 
@@ -280,6 +243,8 @@ pub(super) struct Council<'a> {
     pub(super) watches: bool,
     pub(super) connected: &'a BTreeSet<NodeId>,
     pub(super) presence: Presence,
+    /// The longest round trip to another sentinel.
+    pub(super) round_trip_ms: u64,
 }
 
 pub(super) fn decide(
@@ -345,6 +310,7 @@ pub(super) fn decide(
         Some((node, seen)) if seen > mine => Ok((node, None)),
         _ if !selection.awaited.is_empty() => Err(Hold::Awaiting(selection.awaited)),
         _ if held_by_others(soft, group, is_eligible) => Err(Hold::AwaitingElsewhere),
+        _ if soft.has_slow_candidate(group, &selection, now) => Err(Hold::Reports),
         _ => Err(nobody(&selection)),
     }
 }
@@ -367,7 +333,8 @@ pub(super) fn heed_witnesses(
     if let Some(witness) = witness(group, soft, now).or_else(linked) {
         return Err(Hold::Witness(witness.clone()));
     }
-    let is_asked = heard == Heard::Asked && now.ms_since(odown_since) < WORD_PATIENCE_MS;
+    let is_asked = heard == Heard::Asked
+        && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(council.round_trip_ms);
     let master = soft.instances.get(&group.address);
     let silent = master.and_then(|m| m.silent_since);
     // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.
@@ -394,6 +361,11 @@ fn nobody(selection: &Selection) -> Hold {
     })
 }
 
+/// What slow links add to the wait for a report: it is asked for once the previous one has arrived.
+pub(super) fn report_delay_ms(soft: &GroupSoft) -> u64 {
+    soft.round_trip_ms().saturating_mul(2)
+}
+
 /// Whether the choice has to wait for the fresh report of another replica.
 fn is_early(
     group: &Group,
@@ -402,7 +374,7 @@ fn is_early(
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> bool {
-    let odown_ms = now.ms_since(odown_since);
+    let odown_ms = now.ms_since(odown_since.plus(report_delay_ms(soft)));
     let mut refused = selection.refused.iter();
     let is_stale = refused.any(|r| r.reason == RefusalReason::StaleReport);
     // It has lost the master, and what it said it holds is of before that.
@@ -462,23 +434,6 @@ fn select_by_reports(view: &GroupView<'_>, within_ms: u64, now: MonoTime) -> Sel
             failed: &[],
         },
     )
-}
-
-fn evidence(
-    soft: &GroupSoft,
-    members: &std::collections::BTreeMap<NodeId, crate::replicated::Member>,
-    now: MonoTime,
-) -> Vec<EvidenceNote> {
-    let note = |(node, (opinion, at)): (&NodeId, &(sentinel_proto::peer::Opinion, MonoTime))| {
-        let observer = members.get(node)?.myid.clone();
-        let age_ms = opinion.class_age_ms.saturating_add(now.ms_since(*at));
-        Some(EvidenceNote {
-            observer,
-            class: opinion.class,
-            age_ms,
-        })
-    };
-    soft.opinions.iter().filter_map(note).collect()
 }
 
 /// Sentinels that agreed when the open plan was committed, until it switches.

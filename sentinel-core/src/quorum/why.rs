@@ -21,7 +21,6 @@ use crate::groups::GroupsCore;
 use crate::groups::Hold;
 use crate::groups::choice::Occasion;
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::operation::MASTER_PATIENCE_MS;
 use crate::replicated::{Group, Phase, Plan, Refusal, Step};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
@@ -47,6 +46,8 @@ pub enum Stage {
 pub enum Obstacle {
     /// This node does not know who leads the sentinels.
     NoRaftLeader,
+    /// Enough sentinels are connected, but the network or their disks keep them from committing.
+    Infrastructure(crate::infrastructure::Trouble),
     /// Fewer sentinels that watch the master can be reached than have to agree.
     TooFewSentinels {
         /// With this one, if it watches the master.
@@ -151,7 +152,8 @@ impl GroupsCore {
             master: name.clone(),
             address: group.address.clone(),
             stage,
-            master_answers: master.is_some_and(|facts| facts.is_reachable(now, MASTER_PATIENCE_MS)),
+            master_answers: master
+                .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
             agreeing: soft.agreeing,
             odown_quorum: group.options.odown_quorum,
             forecast: forecast(group, subject, now, wall),
@@ -169,7 +171,19 @@ impl GroupsCore {
         let present = members
             .keys()
             .filter(|node| **node == self.me || self.connected.contains(node));
-        let is_election = self.raft_leader.is_none() && present.count() > members.len() / 2;
+        let is_majority = |count: usize| count > members.len() / 2;
+        let working = present
+            .clone()
+            .filter(|node| !self.infrastructure.stalled.contains(node))
+            .count();
+        let is_connected = is_majority(present.count());
+        if is_connected
+            && !(self.has_majority && is_majority(working))
+            && let Some(trouble) = self.infrastructure.trouble(&self.state)
+        {
+            return Some(Obstacle::Infrastructure(trouble));
+        }
+        let is_election = self.raft_leader.is_none() && is_connected;
         match is_election {
             true => Some(Obstacle::NoRaftLeader),
             false => (!self.has_majority).then_some(Obstacle::Held(Hold::NoMajority)),
@@ -186,7 +200,14 @@ impl GroupsCore {
         wall: WallTime,
     ) -> Option<Obstacle> {
         let name = &group.name;
-        if let Some(obstacle) = Obstacle::committed(&self.state, group, wall).or_else(|| self.cannot_commit())
+        // The infrastructure may be why failover was never enabled.
+        let (trouble, uncommitted) = match self.cannot_commit() {
+            trouble @ Some(Obstacle::Infrastructure(_)) => (trouble, None),
+            other => (None, other),
+        };
+        if let Some(obstacle) = trouble
+            .or_else(|| Obstacle::committed(&self.state, group, wall))
+            .or(uncommitted)
         {
             return Some(obstacle);
         }
@@ -210,6 +231,7 @@ impl GroupsCore {
             watches: watches_here(&self.state, self.me, name),
             connected: &self.connected,
             presence: self.presence,
+            round_trip_ms: self.infrastructure.round_trip_ms,
         };
         // What the raft_leader waits for at this moment is said as it said it; others ask the same rules.
         let said = soft.hold.clone().filter(|_| soft.odown_since.is_some());
@@ -260,7 +282,7 @@ impl GroupsCore {
 fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
     let mut soft = soft.clone();
     // Reports have been waited for, and what the replicas hold since.
-    let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS);
+    let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&soft);
     soft.odown_since = Some(MonoTime(now.0.saturating_sub(patience)));
     // ... and every sentinel has noticed.
     for (_, (opinion, at)) in &mut soft.opinions {

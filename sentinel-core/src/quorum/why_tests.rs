@@ -158,7 +158,9 @@ fn each_obstacle_is_named_before_the_master_dies() {
         }),
         ("no-good-replica", |w| {
             w.see(6380, |f| f.priority = 0);
-            w.see(6381, |f| f.connected = false);
+            w.see(6381, |f| {
+                (f.connected, f.class) = (false, sentinel_proto::EvidenceClass::Refused)
+            });
         }),
     ];
     for (expected, cause) in cases {

@@ -131,6 +131,16 @@ impl State {
         self.is_lone() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
     }
 
+    /// The master to give a server in order to park it. Earlier releases recognise only the server's own address, although under
+    /// TLS 1.3 a server that connects to itself freezes for seconds.
+    #[must_use]
+    pub fn parking_address(&self, server: &HostPort) -> HostPort {
+        match self.understood >= sentinel_proto::peer::NOWHERE_SINCE {
+            true => HostPort::nowhere(),
+            false => server.clone(),
+        }
+    }
+
     /// Whether an order may be given, or a failover opened, for this name: the one permission to act.
     #[must_use]
     pub fn may_act(&self, master: &MasterName) -> bool {

@@ -17,6 +17,7 @@ use actix::dev::SendError;
 use actix::{Actor, AsyncContext as _, Context, Handler, Message, Recipient};
 use futures::FutureExt as _;
 use sentinel_core::groups::GroupsInput;
+use sentinel_core::infrastructure::Infrastructure;
 use sentinel_core::replicated::Member;
 use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
@@ -127,12 +128,19 @@ impl PeerPorts for PeerBridge {
 pub struct PeersActor {
     view: Arc<NodeView>,
     ports: PeersPorts,
+    /// What the quorum actor was last told.
+    told: (BTreeSet<NodeId>, Infrastructure),
 }
 
 impl PeersActor {
     /// Starts the actor on the present actix System, and its forwarder on `main`.
     pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, news: PeerNews) {
-        let address = Self { view, ports }.start();
+        let address = Self {
+            view,
+            ports,
+            told: Default::default(),
+        }
+        .start();
         main.spawn(forward(news, address.recipient()));
     }
 
@@ -147,18 +155,29 @@ impl PeersActor {
             .for_each(|event| (self.ports.events)(event));
     }
 
-    /// It is said once, so it waits for room.
-    fn tell_connected(&self, ctx: &mut Context<Self>) {
+    fn tell_connected(&mut self, ctx: &mut Context<Self>) {
         let peers = self.view.peers.load();
         let connected: BTreeSet<NodeId> = peers
             .values()
             .filter(|peer| peer.connected)
             .map(|peer| peer.node)
             .collect();
-        let connected = ToQuorum(GroupsInput::Peers(connected));
-        if let Err(SendError::Full(connected)) = self.ports.quorum_actor.try_send(connected) {
+        let measured = Infrastructure::of(&self.view.measured.load());
+        let before = std::mem::replace(&mut self.told, (connected.clone(), measured.clone()));
+        // The list of peers makes the quorum actor examine every group, which a new measurement alone does not justify.
+        if connected != before.0 || measured == before.1 {
+            self.tell(GroupsInput::Peers(connected), ctx);
+        }
+        if measured != before.1 {
+            self.tell(GroupsInput::Infrastructure(measured), ctx);
+        }
+    }
+
+    /// It is said once, so it waits for room.
+    fn tell(&self, input: GroupsInput, ctx: &mut Context<Self>) {
+        if let Err(SendError::Full(input)) = self.ports.quorum_actor.try_send(ToQuorum(input)) {
             Mailbox::Quorum.was_full();
-            let told = self.ports.quorum_actor.send(connected).map(drop);
+            let told = self.ports.quorum_actor.send(input).map(drop);
             ctx.wait(actix::fut::wrap_future(told));
         }
     }

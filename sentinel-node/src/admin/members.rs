@@ -47,6 +47,9 @@ fn member(shown: &MemberShown) -> model::Member {
         last_index: shown.last_index,
         stable_since_ms: shown.stable_ms,
         version: shown.version,
+        round_trip_us: shown.measured.round_trip_us,
+        fsync_us: shown.measured.disk.map(|disk| disk.fsync_us),
+        disk_stalled: shown.measured.is_stalled(),
     }
 }
 

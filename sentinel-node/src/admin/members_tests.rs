@@ -23,6 +23,7 @@ fn of_name(name: &str) -> NameShown {
 
 fn this(role: Role) -> MemberShown {
     MemberShown {
+        measured: Default::default(),
         node: Some(NodeId(1)),
         myid: Some(SentinelId::from_bytes([1; 20])),
         address: HostPort::new("::1", 26379),
@@ -54,6 +55,7 @@ fn acting() -> MembersShown {
 fn the_json_is_read_back_as_it_was_written() {
     let mut shown = acting();
     shown.members.push(MemberShown {
+        measured: Default::default(),
         node: None,
         myid: None,
         address: HostPort::new("s2.example", 26380),
@@ -84,10 +86,10 @@ fn the_json_is_read_back_as_it_was_written() {
         "reason": null,
         "members": [
             {"myid": "01".repeat(20), "address": "[::1]:26379", "role": "voter", "this": true, "raft_leader": true,
-             "watches": ["m"], "healthy": true, "last_contact_ms": 0, "last_index": 17, "stable_since_ms": null,
+             "watches": ["m"], "healthy": true, "round_trip_us": null, "fsync_us": null, "disk_stalled": false, "last_contact_ms": 0, "last_index": 17, "stable_since_ms": null,
              "version": PEER_VERSION},
             {"myid": null, "address": "s2.example:26380", "role": "expected", "this": false, "raft_leader": false,
-             "watches": [], "healthy": false, "last_contact_ms": null, "last_index": null, "stable_since_ms": null,
+             "watches": [], "healthy": false, "round_trip_us": null, "fsync_us": null, "disk_stalled": false, "last_contact_ms": null, "last_index": null, "stable_since_ms": null,
              "version": null},
         ],
     });

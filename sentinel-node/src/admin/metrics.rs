@@ -8,6 +8,7 @@ mod servers;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use sentinel_core::infrastructure::Measured;
 use sentinel_core::membership::{MembersShown, NameShown, Role};
 use sentinel_core::quorum::Explanation;
 use sentinel_core::time::WallTime;
@@ -163,7 +164,37 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     }
 }
 
+fn infrastructure(page: &mut Page, shown: &MembersShown) {
+    let mut family = |name: &str, help: &str, value: fn(&Measured) -> Option<f64>| {
+        page.family(name, "gauge", help);
+        for member in &shown.members {
+            if let Some(value) = value(&member.measured) {
+                page.sample(name, &[("member", &member.address.to_string())], value);
+            }
+        }
+    };
+    fn seconds(us: u64) -> f64 {
+        std::time::Duration::from_micros(us).as_secs_f64()
+    }
+    family(
+        "member_round_trip_seconds",
+        "Time of a ping to another sentinel.",
+        |measured| measured.round_trip_us.map(seconds),
+    );
+    family(
+        "member_fsync_seconds",
+        "Time of a sentinel's last fsync, or of an unfinished one that has taken longer.",
+        |measured| measured.disk.map(|disk| seconds(disk.fsync_us)),
+    );
+    family(
+        "member_disk_stalled",
+        "A write to a sentinel's disk is long overdue.",
+        |measured| measured.disk.map(|disk| f64::from(u8::from(disk.is_stalled))),
+    );
+}
+
 fn members(page: &mut Page, shown: &MembersShown) {
+    infrastructure(page, shown);
     page.family(
         "members",
         "gauge",

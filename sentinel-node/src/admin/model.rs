@@ -381,8 +381,17 @@ pub struct Member {
     pub raft_leader: bool,
     /// Names that it watches.
     pub watches: Vec<String>,
-    /// Connected, or this node.
+    /// Connected, or this node, and its disk works.
     pub healthy: bool,
+    /// Microseconds for a ping from the answering sentinel; null = not connected, or the same sentinel.
+    #[serde(default)]
+    pub round_trip_us: Option<u64>,
+    /// Microseconds of its last `fsync`, or of an unfinished one that has taken longer; null = not known.
+    #[serde(default)]
+    pub fsync_us: Option<u64>,
+    /// A write to its disk is long overdue.
+    #[serde(default)]
+    pub disk_stalled: bool,
     /// Since it was last heard; null = never.
     pub last_contact_ms: Option<u64>,
     /// Up to where it has the log; null = not known here (the raft_leader knows it of all).

@@ -90,7 +90,7 @@ pub(super) async fn boot_role(
         has_data: starts.data,
         waited_ms: starts.waited,
     };
-    match clients::boot_role(&admin.context, starting, starts.master.as_deref()) {
+    match clients::boot_role(&admin.context, starting, starts.master.as_deref()).await {
         Ok(told) => Json(boot(told)).into_response(),
         Err(error) => failure(&error).into_response(),
     }

@@ -1,7 +1,6 @@
 //! The global options, and requests to the admin port that they describe.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -19,8 +18,6 @@ use crate::net::dial::connect;
 use crate::net::stream::Stream;
 use crate::tls;
 
-/// Long enough for `check`, which waits for servers that do not answer.
-const READ_DEADLINE: Duration = Duration::from_secs(10);
 const MAX_REPLY_BYTES: usize = 64 * 1024 * 1024;
 
 #[derive(Clone, clap::Args)]
@@ -114,7 +111,7 @@ impl Client {
             let stream = connect(address).await.map_err(|error| {
                 format!("cannot connect to the sentinel at {address}: {}. Check that it is running, and pass its admin port (port + 1000 by default) with --admin HOST:PORT", os_text(&error))
             })?;
-            let reply = timeout(READ_DEADLINE, exchange(stream, ca, request)).await.unwrap_or_else(|late| Err(late.into()));
+            let reply = timeout(crate::deadlines::REQUEST, exchange(stream, ca, request)).await.unwrap_or_else(|late| Err(late.into()));
             reply.map_err(|error| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{doubt}"))
         })?;
         if status != StatusCode::OK {

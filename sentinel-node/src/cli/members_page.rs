@@ -58,6 +58,8 @@ fn sentinels(members: &Members) -> Vec<Vec<String>> {
         "LAST CONTACT",
         "CONNECTED FOR",
         "LOG",
+        "ROUND TRIP",
+        "FSYNC",
         "WATCHES",
     ])];
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
@@ -71,10 +73,16 @@ fn sentinels(members: &Members) -> Vec<Vec<String>> {
             &or_dash(member.last_contact_ms.filter(|_| !member.this).map(ago)),
             &or_dash(member.stable_since_ms.map(duration)),
             &or_dash(member.last_index.map(|index| index.to_string())),
+            &or_dash(member.round_trip_us.map(milliseconds)),
+            &or_dash(member.fsync_us.map(milliseconds)),
             &watches(member),
         ]));
     }
     rows
+}
+
+fn milliseconds(us: u64) -> String {
+    format!("{}.{} ms", us / 1_000, us % 1_000 / 100)
 }
 
 fn role(member: &Member) -> &str {
@@ -87,6 +95,7 @@ fn role(member: &Member) -> &str {
 
 fn state(member: &Member) -> &'static str {
     match (member.this, member.healthy) {
+        _ if member.disk_stalled => "DISK STALLED",
         (true, true) => "this node",
         (true, false) => "this node, UNHEALTHY",
         (false, true) => "up",
@@ -142,6 +151,9 @@ mod tests {
 
     fn member(number: u8, role: &str) -> Member {
         Member {
+            disk_stalled: false,
+            fsync_us: Some(4_250),
+            round_trip_us: Some(70_500),
             myid: Some(format!("{number:02x}").repeat(20)),
             address: format!("10.0.0.{number}:26379"),
             role: role.to_owned(),
@@ -173,11 +185,14 @@ mod tests {
             raft_leader: true,
             last_contact_ms: Some(0),
             last_index: Some(17),
+            round_trip_us: None,
             stable_since_ms: None,
             watches: ["a", "b", "c", "d", "e"].map(str::to_owned).into(),
             ..member(1, "voter")
         };
         let away = Member {
+            round_trip_us: None,
+            fsync_us: None,
             healthy: false,
             stable_since_ms: None,
             ..member(3, "voter")
@@ -198,17 +213,17 @@ mod tests {
         let expected = [
             "cluster 00000000000000ff, 3 voters, 1 failure is tolerated",
             "",
-            "SENTINEL                                  ADDRESS         ROLE         STATE      LAST CONTACT  CONNECTED FOR  LOG  WATCHES",
+            "SENTINEL                                  ADDRESS         ROLE         STATE      LAST CONTACT  CONNECTED FOR  LOG  ROUND TRIP  FSYNC   WATCHES",
             &format!(
-                "{}  10.0.0.1:26379  raft_leader  this node  -             -              17   a b c and 2 more",
+                "{}  10.0.0.1:26379  raft_leader  this node  -             -              17   -           4.2 ms  a b c and 2 more",
                 id("01")
             ),
             &format!(
-                "{}  10.0.0.2:26379  voter        up         142 ms ago    61 s           -    m",
+                "{}  10.0.0.2:26379  voter        up         142 ms ago    61 s           -    70.5 ms     4.2 ms  m",
                 id("02")
             ),
             &format!(
-                "{}  10.0.0.3:26379  voter        away       142 ms ago    -              -    m",
+                "{}  10.0.0.3:26379  voter        away       142 ms ago    -              -    -           -       m",
                 id("03")
             ),
             "",

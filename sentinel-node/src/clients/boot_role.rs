@@ -21,13 +21,14 @@ pub(crate) struct Told {
 }
 
 /// `master`: whom a server is to copy that is not known yet.
-pub(crate) fn run(
+pub(crate) async fn run(
     context: &Context,
     starting: Starting<'_>,
     master: Option<&str>,
 ) -> Result<Told, ControlError> {
+    let is_certain = context.view.freshness.is_certain().await;
     let reader = Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads);
-    if reader.state.is_lone() || !reader.has_majority() {
+    if reader.state.is_lone() || !is_certain {
         return Err(ControlError::NoMajority(
             "this sentinel's state may be out of date: try again, or ask another sentinel".to_owned(),
         ));
@@ -59,7 +60,12 @@ pub(crate) fn run(
     Ok(Told {
         master: group.name.clone(),
         needs_adding: group.ledger.is_some() && !group.has_server(&server),
-        role: boot_role(group, starting, &running),
+        role: match boot_role(group, starting, &running) {
+            BootRole::ReplicaOf(of) if of == server => {
+                BootRole::ReplicaOf(reader.state.parking_address(&server))
+            }
+            role => role,
+        },
     })
 }
 

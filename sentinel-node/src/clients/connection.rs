@@ -38,11 +38,6 @@ use crate::connected::{ClientInfo, Labels};
 const SOFT_LIMIT_CHECK: Duration = Duration::from_millis(250);
 /// Replies are written when so much of them has come together, or when the input is used up.
 const FLUSH_BYTES: usize = 64 * 1024;
-/// Writes asked for by clients end within about 2 s; this is the net below.
-const CONTROL_DEADLINE: Duration = Duration::from_secs(10);
-
-/// How long a connection beyond `maxclients` may take to say that it is a sentinel.
-const PEER_DEADLINE: Duration = Duration::from_secs(1);
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
@@ -187,7 +182,7 @@ impl Connection {
     fn patience(&self) -> Option<Duration> {
         let timeout_s = self.context.settings.timeout_s;
         if self.peer_only {
-            Some(PEER_DEADLINE)
+            Some(crate::deadlines::CONNECT)
         } else if timeout_s == 0 || self.deliveries.is_some() {
             None
         } else {
@@ -300,7 +295,7 @@ impl Connection {
             }
             Action::Control(operation) => {
                 let run = deferred::run(&self.context, self.author(), operation);
-                let work = tokio::time::timeout(CONTROL_DEADLINE, run);
+                let work = tokio::time::timeout(crate::deadlines::REQUEST, run);
                 let frame = tokio::select! {
                     () = close.cancelled() => return Err(()),
                     frame = work => frame.unwrap_or_else(|_| ErrorReply::outcome_unknown("no answer in time").into()),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use sentinel_core::replicated::{Author, Command, GroupOptions, Rejection, Signature};
 use sentinel_core::time::MonoTime;
@@ -41,6 +40,8 @@ pub(super) enum Deferred {
     Downtime(HostPort, u64, String),
     /// It is to be stopped.
     Drain(HostPort),
+    /// A starting server, whether it has data, and for how many milliseconds it has waited.
+    BootRole(HostPort, Option<bool>, u64),
     /// `CKQUORUM` while the cluster forms.
     CkQuorum(MasterName),
     /// With `true`: DRYRUN.
@@ -81,6 +82,10 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
                 return ErrorReply::invalid_host().into();
             };
             monitor(context, by, name, address, odown_quorum).await
+        }
+        Deferred::BootRole(server, has_data, waited_ms) => {
+            let told = super::sentinel::told_role(context, &server, has_data, waited_ms).await;
+            return told.unwrap_or_else(Frame::from);
         }
         Deferred::MonitorBadPort(host) => {
             let host = HostPort::new(host, 0);
@@ -125,9 +130,6 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
     }
 }
 
-/// How long MONITOR waits for the lookup of a name.
-const LOOK_UP_WITHIN: Duration = Duration::from_secs(1);
-
 /// The address in the spelling that the group has for it already; a new name has to resolve now.
 async fn resolved(context: &Context, master: &MasterName, address: HostPort) -> Option<HostPort> {
     let names = &context.view.names;
@@ -149,7 +151,10 @@ async fn resolved(context: &Context, master: &MasterName, address: HostPort) -> 
 
 /// Whether there is an IP address to connect to.
 async fn resolves(context: &Context, address: &HostPort) -> bool {
-    let look_up = context.view.names.look_up(&address.host, LOOK_UP_WITHIN);
+    let look_up = context
+        .view
+        .names
+        .look_up(&address.host, crate::deadlines::CONNECT);
     address.ip().is_some() || !look_up.await.is_empty()
 }
 

@@ -42,5 +42,7 @@ fn member(view: &NodeView, shown: &MemberShown) -> MemberDescription {
         last_index: shown.last_index,
         stable_ms: shown.stable_ms,
         version: shown.version,
+        round_trip_us: shown.measured.round_trip_us,
+        disk: shown.measured.disk,
     }
 }

@@ -90,7 +90,7 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
             server,
             has_data,
             waited_ms,
-        } => told_role(context, &server, has_data, waited_ms)?,
+        } => return Ok(Action::Control(Deferred::BootRole(server, has_data, waited_ms))),
         R::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
         R::RaftStatus => replies::text_map(context.control.raft_status()),
         R::RaftAudit(count) => audit::latest(&context.view.state.load(), count),
@@ -125,7 +125,7 @@ fn address_of(context: &Context, name: &str) -> Action {
     Action::Reply(replies::master_address(address.as_ref()))
 }
 
-fn told_role(
+pub(super) async fn told_role(
     context: &Context,
     server: &HostPort,
     has_data: Option<bool>,
@@ -136,7 +136,9 @@ fn told_role(
         has_data,
         waited_ms,
     };
-    let told = boot_role::run(context, starting, None).map_err(deferred::refusal)?;
+    let told = boot_role::run(context, starting, None)
+        .await
+        .map_err(deferred::refusal)?;
     Ok(match told.role {
         BootRole::Master => replies::boot_role("master", None, None),
         BootRole::ReplicaOf(of) => replies::boot_role("replica", Some(&of), None),

@@ -88,7 +88,8 @@ impl RedisLayer {
         // `debug` also opens the libraries' own verbose lines; else only what they call an error.
         match threshold {
             0 => *metadata.level() <= Level::INFO,
-            1 | 2 => *metadata.level() <= Level::ERROR,
+            // openraft also calls a refused request an error. The store reports its failures itself.
+            1 | 2 => *metadata.level() <= Level::ERROR && !metadata.target().starts_with("openraft"),
             _ => false,
         }
     }

@@ -10,7 +10,7 @@
 //! - a slow disk or a full pipe never blocks an actor: when the queue is full lines are dropped and counted,
 //!   and the next line that fits says how many;
 //! - the log file is opened anew for each batch, as Redis does, so that it can be rotated by renaming it;
-//! - lines of libraries only pass at level warning, with their target in front (openraft is talkative).
+//! - lines of libraries only pass at level warning, with their target in front ; openraft's only at level debug.
 //!
 //! Before the process ends on purpose call [`flush`], or end it with [`exit`].
 

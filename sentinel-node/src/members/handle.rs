@@ -19,13 +19,12 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::NodeId;
 use std::collections::BTreeSet;
 
-/// A founding, or a change of the members, is awaited so long.
-const WITHIN: Duration = Duration::from_millis(1_800);
+use crate::deadlines::{CONTACT, NO_MAJORITY, STEP, TASK};
+
 /// Until a group that was just founded takes signatures.
 const NOTE_WITHIN: Duration = Duration::from_millis(500);
-
 /// A sentinel knows within this time that its majority is gone.
-const NOTICED_WITHIN: Duration = Duration::from_millis(2_500);
+const NOTICED_WITHIN: Duration = CONTACT.saturating_add(NO_MAJORITY);
 /// The longest delay of a shutdown.
 const LINGER: Duration = Duration::from_secs(6);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -98,7 +97,7 @@ impl MembersHandle {
     async fn write(self, by: Signature, write: MembersWrite) -> Result<String, ControlError> {
         match write {
             MembersWrite::Found => self.founded(by).await.map(|()| String::new()),
-            MembersWrite::ForgetAbsent => retried(WITHIN / 2, || self.forget_absent())
+            MembersWrite::ForgetAbsent => retried(NO_MAJORITY, || self.forget_absent())
                 .await
                 .map(|()| String::new()),
             MembersWrite::Recover { dry_run } => self.recover(by, dry_run).await,
@@ -119,7 +118,7 @@ impl MembersHandle {
     async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Ask) -> Result<T, ControlError> {
         let (answer, answered) = oneshot::channel();
         self.inputs.tell(News::Ask(question(answer)));
-        let answered = tokio::time::timeout(WITHIN, answered)
+        let answered = tokio::time::timeout(STEP, answered)
             .await
             .ok()
             .and_then(Result::ok);
@@ -134,11 +133,11 @@ impl MembersHandle {
         let refused = |error: raft_store::ChangeError| ControlError::Refused(error.to_string());
         let heard = self
             .raft
-            .heard_by_leader(absent.clone(), WITHIN)
+            .heard_by_leader(absent.clone(), STEP)
             .await
             .map_err(refused)?;
         self.raft
-            .remove(&absent - &heard, index, WITHIN)
+            .remove(&absent - &heard, index, STEP)
             .await
             .map_err(refused)
     }
@@ -153,7 +152,7 @@ impl MembersHandle {
         if !dry_run {
             let old = self.raft.gid();
             self.inputs.tell(News::Ask(Ask::Word(Word::Recover)));
-            let done = tokio::time::timeout(2 * WITHIN, self.until(|| self.raft.gid() != old)).await;
+            let done = tokio::time::timeout(TASK, self.until(|| self.raft.gid() != old)).await;
             done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
             self.note_founder(by).await;
         }
@@ -170,7 +169,7 @@ impl MembersHandle {
         }
         self.inputs.tell(News::Ask(Ask::Word(Word::Found)));
         let founded = self.until(|| self.raft.identity().gid != 0);
-        let in_time = tokio::time::timeout(WITHIN, founded).await;
+        let in_time = tokio::time::timeout(TASK, founded).await;
         in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;
         self.note_founder(by).await;
         Ok(())
@@ -208,7 +207,7 @@ impl MembersHandle {
         let judged = self.ask(|answer| Ask::Removal(myid, answer)).await?;
         let (removal, config_index) = judged.map_err(ControlError::Refused)?;
         if let Removal::Member { nodes, .. } = &removal {
-            let heard = self.raft.heard_by_leader(nodes.clone(), WITHIN).await;
+            let heard = self.raft.heard_by_leader(nodes.clone(), STEP).await;
             if !heard
                 .map_err(|e| ControlError::Refused(e.to_string()))?
                 .is_empty()
@@ -235,7 +234,7 @@ impl MembersHandle {
                 for (node, key) in keys {
                     self.propose_for(&by, Command::Bar { node, key }).await?;
                 }
-                let removed = self.raft.remove(nodes, config_index, WITHIN).await;
+                let removed = self.raft.remove(nodes, config_index, STEP).await;
                 removed.map_err(|e| ControlError::Refused(e.to_string()))?;
             }
         }
@@ -248,7 +247,7 @@ impl MembersHandle {
     }
 
     async fn propose(&self, command: Command) -> Result<(), ControlError> {
-        match self.raft.propose(command, WITHIN).await {
+        match self.raft.propose(command, NO_MAJORITY).await {
             Proposal::Yes { .. } => Ok(()),
             Proposal::No(rejection) => Err(ControlError::Rejected(rejection)),
             Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),

@@ -22,17 +22,16 @@ use tokio::time::MissedTickBehavior;
 
 use super::handle::MembersHandle;
 use super::inputs::{Inputs, News, Received};
-use super::proposing::{PROPOSE_WITHIN, propose_all};
+use super::proposing::propose_all;
 use super::{facts, roll};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
+use crate::deadlines::{NO_MAJORITY, STEP};
 use crate::peers::{OwnAddress, Peers, Roll, own_address, own_address_change};
 use crate::read::counted::Mailbox;
 use crate::read::view::NodeView;
 
-/// Deadline of a change of the membership: a newcomer may have a slow disk.
-const CHANGE_WITHIN: Duration = Duration::from_secs(4);
-/// ... and of the status to show it.
+/// How long the status may take to show a change of the membership.
 const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 /// An unchanged reason is logged again after this.
 const REPEAT_MS: u64 = 60_000;
@@ -266,6 +265,7 @@ impl Task {
             self.step(Input::Names(names));
         }
         self.look_at_address();
+        self.step(Input::Measured(self.parts.view.measured.load_full()));
         if self.core.is_resting() {
             self.step(Input::Hellos);
             let (now, shown) = (self.parts.clock.mono(), &self.parts.view.members);
@@ -307,9 +307,7 @@ impl Task {
             tokio::spawn(async move {
                 let member = Box::new(member);
                 // It is proposed again with the next look.
-                let _ = handle
-                    .propose(Command::Admit { node, member }, PROPOSE_WITHIN)
-                    .await;
+                let _ = handle.propose(Command::Admit { node, member }, NO_MAJORITY).await;
             });
         }
     }
@@ -478,14 +476,14 @@ impl Task {
         tokio::spawn(async move {
             let text = format!("{change:?}");
             let changed = match change {
-                ConfigChange::AddLearner(node) => raft.add_learner(node, index, CHANGE_WITHIN).await,
-                ConfigChange::Promote(node, out) => raft.promote(node, out, index, CHANGE_WITHIN).await,
+                ConfigChange::AddLearner(node) => raft.add_learner(node, index, STEP).await,
+                ConfigChange::Promote(node, out) => raft.promote(node, out, index, STEP).await,
                 ConfigChange::RemoveLearner(node) => {
-                    let removed = raft.remove(BTreeSet::from([node]), index, CHANGE_WITHIN).await;
+                    let removed = raft.remove(BTreeSet::from([node]), index, STEP).await;
                     removed.map(|()| raft.status().config)
                 }
-                ConfigChange::Demote(node) => raft.demote(node, index, CHANGE_WITHIN).await,
-                ConfigChange::FinishJoint => raft.finish_joint(index, CHANGE_WITHIN).await,
+                ConfigChange::Demote(node) => raft.demote(node, index, STEP).await,
+                ConfigChange::FinishJoint => raft.finish_joint(index, STEP).await,
             };
             match &changed {
                 Ok(config) => {
@@ -554,12 +552,7 @@ impl Task {
 }
 
 fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts> {
-    facts::raft_facts(
-        &raft.status(),
-        &raft.identity(),
-        &raft.state(),
-        raft.has_fresh_lease(),
-    )
+    facts::raft_facts(&raft.status(), &raft.identity(), &raft.state(), raft.leads())
 }
 
 /// Never 0.

@@ -165,10 +165,13 @@ async fn connect(
 ) -> Result<(Stream, BytesMut), Ended> {
     let failed = |e: std::io::Error| Ended::Failed(e.to_string());
     let late = |what: &str| Ended::Failed(format!("{what} took longer than {} ms", patience.as_millis()));
-    let stream = timeout(patience, outgoing.tcp(&address.host, address.port))
-        .await
-        .map_err(|_| late("connecting"))?
-        .map_err(failed)?;
+    let stream = timeout(
+        patience.min(crate::deadlines::CONNECT),
+        outgoing.tcp(&address.host, address.port),
+    )
+    .await
+    .map_err(|_| Ended::Failed("connecting timed out".to_owned()))?
+    .map_err(failed)?;
     let _ = stream.set_nodelay(true);
     let mut stream = timeout(patience, outgoing.secure(stream))
         .await

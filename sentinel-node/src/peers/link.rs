@@ -12,16 +12,19 @@
 //! * Raft requests and opinions are taken from keys on the roll only, in the name of the node that the roll gives.
 //! * Silence of `lost_after` closes the connection, unless this process itself was stalled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use raft_store::transport::TransportError;
+use sentinel_core::infrastructure::{Measured, RoundTrip};
 use sentinel_core::time::MonoTime;
+use sentinel_proto::peer::{DISK_REPORT_SINCE, DiskReport};
 use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement, Targets};
 use sentinel_proto::{HostPort, MasterName, NodeId, PublicKey};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, ReadHalf, split};
@@ -36,6 +39,7 @@ use super::keys::Role;
 use super::roster::{Note, Verdict};
 use super::service::{Said, Shared};
 use super::sight::look;
+use crate::clock::Moment;
 use crate::net::stream::Stream;
 
 /// Requests handed to a connection and not yet written.
@@ -56,6 +60,8 @@ const STATEMENT_EVERY: Duration = Duration::from_millis(50);
 const NEWS: u64 = 20;
 /// One more after this long; until then the latest waits, and questions are dropped: they are repeated.
 const NEWS_EVERY_MS: u64 = 100;
+/// A connection may be silent for this many round trips more: TCP needs seven to repair a packet that was lost twice.
+const ROUND_TRIPS_TO_REPAIR: u64 = 8;
 /// Answers the requests of who is not on the roll.
 const STRANGER: &str = "not in the same cluster";
 /// Id of messages that expect no reply.
@@ -129,6 +135,10 @@ pub(super) struct Link {
     last_opinions: AtomicU64,
     ping_pending: AtomicU64,
     answered: AtomicBool,
+    /// In microseconds.
+    round_trip: AtomicU64,
+    /// What the other side last said of its disk.
+    disk: ArcSwapOption<DiskReport>,
 }
 
 impl Link {
@@ -140,6 +150,13 @@ impl Link {
     /// Whether it is open and answers pings: the other side took our statement and serves the connection.
     pub(super) fn answers(&self) -> bool {
         self.is_open() && self.answered.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn measured(&self) -> Measured {
+        Measured {
+            round_trip_us: Some(self.round_trip.load(Ordering::Relaxed)),
+            disk: self.disk.load().as_deref().copied(),
+        }
     }
 
     /// When a frame last came in.
@@ -294,6 +311,8 @@ impl Link {
             last_opinions: AtomicU64::new(0),
             ping_pending: AtomicU64::new(0),
             answered: AtomicBool::new(false),
+            round_trip: AtomicU64::new(0),
+            disk: ArcSwapOption::empty(),
         };
         (Arc::new(link), inbox)
     }
@@ -331,6 +350,9 @@ struct Core {
     next_id: u64,
     serving: Arc<Semaphore>,
     allowance: Allowance,
+    /// When each unanswered ping was sent.
+    pings: VecDeque<Moment>,
+    round_trip: RoundTrip,
     /// What it said too soon after the last time: the latest of each kind.
     held_hello: Option<PeerHello>,
     held_statement: Option<Arc<Statement>>,
@@ -355,11 +377,13 @@ impl Core {
             bulk: bulk_rx,
             link: Arc::clone(&link),
             said,
-            patience: timing.lost_after,
+            patience: timing.lost_after.max(crate::deadlines::STEP),
         };
         let mut writer = tokio::spawn(writer.run(write));
         let mut core = Self {
             allowance: Allowance::new(NEWS, NEWS_EVERY_MS, shared.clock.mono()),
+            pings: VecDeque::new(),
+            round_trip: RoundTrip::default(),
             held_hello: None,
             held_statement: None,
             shared,
@@ -448,6 +472,8 @@ impl Core {
             u64::try_from(self.shared.settings.timing.lost_after.as_millis()).unwrap_or(u64::MAX);
         let stalled = now.ms_since(*last_tick) >= lost_after;
         *last_tick = now;
+        let lost_after = lost_after
+            .saturating_add((self.round_trip.get() / 1_000).min(lost_after) * ROUND_TRIPS_TO_REPAIR);
         // After a stall of ours the peer's bytes are still waiting to be read: judge at the next tick.
         if !stalled && now.ms_since(self.link.last_heard()) >= lost_after {
             return Err(format!("silent for {} ms", now.ms_since(self.link.last_heard())));
@@ -464,8 +490,32 @@ impl Core {
             .link
             .ping_pending
             .compare_exchange(0, now.0, Ordering::Relaxed, Ordering::Relaxed);
-        self.lanes.push(ONE_WAY, PeerBody::Ping);
+        if self.lanes.push(ONE_WAY, PeerBody::Ping) && self.pings.len() < MAX_PENDING {
+            self.pings.push_back(Moment::now());
+        }
+        if let Some(raft) = self
+            .shared
+            .raft
+            .get()
+            .filter(|_| self.link.version >= DISK_REPORT_SINCE)
+        {
+            self.lanes.push(ONE_WAY, PeerBody::Disk(raft.disk()));
+        }
         Ok(())
+    }
+
+    fn on_pong(&mut self) {
+        self.link.ping_pending.store(0, Ordering::Relaxed);
+        if let Some(sent) = self.pings.pop_front() {
+            self.round_trip
+                .measured(u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX));
+            self.link
+                .round_trip
+                .store(self.round_trip.get(), Ordering::Relaxed);
+        }
+        if !self.link.answered.swap(true, Ordering::Relaxed) {
+            self.shared.look();
+        }
     }
 
     async fn on_frame(&mut self, frame: Result<PeerFrame, FrameError>) -> Result<(), String> {
@@ -476,12 +526,8 @@ impl Core {
             PeerBody::Ping => {
                 self.lanes.push(id, PeerBody::Pong);
             }
-            PeerBody::Pong => {
-                self.link.ping_pending.store(0, Ordering::Relaxed);
-                if !self.link.answered.swap(true, Ordering::Relaxed) {
-                    self.shared.look();
-                }
-            }
+            PeerBody::Pong => self.on_pong(),
+            PeerBody::Disk(report) => self.link.disk.store(Some(Arc::new(report))),
             PeerBody::Opinions(opinions) => {
                 if let Some(from) = self.speaker() {
                     self.link.last_opinions.store(now.0, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use raft_store::RaftHandle;
-use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
+use sentinel_proto::peer::{Digest, DiskReport, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 
 /// Somebody proved a key on a connection and said its statement.
@@ -74,11 +74,22 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
 pub trait RaftService: Send + Sync + 'static {
     /// Serves one request of the node that proved to be `from`; the answer goes back as it is.
     fn serve(&self, from: NodeId, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
+
+    /// The state of this node's disk.
+    fn disk(&self) -> DiskReport;
 }
 
 impl RaftService for RaftHandle {
     fn serve(&self, from: NodeId, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         let handle = self.clone();
         Box::pin(async move { Self::serve(&handle, from, request).await })
+    }
+
+    fn disk(&self) -> DiskReport {
+        let status = self.status();
+        DiskReport {
+            fsync_us: status.fsync_us,
+            is_stalled: status.is_disk_stalled,
+        }
     }
 }

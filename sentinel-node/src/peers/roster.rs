@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
 use crate::read::view::PeerView;
+use sentinel_core::infrastructure::{Infrastructure, Measured, Measurements};
 
 use super::allowance::Allowance;
 use super::complaints::Complaints;
@@ -522,6 +523,7 @@ impl Roster {
         let changes = self.liveness.step(now, sdown_after, &heard.collect());
         let old = self.shared.view.peers.load();
         let mut views: BTreeMap<NodeId, Arc<PeerView>> = BTreeMap::new();
+        let mut measured = Measurements::new();
         for (node, member) in book.fellows() {
             let links = links(&member.key);
             let life = self.liveness.get(node);
@@ -539,6 +541,12 @@ impl Roster {
                 sdown_since: life.and_then(|l| l.sdown_since),
             };
             views.insert(node, Arc::new(view));
+            measured.extend(
+                links
+                    .iter()
+                    .find(|link| link.answers())
+                    .map(|link| (node, link.measured())),
+            );
         }
         let key = |v: &PeerView| {
             (
@@ -549,7 +557,8 @@ impl Roster {
                 v.sdown_since,
             )
         };
-        let is_changed = old.values().map(|v| key(v)).ne(views.values().map(|v| key(v)));
+        let is_changed = show_measured(&self.shared, measured)
+            | old.values().map(|v| key(v)).ne(views.values().map(|v| key(v)));
         let down: Vec<(SentinelId, HostPort, bool)> = changes
             .into_iter()
             .filter_map(|(node, down)| {
@@ -566,6 +575,17 @@ impl Roster {
             self.shared.ports.changed();
         }
     }
+}
+
+/// Publishes the other members' measurements with this node's own. Returns whether their summary has changed.
+fn show_measured(shared: &Shared, mut measured: Measurements) -> bool {
+    let own = Measured {
+        round_trip_us: None,
+        disk: shared.raft.get().map(|raft| raft.disk()),
+    };
+    measured.insert(shared.view.node(), own);
+    let summary = Infrastructure::of(&measured);
+    Infrastructure::of(&shared.view.measured.swap(Arc::new(measured))) != summary
 }
 
 impl Drop for Roster {

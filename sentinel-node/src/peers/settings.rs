@@ -57,9 +57,9 @@ impl Live {
 pub struct PeerTiming {
     /// Between two pings on a connection.
     pub ping_every: Duration,
-    /// Silence after which a connection is given up, also the longest time one write may block.
+    /// Silence after which a connection on a local network is given up. Several round trips are added on a slower one.
     pub lost_after: Duration,
-    /// Longest time for connecting, and for each step of the handshake.
+    /// Longest time for each step of the handshake.
     pub connect_timeout: Duration,
     /// Wait after the first failed attempt to connect; doubled each time up to `retry_max`.
     pub retry_first: Duration,
@@ -75,7 +75,7 @@ impl Default for PeerTiming {
         Self {
             ping_every: Duration::from_millis(500),
             lost_after: Duration::from_secs(2),
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: crate::deadlines::STEP,
             retry_first: Duration::from_millis(100),
             retry_max: Duration::from_secs(1),
             sdown_after: Duration::from_secs(2),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use sentinel_proto::peer::{PeerBody, SIGHT_SINCE, Seen, Sight, Targets};
@@ -10,10 +9,7 @@ use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId};
 
 use super::service::{Peers, Shared};
 
-/// For a connection to an announced address.
-const CONNECT_WITHIN: Duration = Duration::from_millis(700);
-/// For the answer of a member, which may have waited for that.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+use crate::deadlines::{CONNECT, STEP};
 
 /// The answers of all members that gave one in time, this node included.
 pub type SightPort = Arc<dyn Fn(Targets) -> BoxFuture<'static, BTreeMap<NodeId, Sight>> + Send + Sync>;
@@ -44,7 +40,7 @@ async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId,
     let link = shared
         .route_to(node)
         .filter(|link| link.answers() && link.version >= SIGHT_SINCE)?;
-    match link.request(PeerBody::Look(targets), ANSWER_WITHIN).await {
+    match link.request(PeerBody::Look(targets), STEP).await {
         Ok(PeerBody::Sight(sight)) => Some((node, sight)),
         Ok(_) | Err(_) => None,
     }
@@ -87,7 +83,7 @@ fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
 /// That two members are connected says nothing of what one of them announces: it may be the one that dialed.
 async fn knock(shared: &Shared, address: &HostPort) -> Seen {
     let connecting = shared.settings.outgoing.tcp(&address.host, address.port);
-    let class = match tokio::time::timeout(CONNECT_WITHIN, connecting).await {
+    let class = match tokio::time::timeout(CONNECT, connecting).await {
         Ok(Ok(_)) => EvidenceClass::Alive,
         Ok(Err(_)) => EvidenceClass::Unreachable,
         Err(_) => EvidenceClass::Silent,

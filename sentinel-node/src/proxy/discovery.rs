@@ -11,7 +11,8 @@ use tokio::sync::watch;
 
 use crate::redis::dialogue::Dialogue;
 
-use super::upstream::{PATIENCE, Upstream, ask, next};
+use super::upstream::{Upstream, ask, next};
+use crate::deadlines::STEP;
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -53,7 +54,7 @@ async fn listen(
     let (mut events, _) = sentinels.log_in(&reached.to_string()).await?;
     // Polling makes up for a refused subscription.
     for channel in ["+switch-master", "+set"] {
-        ask(&mut events, &["SUBSCRIBE", channel], PATIENCE).await?;
+        ask(&mut events, &["SUBSCRIBE", channel], STEP).await?;
     }
     let (mut previous, mut was_quiet) = (None, false);
     loop {
@@ -61,7 +62,7 @@ async fn listen(
         // A step back needs a sentinel that has a majority and has had time to catch up.
         let is_current = was_quiet
             && previous != known
-            && ask(&mut queries, &["SENTINEL", "CKQUORUM", master], PATIENCE)
+            && ask(&mut queries, &["SENTINEL", "CKQUORUM", master], STEP)
                 .await?
                 .as_error()
                 .is_none();
@@ -83,7 +84,7 @@ async fn listen(
 }
 
 async fn route(sentinel: &mut Dialogue, master: &str) -> Result<Route> {
-    let reply = ask(sentinel, &["SENTINEL", "MASTER", master], PATIENCE).await?;
+    let reply = ask(sentinel, &["SENTINEL", "MASTER", master], STEP).await?;
     if let Some(error) = reply.as_error() {
         bail!("{error}");
     }

@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 use crate::redis::dialogue::Dialogue;
 
 use super::status;
-use super::upstream::{PATIENCE, Upstream, ask, has_code, next};
+use super::upstream::{Upstream, ask, has_code, next};
+use crate::deadlines::STEP;
 
 const RETRY: Duration = Duration::from_millis(50);
 /// Also keeps the server's `timeout` from closing an idle control connection.
@@ -120,7 +121,7 @@ impl Keeper {
             let reply = ask(
                 &mut Dialogue::new(self.servers.connect(&address).await?),
                 &["PING"],
-                PATIENCE,
+                STEP,
             )
             .await?;
             ensure!(
@@ -194,7 +195,7 @@ impl Keeper {
         control.say(&["SPUBLISH", "__sentinel__:barrier", "x"]);
         control.say(&["WAIT", replicas, WAIT_MS]);
         let both = async { anyhow::Ok((next(control).await?, next(control).await?)) };
-        let (published, waited) = timeout(down_after(&self.route).saturating_add(PATIENCE), both).await??;
+        let (published, waited) = timeout(down_after(&self.route).saturating_add(STEP), both).await??;
         Ok(match published.as_error().or(waited.as_error()) {
             Some(error) => Err(error.to_owned()),
             None => Ok(waited.as_i64().unwrap_or(0)),

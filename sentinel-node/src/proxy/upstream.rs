@@ -9,13 +9,12 @@ use sentinel_proto::resp::Frame;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::deadlines::STEP;
 use crate::net::dial;
 use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;
 use crate::redis::dialogue::{Dialogue, Incoming};
 
-/// The limit for a handshake, and for an answer that should be immediate.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
@@ -39,7 +38,7 @@ impl Upstream {
     pub(super) async fn connect(&self, address: &str) -> Result<Stream> {
         let stream = dial::connect(address).await?;
         tune(&stream);
-        Ok(timeout(PATIENCE, self.outgoing.secure(stream))
+        Ok(timeout(STEP, self.outgoing.secure(stream))
             .await
             .context("no TLS handshake")??)
     }
@@ -54,7 +53,7 @@ impl Upstream {
                 .chain(self.credentials.iter().map(String::as_str))
                 .collect();
             // Other errors mean that no password is needed. They are not logged, because they can quote it.
-            if has_code(&ask(&mut dialogue, &words, PATIENCE).await?, "WRONGPASS") {
+            if has_code(&ask(&mut dialogue, &words, STEP).await?, "WRONGPASS") {
                 bail!("it rejects the proxy's user or password");
             }
         }

@@ -9,7 +9,10 @@
 //! * It counts from the question, never from what arrives: heartbeats that lay in a socket while this process was stopped say
 //!   nothing, and a heartbeat says nothing of a log that is behind.
 //!
-//! Replaced: a flag set by heartbeats. Cost: one request to the raft_leader about ten times a second; it answers by the
+//! On a slow link a confirmation takes longer than the lease. It then counts until the next one is due, and whatever needs certainty
+//! waits for a new one.
+//!
+//! Cost: one request to the raft_leader about ten times a second; it answers by the
 //! heartbeats that it sends anyway.
 
 use std::sync::Arc;
@@ -17,8 +20,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use raft_store::RaftHandle;
+use sentinel_core::infrastructure::RoundTrip;
+use tokio::sync::Notify;
 
-use crate::clock::Moment;
+use crate::clock::{Moment, SharedClock};
+use crate::deadlines::{CONTACT, NO_MAJORITY, STEP};
 use crate::read::view::NodeView;
 
 /// Between two questions at least. The answer comes with a heartbeat, and the next one is asked then: nobody is woken for it.
@@ -28,37 +34,89 @@ const LOOK: Duration = Duration::from_millis(2);
 
 /// See the module's description.
 #[derive(Debug, Default)]
-pub struct Freshness(ArcSwapOption<Moment>);
+pub struct Freshness {
+    confirmed: ArcSwapOption<Confirmed>,
+    renewed: Notify,
+}
+
+#[derive(Debug)]
+struct Confirmed {
+    asked: Moment,
+    lease: Duration,
+    /// The lease, or the time until the next confirmation is due.
+    lasts: Duration,
+}
 
 impl Freshness {
-    /// Whether the applied state may be read to clients as that of the group.
+    fn holds(&self, until: impl Fn(&Confirmed) -> Moment) -> bool {
+        self.confirmed
+            .load()
+            .as_ref()
+            .is_some_and(|confirmed| until(confirmed).is_to_come())
+    }
+
+    /// Whether the applied state may be read to clients as that of the cluster.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
-        self.0.load().as_ref().is_some_and(|until| until.is_to_come())
+        self.holds(|confirmed| confirmed.asked.plus(confirmed.lasts))
+    }
+
+    /// Whether a majority has confirmed this node recently. This is what health reports.
+    #[must_use]
+    pub fn has_majority(&self) -> bool {
+        self.holds(|confirmed| confirmed.asked.plus(confirmed.lasts + CONTACT))
+    }
+
+    /// Whether the applied state is certainly current. Beyond the lease, it waits for a confirmation that begins after this call.
+    pub async fn is_certain(&self) -> bool {
+        // The confirmation that is under way may have begun earlier.
+        for _ in 0..2 {
+            let renewed = self.renewed.notified();
+            if self.holds(|confirmed| confirmed.asked.plus(confirmed.lease)) {
+                return true;
+            }
+            if !self.has_majority() || tokio::time::timeout(NO_MAJORITY, renewed).await.is_err() {
+                return false;
+            }
+        }
+        self.is_fresh()
     }
 
     /// A question of that time was answered: for so long nobody else is elected.
     pub fn extend(&self, asked: Moment, lease: Duration) {
-        self.0.store(Some(Arc::new(asked.plus(lease))));
+        self.renew(asked, lease, Duration::ZERO);
+    }
+
+    /// `usual` is how long a confirmation takes. The next one is asked for when this one arrives, and may take twice as long.
+    fn renew(&self, asked: Moment, lease: Duration, usual: Duration) {
+        let lasts = lease.max(usual.min(STEP) * 3);
+        self.confirmed
+            .store(Some(Arc::new(Confirmed { asked, lease, lasts })));
+        self.renewed.notify_waiters();
     }
 
     /// It is not, until it is extended.
     pub fn end(&self) {
-        self.0.store(None);
+        self.confirmed.store(None);
     }
 }
 
 /// Keeps the freshness of `view`, for ever.
-pub async fn keep(raft: RaftHandle, view: Arc<NodeView>) {
-    let lease = raft.lease();
+pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
+    let (lease, mut usual_ms) = (raft.lease(), RoundTrip::default());
+    // A first measurement counts alone, and might include an election.
+    usual_ms.measured(0);
     loop {
+        let began = clock.mono();
         let (asked, pause) = (Moment::now(), tokio::time::sleep(PAUSE));
         if let Ok(index) = raft.confirm_reads(lease).await {
             if tokio::time::timeout(lease, shown(&raft, &view, index))
                 .await
                 .is_ok()
             {
-                view.freshness.extend(asked, lease);
+                usual_ms.measured(clock.mono().ms_since(began));
+                view.freshness
+                    .renew(asked, lease, Duration::from_millis(usual_ms.get()));
             }
         }
         pause.await;

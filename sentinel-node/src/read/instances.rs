@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
             groups: view.groups.load(),
             peers: view.peers.load(),
             now,
-            has_majority: view.freshness.is_fresh(),
+            has_majority: view.has_majority(),
             stale_reads,
         }
     }

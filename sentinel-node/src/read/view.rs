@@ -57,6 +57,8 @@ pub struct NodeView {
     pub confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
     /// The other sentinels.
     pub peers: ArcSwap<BTreeMap<NodeId, Arc<PeerView>>>,
+    /// Round trips and disks, written with `peers`.
+    pub measured: ArcSwap<sentinel_core::infrastructure::Measurements>,
     /// The group of sentinels, and why it does not act where it does not. Empty until it is known for the first time.
     pub members: ArcSwap<MembersShown>,
     /// Scripts waiting and running, oldest first.
@@ -85,6 +87,20 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// Whether a majority has confirmed this node recently, and enough disks work for it to commit.
+    #[must_use]
+    pub fn has_majority(&self) -> bool {
+        self.freshness.has_majority() && !self.members.load().is_stalled()
+    }
+
+    /// Whether a member's disk has stalled.
+    #[must_use]
+    pub fn is_stalled(&self, node: NodeId) -> bool {
+        self.measured
+            .load()
+            .get(&node)
+            .is_some_and(|measured| measured.is_stalled())
+    }
     /// An empty view.
     #[must_use]
     pub fn new(node: NodeId, myid: SentinelId, state: Arc<State>) -> Self {
@@ -97,6 +113,7 @@ impl NodeView {
             groups: ArcSwap::default(),
             confirmed: ArcSwap::default(),
             peers: ArcSwap::default(),
+            measured: ArcSwap::default(),
             members: ArcSwap::default(),
             scripts: ArcSwap::default(),
             script_paths: ArcSwap::default(),

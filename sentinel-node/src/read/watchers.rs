@@ -56,12 +56,12 @@ impl Reader<'_> {
     /// Sentinels of the name that are there: this node, and the others that are not subjectively down.
     pub(crate) fn usable_sentinels(&self, group: &Group) -> usize {
         let usable = |other: &Other<'_>| match other {
-            Other::Member(node, _) => self.is_up(*node),
+            Other::Member(node, _) => self.is_up(*node) && !self.view.is_stalled(*node),
             Other::Expected(..) => false,
             Other::Met(..) => true,
         };
         let others = self.others(group).filter(usable).count();
-        others.saturating_add(usize::from(self.watches(group)))
+        others.saturating_add(usize::from(self.watches(group) && !self.view.is_stalled(self.me)))
     }
 
     /// Members that are not subjectively down, this node included, whatever they watch.

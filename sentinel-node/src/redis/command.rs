@@ -25,10 +25,8 @@ use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Reti
 use super::look::{AT_ONCE, look, look_ahead};
 use super::operate;
 
-const CONNECT_LIMIT: Duration = Duration::from_millis(500);
-/// CONFIG REWRITE writes a file: a slow disk may take its time.
-const OPERATION_LIMIT: Duration = Duration::from_millis(2_000);
-const PUBLISH_LIMIT: Duration = Duration::from_millis(1_000);
+use crate::clock::Moment;
+use crate::deadlines::CONNECT;
 /// How long a request waits for the answer to a PUBLISH that was sent before it came. Longer than a usual way there and
 /// back: a new connection takes several of them.
 const PUBLISH_GRACE: Duration = Duration::from_millis(50);
@@ -185,7 +183,7 @@ impl Commands {
         self.publishing = Some(Box::pin(async move {
             let (link, commands) = match commands {
                 Some(commands) => (None, commands),
-                None => match connect(&settings, "cmd", CONNECT_LIMIT).await {
+                None => match connect(&settings, "cmd", CONNECT).await {
                     Ok(connection) => {
                         let commands = connection.commands.clone();
                         (Some((Arc::clone(&settings), connection)), commands)
@@ -229,10 +227,10 @@ async fn connected<'l>(
     let present = match link.take() {
         Some(present) => present,
         None => {
-            let made = match connect(settings, "cmd", CONNECT_LIMIT).await {
+            let made = match connect(settings, "cmd", CONNECT).await {
                 // A server at `maxclients` accepts the connection, replies with an error and closes it.
                 Err((LinkFailure::Protocol | LinkFailure::Closed, why)) => {
-                    Connection::borrow(relay, settings, CONNECT_LIMIT)
+                    Connection::borrow(relay, settings, settings.answer_limit)
                         .await
                         .ok_or(why)
                 }
@@ -264,27 +262,44 @@ async fn carry_out(
     result
 }
 
-/// Permission and the look at the server, side by side, for clients wait for both. Each is about the moment of the order: where
-/// one keeps the other waiting, they are asked for anew, one after the other.
+/// Checks the server and asks for a permit, side by side because clients wait for both. Whichever was kept waiting is repeated. The
+/// permit comes last: by the time that a stalled server answers, another sentinel may lead the failover.
 async fn prepare(
     settings: &LinkSettings,
     connection: &mut Connection,
     what: &Operation,
     permit: &Permit,
 ) -> Result<(), OperationResult> {
+    let permitted = || async {
+        permit().await.map_err(OperationResult::Denied)?;
+        Ok(Moment::now().plus(AT_ONCE))
+    };
     // A strict change needs a permit that was requested after the server answered on this connection.
-    if what.strict_role().is_none() {
-        let both = async { tokio::join!(permit(), look(connection, settings, what)) };
-        if let Ok((permitted, looked)) = tokio::time::timeout(AT_ONCE, both).await {
-            permitted.map_err(OperationResult::Denied)?;
-            return looked;
+    if what.strict_role().is_some() {
+        check(settings, connection, what).await?;
+    } else {
+        let (permitted_until, checked_until) =
+            tokio::try_join!(permitted(), check(settings, connection, what))?;
+        if !checked_until.is_to_come() {
+            check(settings, connection, what).await?;
+        }
+        if permitted_until.is_to_come() {
+            return Ok(());
         }
     }
-    // A server that stands still answers when it wakes: by then somebody else may be the one who gives orders.
-    tokio::time::timeout(OPERATION_LIMIT, look(connection, settings, what))
-        .await
-        .unwrap_or_else(|_| Err(OperationResult::Unanswered("no answer in time".to_owned())))?;
-    permit().await.map_err(OperationResult::Denied)
+    permitted().await.map(drop)
+}
+
+/// Returns until when the check is current: for as long as a permit takes over links like this one, which is up to three round trips.
+async fn check(
+    settings: &LinkSettings,
+    connection: &mut Connection,
+    what: &Operation,
+) -> Result<Moment, OperationResult> {
+    let began = Moment::now();
+    let looked = tokio::time::timeout(settings.answer_limit, look(connection, settings, what)).await;
+    looked.unwrap_or_else(|_| Err(OperationResult::Unanswered("no answer in time".to_owned())))?;
+    Ok(Moment::now().plus(AT_ONCE + began.elapsed() * 3))
 }
 
 /// Tells the monitor what the server said of itself.
@@ -313,7 +328,7 @@ async fn publish_within(settings: &LinkSettings, mut commands: Channel, text: &s
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("PUBLISH")).arg(HELLO_CHANNEL).arg(text);
     let answer = operate::send(&mut commands, &pipe);
-    match tokio::time::timeout(PUBLISH_LIMIT, answer).await {
+    match tokio::time::timeout(settings.answer_limit, answer).await {
         Err(_) => PublishResult::Unreachable("no answer in time".to_owned()),
         Ok(Err(error)) => PublishResult::Unreachable(error.to_string()),
         Ok(Ok(replies)) => match operate::first_error_text(&replies) {
@@ -329,7 +344,7 @@ async fn operate_within(
     what: &Operation,
 ) -> OperationResult {
     let work = operate::operate(&mut connection.commands, settings, what);
-    tokio::time::timeout(OPERATION_LIMIT, work)
+    tokio::time::timeout(settings.answer_limit, work)
         .await
         .unwrap_or_else(|_| OperationResult::Unanswered("no answer in time".to_owned()))
 }

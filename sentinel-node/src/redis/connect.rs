@@ -62,7 +62,7 @@ impl Drop for Connection {
     }
 }
 
-/// Connects, authenticates and names the connection within `limit`.
+/// Connects within `limit`, and then authenticates and names the connection within the server's own limit.
 pub(super) async fn connect(
     settings: &LinkSettings,
     role: &str,
@@ -74,7 +74,9 @@ pub(super) async fn connect(
         let connection = handshake(settings, role, stream).await;
         connection.map_err(|error| (classify(&error), without_arguments(error.to_string())))
     };
-    tokio::time::timeout(limit, prepare).await.map_err(late)?
+    tokio::time::timeout(settings.answer_limit, prepare)
+        .await
+        .map_err(late)?
 }
 
 /// A connection without the client library, and what the server said against the credentials where it serves all the same.
@@ -91,7 +93,9 @@ pub(super) async fn converse(
         let stream = secure(settings, stream).await?;
         introduce(settings, role, Dialogue::new(stream)).await
     };
-    tokio::time::timeout(limit, prepare).await.map_err(late)?
+    tokio::time::timeout(settings.answer_limit, prepare)
+        .await
+        .map_err(late)?
 }
 
 async fn dial(settings: &LinkSettings, limit: Duration) -> Result<TcpStream, Failure> {

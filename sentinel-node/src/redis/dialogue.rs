@@ -111,6 +111,11 @@ impl Dialogue {
     /// Asks something and waits for its answer; nothing else may be unanswered.
     pub(crate) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
         self.say(words);
+        self.answer().await
+    }
+
+    /// The reply to the oldest command that has had none.
+    pub(super) async fn answer(&mut self) -> Result<Frame, Failure> {
         loop {
             if let Incoming::Reply(reply) = self.next().await? {
                 return Ok(reply);

@@ -19,7 +19,6 @@ use super::hello::{HelloHeard, HelloNews, HelloSink, payload};
 use super::link::LinkSettings;
 use crate::net::stream::Stream;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// Without any message for this long the server is asked for one; without an answer for as long again the link is dead.
 const QUIET: Duration = Duration::from_secs(5);
 /// Pause between two attempts.
@@ -101,7 +100,7 @@ pub type Failed = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Until the connection ends; the reason.
 async fn listen(settings: &LinkSettings, heard: impl Fn(String), failing: &mut bool) -> io::Error {
-    let connected = tokio::time::timeout(CONNECT_LIMIT, subscribe(settings)).await;
+    let connected = tokio::time::timeout(settings.answer_limit, subscribe(settings)).await;
     let mut stream = match connected {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return error,

@@ -35,6 +35,8 @@ pub struct LinkSettings {
     pub short_id: String,
     /// Source address and TLS.
     pub outgoing: Outgoing,
+    /// The deadline for a handshake, and for the answer to a command.
+    pub answer_limit: std::time::Duration,
 }
 
 impl std::fmt::Debug for LinkSettings {
@@ -57,6 +59,9 @@ impl LinkSettings {
             renamed: options.rename_commands.clone(),
             short_id: myid.short().to_owned(),
             outgoing: outgoing.clone(),
+            answer_limit: std::time::Duration::from_millis(sentinel_core::deadlines::answer_ms(
+                options.down_after_ms,
+            )),
         }
     }
 

@@ -96,10 +96,10 @@ async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
     let server = async {
         let mut peer = fake.accept_named("cmd").await;
         peer.expect(&["INFO"]).await;
-        // Not answered in time: it is asked once more.
-        peer.expect(&["INFO"]).await;
+        // The server stalls for longer than a permit lasts.
+        tokio::time::sleep(Duration::from_millis(50)).await;
         is_revoked.store(true, std::sync::atomic::Ordering::SeqCst);
-        peer.say(&"$9\r\nrun_id:a\n\r\n".repeat(2)).await;
+        peer.say("$9\r\nrun_id:a\n\r\n").await;
         peer
     };
     let (result, mut peer) = tokio::join!(link.operate(promotion(), permit), server);
@@ -114,7 +114,7 @@ async fn a_look_that_waited_for_the_permission_is_repeated() {
     let (fake, link, _reports) = world().await;
     let permit: Permit = Box::new(|| {
         async {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
             Ok(())
         }
         .boxed()

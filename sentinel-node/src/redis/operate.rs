@@ -68,13 +68,13 @@ pub(super) async fn operate(
             ..
         } => follow(commands, settings, master, *resume_writes).await,
         Operation::TakeBack { master, .. } => follow(commands, settings, master, false).await,
-        Operation::StepDown { itself, .. } => step_down(commands, settings, itself).await,
-        Operation::Park { itself, .. } => fence(commands, settings, itself, &[REPLICAS_AWAY]).await,
-        Operation::Protect { itself, .. } => {
+        Operation::StepDown { parking, .. } => step_down(commands, settings, parking).await,
+        Operation::Park { parking, .. } => fence(commands, settings, parking, &[REPLICAS_AWAY]).await,
+        Operation::Protect { parking, .. } => {
             fence(
                 commands,
                 settings,
-                itself,
+                parking,
                 &[REPLICAS_AWAY, AWAY[0], AWAY[1], REWRITE],
             )
             .await
@@ -91,10 +91,10 @@ pub(super) async fn operate(
 async fn fence(
     commands: &mut Channel,
     settings: &LinkSettings,
-    itself: &HostPort,
+    parking: &HostPort,
     then: &[&[&str]],
 ) -> Answer {
-    let order = ["SLAVEOF", &itself.host, &itself.port.to_string()];
+    let order = ["SLAVEOF", &parking.host, &parking.port.to_string()];
     reconfigure(commands, settings, Change::Follow(&order), then).await
 }
 
@@ -129,9 +129,9 @@ async fn follow(
 }
 
 /// What a master says about its stream, and its end, are one transaction: no write is between them.
-async fn step_down(commands: &mut Channel, settings: &LinkSettings, itself: &HostPort) -> Answer {
-    let order = ["SLAVEOF", &itself.host, &itself.port.to_string()];
-    let mut replies = transact(commands, settings, &[&RECEIPT, &order]).await?;
+async fn step_down(commands: &mut Channel, settings: &LinkSettings, parking: &HostPort) -> Answer {
+    let order = ["SLAVEOF", &parking.host, &parking.port.to_string()];
+    let mut replies = transact(commands, settings, &[&["INFO"], &order]).await?;
     let role = replies.pop();
     let Some(Value::Array(results)) = replies.last() else {
         let error = first_error_text(&replies).unwrap_or_else(|| "EXEC was not answered".to_owned());
@@ -219,7 +219,7 @@ async fn pause(commands: &mut Channel, settings: &LinkSettings, ms: u64) -> Answ
         .arg("PAUSE")
         .arg(ms)
         .arg("WRITE");
-    pipe.cmd(settings.name("INFO")).arg("replication");
+    pipe.cmd(settings.name("INFO"));
     let replies = send(commands, &pipe).await?;
     if let Some(refused) = first_error(&replies) {
         return Ok(refused);

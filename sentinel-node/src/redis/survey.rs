@@ -2,7 +2,6 @@
 //! transaction that is thrown away. A server checks rights and names of commands when it takes them in.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use sentinel_core::monitor::LinkFailure;
 use sentinel_core::preflight::{Access, Surveyed};
@@ -15,8 +14,7 @@ use super::dialogue::{Dialogue, Failure};
 use super::link::LinkSettings;
 use super::reply::frame_error;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-const LIMIT: Duration = Duration::from_secs(3);
+use crate::deadlines::{CONNECT, STEP, TASK};
 
 /// What a failover says to a server.
 const ORDERS: &[&[&str]] = &[
@@ -55,10 +53,10 @@ const OPTIONS: &[&str] = &[
 pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime) -> Surveyed {
     let address = settings.address.clone();
     let asked = async {
-        let (mut dialogue, _) = converse(settings, "check", CONNECT_LIMIT).await?;
+        let (mut dialogue, _) = converse(settings, "check", CONNECT).await?;
         ask(settings, &mut dialogue, wall).await
     };
-    let (failure, text) = match tokio::time::timeout(LIMIT, asked).await {
+    let (failure, text) = match tokio::time::timeout(TASK, asked).await {
         Ok(Ok(surveyed)) => return surveyed,
         Ok(Err(failure)) => failure,
         Err(_) => (LinkFailure::HandshakeTimeout, "no answer in time".to_owned()),
@@ -73,13 +71,13 @@ pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime)
 /// Whether a server answers as a master.
 pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
     let ask = async {
-        converse(settings, "check", CONNECT_LIMIT)
+        converse(settings, "check", CONNECT)
             .await?
             .0
             .ask(&[settings.name("INFO"), "replication"])
             .await
     };
-    let Ok(Ok(info)) = tokio::time::timeout(LIMIT, ask).await else {
+    let Ok(Ok(info)) = tokio::time::timeout(STEP, ask).await else {
         return false;
     };
     InstanceReport::parse(info.as_bytes().unwrap_or_default()).role
@@ -127,16 +125,18 @@ async fn options(
 ) -> Result<Option<BTreeMap<String, String>>, Failure> {
     let mut options = BTreeMap::new();
     for option in OPTIONS {
-        let answer = dialogue.ask(&[settings.name("CONFIG"), "GET", option]).await?;
-        if is_denied(&answer) {
-            return Ok(None);
-        }
+        dialogue.say(&[settings.name("CONFIG"), "GET", option]);
+    }
+    let mut is_withheld = false;
+    for option in OPTIONS {
+        let answer = dialogue.answer().await?;
+        is_withheld |= is_denied(&answer);
         if let Some([_, value]) = answer.elements() {
             let value = value.as_str().unwrap_or_default();
             options.insert((*option).to_owned(), value.to_owned());
         }
     }
-    Ok(Some(options))
+    Ok((!is_withheld).then_some(options))
 }
 
 /// Who may not begin a transaction is not asked further: without one an order would be carried out.
@@ -165,14 +165,17 @@ async fn refused(
         let (first, rest) = order.split_first().unwrap_or((&"", &[]));
         let mut words = vec![settings.name(first)];
         words.extend_from_slice(rest);
-        let answer = dialogue.ask(&words).await?;
-        if let Some(error) = frame_error(&answer) {
-            let has_parts = ["CONFIG", "CLIENT", "SCRIPT"].contains(first);
+        dialogue.say(&words);
+    }
+    dialogue.say(&[settings.name("DISCARD")]);
+    for order in orders {
+        if let Some(error) = frame_error(&dialogue.answer().await?) {
+            let has_parts = matches!(order, ["CONFIG" | "CLIENT" | "SCRIPT", ..]);
             let parts = order.iter().take(if has_parts { 2 } else { 1 });
             refused.push((parts.copied().collect::<Vec<_>>().join(" "), error));
         }
     }
-    dialogue.ask(&[settings.name("DISCARD")]).await?;
+    dialogue.answer().await?;
     Ok(refused)
 }
 

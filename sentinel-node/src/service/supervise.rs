@@ -113,7 +113,7 @@ impl Systemd {
 
 /// One line for `systemctl status`.
 fn status(view: &NodeView) -> String {
-    let majority = if view.freshness.is_fresh() {
+    let majority = if view.has_majority() {
         "in touch with a majority of the sentinels"
     } else {
         "NOT in touch with a majority of the sentinels"

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix::Recipient;
 use futures::FutureExt as _;
@@ -145,7 +144,7 @@ fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &
         }
         Operation::Follow { master, .. }
         | Operation::TakeBack { master, .. }
-        | Operation::StepDown { itself: master, .. } => *master = names.shown(master),
+        | Operation::StepDown { parking: master, .. } => *master = names.shown(master),
         _ => {}
     }
     what
@@ -224,9 +223,6 @@ pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> Hell
     })
 }
 
-/// How long the replicas may take to be asked afresh, with all that waits before it.
-const CHOICE_WITHIN: Duration = Duration::from_millis(600);
-
 /// `SENTINEL FAILOVER`: refused at once when nothing may be done about the master, or nobody could be promoted. The sentinel
 /// that was asked executes it, and asks the replicas before it says OK; one that does not watch the master names another.
 #[must_use]
@@ -238,7 +234,7 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
         let checked = request::check(&view.state.load(), &wish.master);
         let asked = checked.map(|()| quorum_actor.send(AskFailover(wish.clone())));
         async move {
-            let answer = tokio::time::timeout(CHOICE_WITHIN, asked?).await;
+            let answer = tokio::time::timeout(crate::deadlines::STEP, asked?).await;
             let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
             let Prospect { executor, target } = answer?;
             if wish.accept_loss {

@@ -130,19 +130,20 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     listeners.serve(&context, &config, counted::install(), asked, outgoing.clone());
     say_ready();
     let lines = source(config, &raft, context, facts);
+    let [failure, fresh, disk] = watch_log(&raft, &view, &clock);
     let seeding = tokio::spawn(seed(lines, requests, outgoing, clock)).abort_handle();
-    let [failure, fresh] = watch_log(&raft, view);
     stop.cancelled().await;
     membership.handle.finish_change().await;
-    let tasks = [seeding, failure, fresh, surveys, membership.task];
-    end(&tasks, actors, &peers, &raft, pidfile).await;
+    let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
+    end(&tasks, actors, &peers, (&raft, &view), pidfile).await;
     Ok(ExitCode::SUCCESS)
 }
 
-fn watch_log(raft: &RaftHandle, view: Arc<NodeView>) -> [AbortHandle; 2] {
+fn watch_log(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
     let failure = tokio::spawn(say_storage_failure(raft.clone()));
-    let fresh = tokio::spawn(freshness::keep(raft.clone(), view));
-    [failure.abort_handle(), fresh.abort_handle()]
+    let fresh = tokio::spawn(freshness::keep(raft.clone(), Arc::clone(view), Arc::clone(clock)));
+    let disk = tokio::spawn(crate::service::disk::watch(raft.clone(), Arc::clone(view)));
+    [failure, fresh, disk].map(|task| task.abort_handle())
 }
 
 fn members_parts(
@@ -199,12 +200,12 @@ async fn end(
     tasks: &[AbortHandle],
     actors: Actors,
     peers: &Peers,
-    raft: &RaftHandle,
+    (raft, view): (&RaftHandle, &NodeView),
     pidfile: Option<PidFile>,
 ) {
     tracing::warn!("User requested shutdown...");
     tasks.iter().for_each(AbortHandle::abort);
-    resign(raft).await;
+    resign(raft, view).await;
     actors.stop().await;
     peers.stop();
     raft.shutdown().await;

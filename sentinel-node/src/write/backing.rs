@@ -24,7 +24,7 @@ use crate::clock::Moment;
 
 /// For so long after the question an answer counts.
 const COUNTS_FOR: Duration = Duration::from_millis(PERMITS_LAST_MS / 2);
-/// How long a majority may take to answer.
+/// How long to wait for a majority that is not heard. The command is then decided again.
 const WITHIN: Duration = Duration::from_millis(500);
 
 /// See the module's description. Cheap to clone; all clones are one.

@@ -136,7 +136,7 @@ async fn review(
             let is_pending = state.groups.get(name).is_some_and(|group| group.ledger.is_none());
             if is_pending
                 && state.may_act(name)
-                && let Proposal::Yes { .. } = raft.propose(command, ROUND).await
+                && let Proposal::Yes { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
             {
                 tracing::info!("{name}: durability sync is in force");
             }

@@ -1,6 +1,6 @@
 //! Proposals: what clients ([`Control`]) and actors ([`ProposePort`]) want to have in the log.
 //!
-//! * Every proposal runs on the main runtime and ends within [`PROPOSE_WITHIN`]: "no majority" is an answer, not a hang.
+//! * Every proposal runs on the main runtime and has a deadline: "no majority" is an answer, not a hang.
 //! * "Unknown" is passed on as such: whoever proposes again relies on `apply`, which refuses what is stale.
 //! * A forced failover takes its executor from a port, which also says whether anybody could be promoted; its epoch is the next one, and when another
 //!   failover took that epoch in the meantime, it is tried with the next again.
@@ -21,18 +21,10 @@ use tokio::sync::watch;
 
 use crate::actors::quorum::ProposePort;
 use crate::clock::{Moment, SharedClock};
+use crate::deadlines::{NO_MAJORITY, TASK};
 use crate::write::backing::Backing;
 use crate::write::control::{Answer, Control, ControlError, MembersWrite, Write, signed};
 use crate::write::durability::{self, SurveyPort};
-
-/// Deadline of a proposal: longer than an election takes, and `-NOQUORUM` is promised within 2 s.
-pub const PROPOSE_WITHIN: Duration = Duration::from_millis(1_600);
-
-/// Deadline of a forced failover's opening: a little more, so that a proposal's own answer comes first.
-const FAILOVER_WITHIN: Duration = Duration::from_millis(1_800);
-
-/// How long an operator waits for a change of the group; what was begun goes on to its end.
-const MEMBERS_WITHIN: Duration = Duration::from_millis(1_900);
 
 /// Attempts to get a free failover epoch: others open failovers at the same time.
 const EPOCH_ATTEMPTS: usize = 16;
@@ -90,7 +82,7 @@ pub fn propose_port(raft: RaftHandle, backing: Backing) -> ProposePort {
     Arc::new(move |command| {
         let (raft, backing, asked) = (raft.clone(), backing.clone(), Moment::now());
         Box::pin(async move {
-            let index = answer(raft.propose(command, PROPOSE_WITHIN).await).ok()?;
+            let index = answer(raft.propose(command, NO_MAJORITY).await).ok()?;
             backing.heard(asked);
             Some(index)
         })
@@ -108,10 +100,10 @@ async fn within<T>(
 /// The index at which it was applied.
 async fn ask(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
     let gid = raft.gid();
-    let mut proposal = raft.propose(command.clone(), PROPOSE_WITHIN).await;
+    let mut proposal = raft.propose(command.clone(), NO_MAJORITY).await;
     if matches!(proposal, Proposal::NoMajority(_)) && raft.gid_after_exchange().await != gid {
         // It arrived while this sentinel was joining or leaving a cluster.
-        proposal = raft.propose(command, PROPOSE_WITHIN).await;
+        proposal = raft.propose(command, NO_MAJORITY).await;
     }
     match answer(proposal) {
         Err(ControlError::NoMajority(missing)) => {
@@ -186,7 +178,7 @@ impl Proposals {
             }
             // Answered at once: a sentinel that is to crash (SIMULATE-FAILURE) does so when the plan is shown.
             Write::Failover(master, kind) => {
-                within(FAILOVER_WITHIN, self.failover(by, wish(master, kind))).await?;
+                within(TASK, self.failover(by, wish(master, kind))).await?;
                 return Ok(words);
             }
             Write::Override(master, target) => {
@@ -196,11 +188,9 @@ impl Proposals {
                     accept_loss: true,
                     coordinated: false,
                 };
-                within(FAILOVER_WITHIN, self.failover(by, wish)).await?;
+                within(TASK, self.failover(by, wish)).await?;
             }
-            Write::Members(write) => {
-                words = within(MEMBERS_WITHIN, self.on_main((self.members)(by, write))).await?
-            }
+            Write::Members(write) => words = within(TASK, self.on_main((self.members)(by, write))).await?,
         }
         // The actors take over each entry a moment after the log has applied it.
         let applied = self.raft.state().last_applied;

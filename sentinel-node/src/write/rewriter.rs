@@ -1,14 +1,10 @@
 //! Asks for the configuration file to be written ([`super::rewriting`] does it).
 
-use std::time::Duration;
-
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::file::Config;
 
-/// How long a client waits for its FLUSHCONFIG.
-const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 /// Requests that wait. Overflow policy: refused.
 const REQUESTS: usize = 64;
 
@@ -64,7 +60,7 @@ impl Rewriter {
         };
         let (done, answer) = oneshot::channel();
         let asked = requests.try_send(Request { force, done }).is_ok();
-        match timeout(FLUSH_WITHIN, answer).await {
+        match timeout(crate::deadlines::TASK, answer).await {
             Ok(Ok(saved)) if asked => saved,
             _ => {
                 tracing::warn!(

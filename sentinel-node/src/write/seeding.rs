@@ -19,8 +19,6 @@ use crate::write::control::signed;
 const FACT: &str = "config-lines";
 /// The lines that this node is about to write, or has written.
 const NEXT: &str = "config-lines-next";
-/// Deadline of one proposal.
-const PROPOSE_WITHIN: Duration = Duration::from_secs(2);
 /// Pause after a round that did not go through.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// A new or upgraded cluster needs a moment to commit its version.
@@ -47,7 +45,7 @@ pub async fn run(
         let confirmed = if lone {
             None
         } else {
-            Some(raft.confirm_authority(PROPOSE_WITHIN).await)
+            Some(raft.confirm_authority(crate::deadlines::NO_MAJORITY).await)
         };
         if let Some(Authority::Denied(why)) = confirmed {
             tracing::debug!("cannot apply the configuration file yet: {why}");
@@ -142,7 +140,7 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
             true => signed(&state, by(), command),
             false => command,
         };
-        match raft.propose(command, PROPOSE_WITHIN).await {
+        match raft.propose(command, crate::deadlines::NO_MAJORITY).await {
             Proposal::Yes { .. } if is_import => tracing::info!("imported {what}"),
             Proposal::Yes { .. } => {}
             // Lost a race against another node's file: the next round compares and warns.

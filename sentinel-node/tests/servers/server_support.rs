@@ -91,6 +91,7 @@ pub fn state(index: u64, master: u16) -> Arc<State> {
 /// The group of [`state`] as sentinel 1 sees it, which leads: all three are there, and may act on `m`.
 pub fn members() -> MembersShown {
     let member = |number: u8| MemberShown {
+        measured: Default::default(),
         node: Some(NodeId(u64::from(number))),
         myid: Some(SentinelId::from_bytes([number; 20])),
         address: at(26_378 + u16::from(number)),

@@ -37,7 +37,14 @@ pub const PEER_VERSION: u32 = 2;
 /// | 6 | the positions of many groups in one entry |
 /// | 7 | protected servers; Raft requests that name their receiver |
 /// | 8 | `durability sync` |
-pub const LOG_VERSION: u32 = 8;
+/// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
+pub const LOG_VERSION: u32 = 9;
+
+/// The first [`LOG_VERSION`] that recognises a replica of [`HostPort::nowhere`] as parked.
+pub const NOWHERE_SINCE: u32 = 9;
+
+/// A peer of an earlier [`LOG_VERSION`] cannot read a [`DiskReport`], and would close the connection.
+pub const DISK_REPORT_SINCE: u32 = 9;
 
 /// The first [`LOG_VERSION`] with the `durability` option.
 pub const DURABILITY_SINCE: u32 = 8;
@@ -164,6 +171,17 @@ pub enum PeerBody {
     Sight(Sight),
     /// In place of opinions that have not changed.
     Digest(Digest),
+    /// Sent with each ping.
+    Disk(DiskReport),
+}
+
+/// The state of a sentinel's disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskReport {
+    /// The time of the last `fsync` in microseconds, or of an unfinished one that has taken longer.
+    pub fsync_us: u64,
+    /// A write is long overdue.
+    pub is_stalled: bool,
 }
 
 /// A frame: `id` pairs a request with its reply, 0 for one-way messages.

@@ -32,6 +32,10 @@ pub struct MemberDescription {
     pub stable_ms: Option<u64>,
     /// Version of what it speaks; `None` = not known.
     pub version: Option<u32>,
+    /// The time of a ping from the answering sentinel.
+    pub round_trip_us: Option<u64>,
+    /// The state of its disk.
+    pub disk: Option<crate::peer::DiskReport>,
 }
 
 /// One name.
@@ -108,6 +112,12 @@ impl From<&MemberDescription> for Frame {
             ("last-index", number(member.last_index)),
             ("stable-since-ms", number(member.stable_ms)),
             ("version", number(member.version)),
+            ("round-trip-us", number(member.round_trip_us)),
+            ("fsync-us", number(member.disk.map(|disk| disk.fsync_us))),
+            (
+                "disk-stalled",
+                flag(member.disk.is_some_and(|disk| disk.is_stalled)),
+            ),
         ])
     }
 }

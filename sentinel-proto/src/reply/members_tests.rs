@@ -23,6 +23,11 @@ fn settled() -> NameDescription {
 
 fn leading() -> MemberDescription {
     MemberDescription {
+        disk: Some(crate::peer::DiskReport {
+            fsync_us: 4_000_000,
+            is_stalled: true,
+        }),
+        round_trip_us: Some(70_000),
         myid: Some(SentinelId::from_bytes([0xab; 20])),
         address: HostPort::new("10.0.0.1", 26379),
         role: "voter",
@@ -40,6 +45,8 @@ fn leading() -> MemberDescription {
 /// Everything that may be missing is.
 fn expected() -> MemberDescription {
     MemberDescription {
+        disk: None,
+        round_trip_us: None,
         myid: None,
         address: HostPort::new("10.0.0.2", 26380),
         role: "expected",
@@ -69,7 +76,7 @@ fn wire(items: &[&str]) -> String {
 }
 
 fn group(map: impl Fn(usize) -> String) -> String {
-    let [outer, of_name, of_member] = [5, 5, 12].map(map);
+    let [outer, of_name, of_member] = [5, 5, 15].map(map);
     let id = "ab".repeat(20);
     #[rustfmt::skip]
     let items = [
@@ -81,10 +88,10 @@ fn group(map: impl Fn(usize) -> String) -> String {
         "members", "*2",
         &of_member, "myid", &id, "ip", "10.0.0.1", "port", "26379", "role", "voter", "self", "yes", "raft-leader", "yes",
         "watches", "*2", "m", "n", "healthy", "yes", "last-contact-ms", "0", "last-index", "17", "stable-since-ms", "-1",
-        "version", "2",
+        "version", "2", "round-trip-us", "70000", "fsync-us", "4000000", "disk-stalled", "yes",
         &of_member, "myid", "", "ip", "10.0.0.2", "port", "26380", "role", "expected", "self", "no", "raft-leader", "no",
         "watches", "*0", "healthy", "no", "last-contact-ms", "-1", "last-index", "-1", "stable-since-ms", "-1",
-        "version", "-1",
+        "version", "-1", "round-trip-us", "-1", "fsync-us", "-1", "disk-stalled", "no",
     ];
     wire(&items)
 }

@@ -16,7 +16,6 @@ use super::replies::Asked;
 use super::world::{Event, World};
 
 const INFO_LIMIT_MS: u64 = 1_000;
-const OPERATION_LIMIT_MS: u64 = 2_000;
 const AUTHORITY_LIMIT_MS: u64 = 500;
 const CONNECT_LIMIT_MS: u64 = 500;
 
@@ -102,7 +101,7 @@ impl World {
         let reached = self.net.reaches(node, server_of(instance));
         let is_starved = self.nodes[node].starved.contains(&self.now);
         let limit = self.now + timeout_ms;
-        let soon = self.now + self.rng.range(1, 3);
+        let soon = self.now + self.rng.range(1, 3) + self.net.steady().round_trip;
         let (at, failure) = match hung_until {
             _ if is_starved && self.is_out(DataMutant::EmfileIsSilence) => {
                 (soon, Some(LinkFailure::Unreachable))
@@ -111,7 +110,7 @@ impl World {
             _ if !reached => (limit, Some(LinkFailure::ConnectTimeout)),
             None => (soon, Some(LinkFailure::Refused)),
             Some(until) if until > limit => (limit, Some(LinkFailure::HandshakeTimeout)),
-            Some(until) => (soon.max(until), self.greet(node)),
+            Some(until) => (soon.max(until) + self.net.steady().connecting(), self.greet(node)),
         };
         self.at(
             at,
@@ -194,7 +193,7 @@ impl World {
             .servers
             .process(server_of(instance))
             .map_or(0, |p| p.hung_until);
-        let at = (self.now + delay).max(hung);
+        let at = (self.now + delay).max(hung) + self.net.steady().round_trip / 2;
         self.at(
             at,
             Event::Probe {
@@ -332,6 +331,7 @@ impl World {
             return;
         };
         let is_info = matches!(request, Request::Info { .. });
+        let is_read = matches!(&request, Request::Operate { what, .. } if what.is_read());
         watch.commands.current = Some(Current {
             number,
             request,
@@ -355,7 +355,20 @@ impl World {
             self.send(node, instance, number);
             self.at(self.now + INFO_LIMIT_MS, timeout);
         } else {
-            let wait = self.rng.range(0, 4);
+            let (mut wait, steady) = (self.rng.range(0, 4), self.net.steady());
+            if steady.round_trip > 0 {
+                // Some connections are new, and a change waits for a majority.
+                wait += if self.rng.chance(1_000) {
+                    steady.connecting()
+                } else {
+                    0
+                };
+                wait += if is_read {
+                    0
+                } else {
+                    self.rng.range(steady.round_trip, 3 * steady.round_trip)
+                };
+            }
             self.at(
                 self.now + wait,
                 Event::Permit {
@@ -441,7 +454,7 @@ impl World {
         );
         self.send(node, instance, number);
         self.at(
-            self.now + OPERATION_LIMIT_MS,
+            self.now + sentinel_core::deadlines::answer_ms(self.schedule.down_after),
             Event::Timeout {
                 node,
                 boot,

@@ -27,6 +27,10 @@ impl Net {
         &self.travel
     }
 
+    pub(crate) fn steady(&self) -> crate::steady::Steady {
+        self.travel.steady
+    }
+
     pub(crate) fn node_reaches(&self, from: usize, to: usize) -> bool {
         from == to || self.nodes[from] & (1 << to) == 0
     }
@@ -73,11 +77,12 @@ impl Net {
 
     /// How long a message takes.
     pub(crate) fn delay(&self, rng: &mut Rng) -> u64 {
-        if self.travel.slow > 0 && rng.chance(self.travel.slow) {
+        let varying = if self.travel.slow > 0 && rng.chance(self.travel.slow) {
             rng.range(2, self.travel.slow_ms)
         } else {
             rng.range(0, 2)
-        }
+        };
+        varying + self.travel.steady.round_trip / 2
     }
 }
 

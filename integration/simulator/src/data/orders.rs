@@ -192,7 +192,8 @@ impl Servers {
             return refused(error);
         }
         self.drop_replicas(server, 0);
-        match master.and_then(|master| self.number_of(master)) {
+        // The model shows a parked server as a replica of itself.
+        match master.map(|master| self.number_of(master).unwrap_or(server)) {
             Some(master) => self.follow(server, master, By::Order(sending.number)),
             None => self.no_one(server),
         }
@@ -232,12 +233,14 @@ impl Servers {
         }
     }
 
-    /// MULTI, INFO replication, SLAVEOF, EXEC, ROLE. Clients stay, and the file is not rewritten.
+    /// MULTI, INFO, SLAVEOF, EXEC, ROLE. Clients stay, and the file is not rewritten.
     fn step_down(&mut self, server: usize, sending: Sending) -> Came {
         if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
             return refused(error);
         }
-        let before = self.report(server).map(Box::new);
+        let before = self
+            .info(server, true)
+            .map(|text| Box::new(InstanceReport::parse(text)));
         self.follow(server, server, By::Order(sending.number));
         answer(match self.read_role(server) {
             OperationResult::Done { role, .. } => OperationResult::Done { role, report: before },
@@ -274,7 +277,7 @@ impl Servers {
             return refused(error);
         }
         self.pause(server, ms);
-        answer(match self.report(server) {
+        answer(match self.info(server, true).map(InstanceReport::parse) {
             Some(report) => OperationResult::Done {
                 role: None,
                 report: Some(Box::new(report)),

@@ -61,7 +61,7 @@ impl World {
             (DataMutant::SecondUncompared, Operation::ReadRole) if self.has_failed(guard) => {
                 self.servers.operate(server, what, sending).ahead()
             }
-            (DataMutant::NotDemoted, Operation::StepDown { itself, .. }) => {
+            (DataMutant::NotDemoted, Operation::StepDown { parking: itself, .. }) => {
                 self.demoted_in_name(server, itself)
             }
             (DataMutant::PauseTrusted, Operation::PauseWrites { ms, .. }) => {

@@ -63,7 +63,7 @@ impl World {
             self.at(self.now + delay, Event::AtLeader { proposal, term });
         }
         self.at(
-            self.now + PROPOSE_WITHIN_MS,
+            self.now + PROPOSE_WITHIN_MS + self.net.steady().commit(),
             Event::Answered {
                 proposal,
                 index: None,
@@ -105,7 +105,9 @@ impl World {
         if self.trouble() {
             takes = self.rng.range(5, TROUBLE_MS);
         }
-        let at = (self.now + takes).max(self.log.commit_not_before);
+        let steady = self.net.steady();
+        let at =
+            (self.now + takes + steady.round_trip + steady.fsync * 3 / 2).max(self.log.commit_not_before);
         self.log.commit_not_before = at;
         self.at(at, Event::Commit { proposal, term });
     }
@@ -152,7 +154,7 @@ impl World {
             return self.coverage.note("log: answer lost");
         }
         let index = done.then(|| self.log.index(self.log.len()));
-        let soon = self.rng.range(0, 3);
+        let soon = self.rng.range(0, 3) + self.net.steady().round_trip / 2;
         if self.leads_or_hears(proposer) {
             self.at(self.now + soon, Event::Answered { proposal, index });
         }
@@ -191,6 +193,7 @@ impl World {
             self.coverage.note("log: applied late");
         }
         let (boot, entries) = (self.nodes[node].boot, self.log.len());
+        after += self.net.steady().round_trip / 2;
         self.at(self.now + after, Event::Applied { node, boot, entries });
     }
 
@@ -288,7 +291,7 @@ impl World {
                 self.log.lease_until = now + LEASE_MS;
             } else if now > self.log.lease_until {
                 self.log.leader = None;
-                self.log.election_at = now + self.rng.range(50, 400);
+                self.log.election_at = now + self.rng.range(50, 400) + 2 * self.net.steady().commit();
             }
             return;
         }
@@ -335,6 +338,15 @@ impl World {
         memory.peers.clone_from(&connected);
         let ids: BTreeSet<NodeId> = connected.into_iter().map(node_id).collect();
         self.tell(node, 0, Inbound::Groups(GroupsInput::Peers(ids)));
+        let steady = self.net.steady();
+        if steady.is_slow() {
+            let measured = sentinel_core::infrastructure::Infrastructure {
+                round_trip_ms: steady.round_trip,
+                fsync_ms: steady.fsync,
+                stalled: BTreeSet::new(),
+            };
+            self.tell(node, 0, Inbound::Groups(GroupsInput::Infrastructure(measured)));
+        }
     }
 
     fn tell_raft(&mut self, node: usize) {

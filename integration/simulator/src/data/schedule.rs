@@ -162,11 +162,13 @@ pub(crate) struct Travel {
     pub(crate) log_trouble: u32,
     /// Of ten thousand operations: answered twice.
     pub(crate) twice: u32,
+    pub(crate) steady: crate::steady::Steady,
 }
 
 impl Travel {
     fn draw(rng: &mut Rng, troubled: bool) -> Self {
         Self {
+            steady: crate::steady::Steady::default(),
             slow: if troubled {
                 rng.pick(&[20, 100, 500]) as u32
             } else {
@@ -242,10 +244,16 @@ impl Schedule {
             nodes => nodes.unwrap_or(3),
         };
         let servers = draw_servers(rng, profile);
-        let down_after = rng.pick(&[500, 1_000, 2_000, 5_000]);
+        let steady = crate::steady::Steady::of(seed);
+        let down_after = rng
+            .pick(&[500, 1_000, 2_000, 5_000])
+            .max(if steady.is_slow() { 5_000 } else { 0 });
         let busy = rng.pick(&[20, 50, 100, 400]);
         let troubled = !ordinary && rng.chance(5_000);
-        let travel = Travel::draw(rng, troubled);
+        let travel = Travel {
+            steady,
+            ..Travel::draw(rng, troubled)
+        };
         let clocks = (0..nodes).map(|_| {
             (
                 if ordinary { 1_000 } else { rng.range(900, 1_101) },

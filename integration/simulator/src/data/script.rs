@@ -38,6 +38,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         clients: Vec::new(),
         expiry: 0,
         travel: Travel {
+            steady: Default::default(),
             slow: 0,
             slow_ms: 0,
             log_trouble: 0,
@@ -87,6 +88,8 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
             schedule.clients = rest.iter().map(|word| ms(word)).collect::<Result<_, _>>()?;
             Ok(())
         }
+        "round-trip" => ms(&rest.concat()).map(|time| schedule.travel.steady.round_trip = time),
+        "fsync" => ms(&rest.concat()).map(|time| schedule.travel.steady.fsync = time),
         "log" if rest == ["is", "late"] => {
             schedule.travel.log_trouble = 3_000;
             Ok(())

@@ -151,9 +151,9 @@ fn command(what: &Operation) -> Option<String> {
             "REPLICAOF NO ONE".to_owned()
         }
         Operation::TakeBack { master, .. }
-        | Operation::StepDown { itself: master, .. }
-        | Operation::Protect { itself: master, .. }
-        | Operation::Park { itself: master, .. } => {
+        | Operation::StepDown { parking: master, .. }
+        | Operation::Protect { parking: master, .. }
+        | Operation::Park { parking: master, .. } => {
             format!("REPLICAOF {} {}", master.host, master.port)
         }
         Operation::PauseWrites { ms, .. } => format!("CLIENT PAUSE {ms} WRITE"),

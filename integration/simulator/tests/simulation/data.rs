@@ -33,6 +33,22 @@ fn histories_break_no_invariant() {
 }
 
 #[test]
+fn slow_links_and_disks_break_no_invariant() {
+    for durability in [Durability::Async, Durability::Sync] {
+        let options = Options {
+            durability,
+            ..Options::default()
+        };
+        let sum = run_many(
+            simulator::SLOW_SEEDS..simulator::SLOW_SEEDS + 240,
+            threads(),
+            &options,
+        );
+        assert_eq!(sum.failures, []);
+    }
+}
+
+#[test]
 fn rules_out_of_force_are_noticed() {
     let mut unnoticed = Vec::new();
     for (name, mutant) in DataMutant::all() {

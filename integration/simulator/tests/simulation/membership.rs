@@ -28,6 +28,16 @@ fn histories_break_nothing() {
 }
 
 #[test]
+fn clusters_form_on_slow_links_and_disks() {
+    let sum = run_many(
+        simulator::SLOW_SEEDS..simulator::SLOW_SEEDS + 120,
+        threads(),
+        None,
+    );
+    assert_eq!(sum.failures, []);
+}
+
+#[test]
 fn rules_out_of_force_are_noticed() {
     let mutants = AnyMutant::all()
         .filter_map(|(name, mutant)| Some((name, mutant, mutant.known_seed()?)))

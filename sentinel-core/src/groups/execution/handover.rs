@@ -32,6 +32,8 @@ pub(crate) struct Pause {
     pub(crate) offset: u64,
     /// Id of that stream; `None` = not said.
     pub(crate) replid: Option<SmolStr>,
+    /// The master's write counter.
+    pub(crate) mark: Option<crate::instance::ChangeMark>,
     /// The replica that was seen to have all of it.
     pub(crate) equal: Option<HostPort>,
 }

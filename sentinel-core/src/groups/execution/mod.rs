@@ -9,6 +9,7 @@ use crate::data::selection::Selection;
 use crate::groups::choice::Occasion;
 use crate::groups::proposing::Proposing;
 use crate::groups::{Executing, GroupSoft, GroupsEffect};
+use crate::instance::InstanceFacts;
 use crate::operation::Wish;
 use crate::operation::{Guard, Operation, PlanMark};
 use crate::replicated::Group;
@@ -162,9 +163,26 @@ pub(crate) struct Scene<'a> {
     pub(crate) group: &'a Group,
     pub(crate) now: MonoTime,
     pub(crate) wall: WallTime,
+    /// See [`crate::infrastructure::Infrastructure::slack_ms`].
+    pub(crate) slack_ms: u64,
 }
 
 impl<'a> Scene<'a> {
+    /// Lengthens a short wait by what one step takes on these links and disks.
+    pub(crate) fn allow(&self, ms: u64) -> u64 {
+        ms.saturating_add(self.slack_ms)
+    }
+
+    /// Whether a server answers, or may only be slow, whatever role it reports.
+    pub(crate) fn may_answer(&self, facts: Option<&InstanceFacts>) -> bool {
+        facts.is_some_and(|facts| facts.may_answer(self.now, self.group.options.down_after_ms))
+    }
+
+    /// The same for a server that must not be subjectively down.
+    pub(crate) fn may_serve(&self, facts: Option<&InstanceFacts>) -> bool {
+        facts.is_some_and(|facts| facts.may_serve(self.now, self.group.options.down_after_ms))
+    }
+
     /// What the group's servers hold.
     pub(crate) fn view(&self, soft: &'a GroupSoft) -> GroupView<'a> {
         soft.view(self.group, self.now, self.wall)

@@ -70,6 +70,8 @@ pub(crate) struct OldMaster {
     pub(crate) paused_until: Option<MonoTime>,
     /// It was told to be a replica.
     pub(crate) may_have_stepped: bool,
+    /// It refused to become the master again, and is not asked before this time.
+    pub(crate) step_up_after: Option<MonoTime>,
     /// It is one, and takes no writes.
     pub(crate) stepped_down: bool,
     /// What it took after it had been compared, in bytes; `None` = not known.

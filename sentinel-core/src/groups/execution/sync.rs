@@ -41,6 +41,10 @@ pub(crate) struct SyncWork {
     pub(crate) failed: BTreeSet<HostPort>,
     pub(crate) not_before: BTreeMap<HostPort, MonoTime>,
     pub(crate) catchup: Catchup,
+    /// The pause lasts at least until then.
+    pub(crate) paused_until: Option<MonoTime>,
+    /// When the plan last waited for a slow server before the pause.
+    pub(crate) waited_at: Option<MonoTime>,
     /// The master may be paused, and this node has not yet tried to end that.
     pub(crate) owes_resume: bool,
     pub(crate) alarm: Option<HostPort>,

@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { count, duration } from "./words.js";
 
 function condition(member) {
+  if (member.disk_stalled) return ["bad", "✕", "its disk has stalled"];
   if (member.this) return ["good", "✓", "this one"];
   if (member.healthy) return ["good", "✓", "up"];
   if (member.last_contact_ms === null) return ["bad", "✕", "never seen"];
@@ -23,7 +24,7 @@ function row(member) {
 export function members(group, node) {
   const voters = group.members.filter((member) => member.role === "voter").length;
   const spare = group.failures_tolerated;
-  const away = group.members.some((member) => !member.healthy && !member.this);
+  const away = group.members.some((member) => !member.healthy && !member.this && !member.disk_stalled);
   const said = !node.has_majority ? ["bad", "The majority is unreachable: no failover is possible"]
     : spare === 0 ? ["warn", `${count(voters, "voter")}, NO failure is tolerated`]
     : ["good", `${count(voters, "voter")}, ${spare}${away ? " more" : ""} may fail`];

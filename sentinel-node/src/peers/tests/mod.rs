@@ -142,6 +142,9 @@ impl PeerPorts for Recorder {
 struct Echo;
 
 impl RaftService for Echo {
+    fn disk(&self) -> sentinel_proto::peer::DiskReport {
+        sentinel_proto::peer::DiskReport::default()
+    }
     fn serve(&self, from: NodeId, mut request: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         Box::pin(async move {
             if request.first() == Some(&b'w') {

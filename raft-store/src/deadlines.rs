@@ -1,0 +1,21 @@
+//! The durations that bound this crate's waits for the network or the disk. Election timing is in [`crate::settings`].
+//!
+//! No wait ends merely because a peer or a disk is slow: a lost connection fails its requests by itself.
+
+use std::time::Duration;
+
+/// A request to a connected peer, or a commit, that takes this long has met something broken, such as a hung disk.
+pub(crate) const BROKEN: Duration = Duration::from_secs(10);
+
+/// A Raft leader that no majority has acknowledged for this long pauses its sending for as long. Otherwise the followers that
+/// still hear it would never vote for another.
+pub(crate) const UNACKNOWLEDGED: Duration = Duration::from_secs(3);
+
+/// A disk whose write takes this long is stalled: six times the slowest `fsync` that the manual promises to tolerate.
+pub(crate) const DISK_STALLED: Duration = Duration::from_secs(3);
+
+/// An idle disk is tested this often, so that a hung one is known before a failover needs it.
+pub(crate) const DISK_PROBE: Duration = Duration::from_secs(5);
+
+/// Applying waits this long for the commit index to reach the page cache. Without it, a crash can only repeat an event.
+pub(crate) const COMMIT_INDEX: Duration = Duration::from_millis(20);

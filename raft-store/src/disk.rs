@@ -1,0 +1,82 @@
+//! How long the disk takes to sync, and whether it has stalled.
+
+use std::fs::File;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
+
+use tokio::sync::watch;
+
+use crate::clock::{Instant, now};
+use crate::deadlines::{DISK_PROBE, DISK_STALLED};
+
+#[derive(Debug, Default)]
+struct Times {
+    /// When each unfinished write began.
+    pending: Vec<Instant>,
+    last: Duration,
+}
+
+/// A new modification time gives the sync something to write.
+fn touch(file: &File) -> std::io::Result<()> {
+    let time = Timespec {
+        tv_sec: 0,
+        tv_nsec: UTIME_NOW,
+    };
+    futimens(
+        file,
+        &Timestamps {
+            last_access: time,
+            last_modification: time,
+        },
+    )?;
+    file.sync_all()
+}
+
+/// The timings of one data directory. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Disk(watch::Sender<Times>);
+
+impl Disk {
+    /// Runs and times a write that ends in a sync. Blocks on the disk.
+    pub(crate) fn timed<T>(&self, write: impl FnOnce() -> T) -> T {
+        let began = now();
+        self.0.send_modify(|times| times.pending.push(began));
+        let result = write();
+        let took = now() - began;
+        self.0.send_modify(|times| {
+            if let Some(at) = times.pending.iter().position(|other| *other == began) {
+                times.pending.remove(at);
+            }
+            times.last = took;
+        });
+        metrics::histogram!("sentinel_raft_fsync_seconds").record(took);
+        result
+    }
+
+    fn waiting(&self) -> Duration {
+        let oldest = self.0.borrow().pending.first().copied();
+        oldest.map_or(Duration::ZERO, |began| now().saturating_duration_since(began))
+    }
+
+    /// The time of the last sync, or of an unfinished one that has already taken longer.
+    pub(crate) fn fsync_time(&self) -> Duration {
+        self.waiting().max(self.0.borrow().last)
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.waiting() >= DISK_STALLED
+    }
+
+    /// Syncs `file` at the start, and whenever nothing else was written for a while. Never returns.
+    pub(crate) async fn probe(self, file: Arc<File>) {
+        let mut writes = self.0.subscribe();
+        loop {
+            let (disk, file) = (self.clone(), Arc::clone(&file));
+            // Errors are left for the log's writer to report.
+            let _ = tokio::task::spawn_blocking(move || disk.timed(|| touch(&file))).await;
+            while tokio::time::timeout(DISK_PROBE, writes.changed()).await.is_ok() {}
+        }
+    }
+}

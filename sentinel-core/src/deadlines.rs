@@ -1,0 +1,25 @@
+//! How long a failover waits for servers and for the other sentinels.
+//!
+//! A deadline is for something broken, and follows from `down-after-milliseconds`. The short waits elsewhere in this crate only
+//! choose between outcomes that both work, and are lengthened by the measured [`crate::infrastructure::Infrastructure::slack_ms`].
+
+/// Covers a stall of 3 s, as in a fork, followed by a new TLS connection over a round trip of 300 ms.
+pub(crate) const LONGEST_SILENCE_MS: u64 = 5_000;
+
+/// A server that has been silent for longer than this is not relied on to be serving.
+pub(crate) const ANSWERING_MS: u64 = 1_000;
+
+/// A new connection and its first command: TCP, TLS 1.2, `AUTH`, `CLIENT SETNAME` and the command.
+pub(crate) const ROUND_TRIPS_TO_ASK: u64 = 6;
+
+/// A server that has been silent for less than this is slow, and a planned failover waits for it.
+#[must_use]
+pub fn silence_ms(down_after_ms: u64) -> u64 {
+    down_after_ms.clamp(ANSWERING_MS, LONGEST_SILENCE_MS)
+}
+
+/// How long a server may take to accept a connection, or to answer one command. `CONFIG REWRITE` syncs a file twice.
+#[must_use]
+pub fn answer_ms(down_after_ms: u64) -> u64 {
+    silence_ms(down_after_ms).max(2_000)
+}

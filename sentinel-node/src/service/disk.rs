@@ -1,0 +1,24 @@
+//! While this sentinel's disk is stalled, gives Raft leadership to one whose disk works.
+
+use std::sync::Arc;
+
+use raft_store::RaftHandle;
+
+use super::resign::resign;
+use crate::deadlines::STEP;
+use crate::read::view::NodeView;
+
+/// Runs until the store is gone.
+pub async fn watch(raft: RaftHandle, view: Arc<NodeView>) {
+    let mut status = raft.watch();
+    while status.wait_for(|status| status.is_disk_stalled).await.is_ok() {
+        loop {
+            resign(&raft, &view).await;
+            let recovered = status.wait_for(|status| !status.is_disk_stalled);
+            if tokio::time::timeout(STEP, recovered).await.is_ok() {
+                break;
+            }
+        }
+        tracing::warn!("The data directory accepts writes again.");
+    }
+}
