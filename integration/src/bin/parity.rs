@@ -33,7 +33,7 @@ type Run = Box<dyn Fn(&Program) -> Result<Outcome> + Sync>;
 struct Row {
     name: String,
     setup: Setup,
-    rule: Option<u8>,
+    rule: Option<u8>, is_planned: bool,
     run: Run,
 }
 
@@ -45,7 +45,7 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
         let row = |s: &'static integration::parity::Scenario| Row {
             name: s.name.to_owned(),
             setup: s.setup.under(conditions),
-            rule: s.rule,
+            rule: s.rule, is_planned: s.is_planned,
             run: Box::new(move |program| {
                 let mut scenario = *s;
                 scenario.setup = s.setup.under(conditions);
@@ -73,7 +73,7 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
         Row {
             name: format!("{count} random operations, seed {seed}"),
             setup,
-            rule: None,
+            rule: None, is_planned: false,
             run: Box::new(move |program| run_random(setup, program, seed, count)),
         }
     };
@@ -94,7 +94,8 @@ fn compare(row: &Row, program: &Program) -> bool {
         (Ok(ours), Ok(_), Some(rule)) if ours.masters == 1 && ours.fails_over => {
             (true, format!("rule {rule}"))
         }
-        (Ok(_), Ok(_), _) => (false, "WORSE".to_owned()),
+        (Ok(ours), Ok(stock), _) if row.is_planned && ours.only_pauses_more_than(stock) => (true, "write pause".to_owned()),
+(Ok(_), Ok(_), _) => (false, "WORSE".to_owned()),
         _ => (false, "ERROR".to_owned()),
     };
     let [ours, stock] = [ours, stock].map(|outcome| {

@@ -32,6 +32,9 @@ const IN_FLIGHT: usize = 3;
 /// Outages that differ by less, in seconds, count as equal: servers reconnect once a second.
 const OUTAGE_NOISE_S: f64 = 2.0;
 
+/// The longest write pause of a planned failover, in seconds.
+const PAUSE_S: f64 = 4.5;
+
 /// How one run ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Outcome {
@@ -52,6 +55,12 @@ impl Outcome {
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         self.masters == 1 && !self.needs_operator && self.fails_over
+    }
+
+    /// Whether nothing was lost, and only the write pause of a planned failover is worse than in `other`.
+    #[must_use]
+    pub fn only_pauses_more_than(&self, other: &Self) -> bool {
+        self.is_healthy() && self.lost == 0 && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + PAUSE_S
     }
 
     /// Whether any column is worse than in `other`.

@@ -15,6 +15,8 @@ pub struct Scenario {
     pub setup: Setup,
     /// The data safety rule that departs from Sentinel here on purpose.
     pub rule: Option<u8>,
+    /// A planned failover, which pauses writes where Redis Sentinel would risk them.
+    pub is_planned: bool,
     pub(super) operation: Operation,
 }
 
@@ -30,6 +32,7 @@ const fn row(name: &'static str, operation: Operation, server: &'static str, per
         name,
         setup,
         rule: None,
+        is_planned: false,
         operation,
     }
 }
@@ -42,6 +45,11 @@ impl Scenario {
 
     const fn defaults(mut self) -> Self {
         self.setup.down_after_ms = None;
+        self
+    }
+
+    const fn planned(mut self) -> Self {
+        self.is_planned = true;
         self
     }
 
@@ -75,9 +83,9 @@ pub const SCENARIOS: &[Scenario] = &[
     row("rolling upgrade to Redis 8", op::rolling_upgrade, "redis-6.2", P::Rdb),
     row("playbook names the former master", op::rerun_playbook, "redis-7.0", P::Aof),
     row("playbook names the former master", op::rerun_playbook, "redis-8", P::Rdb),
-    row("SENTINEL FAILOVER", op::sentinel_failover, "redis-8", P::Aof),
-    row("SENTINEL FAILOVER while both replicas stall", op::failover_while_replicas_stall, "valkey-9", P::Rdb).defaults(),
-    row("SENTINEL FAILOVER while the master stalls", op::failover_while_master_stalls, "redis-7.0", P::Rdb).defaults(),
+    row("SENTINEL FAILOVER", op::sentinel_failover, "redis-8", P::Aof).planned(),
+    row("SENTINEL FAILOVER while both replicas stall", op::failover_while_replicas_stall, "valkey-9", P::Rdb).defaults().planned(),
+    row("SENTINEL FAILOVER while the master stalls", op::failover_while_master_stalls, "redis-7.0", P::Rdb).defaults().planned(),
     row("FAILOVER on the master", op::server_failover, "valkey-9", P::Rdb),
     row("FAILOVER on the master is stuck", op::stuck_server_failover, "redis-7.0", P::Rdb),
     row("switchover with REPLICAOF", op::manual_switchover, "redis-6.2", P::Aof),
