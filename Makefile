@@ -67,7 +67,7 @@ console-test: deps ## The console in headless Chromium, with screenshots in targ
 	$(CARGO) test --workspace --tests console:: -- --test-threads=1 --nocapture
 
 parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--random 100 --seed 1", or parts of scenario names)
-	@deploy/install-deps.sh sentinel $(if $(CONDITIONS),network python)
+	@deploy/install-deps.sh sentinel clients $(if $(CONDITIONS),network)
 	@integration/install-servers
 	$(BUILD) --release --bin parity
 	@$(TARGET)/release/parity $(UNDER) $(ARGS)
@@ -102,7 +102,7 @@ soak: deps ## The real-process tests with their full repetitions, one at a time,
 	@deploy/install-deps.sh sentinel openssl tools network clients browser
 	@integration/install-servers
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture
-	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage::
+	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage:: dual_channel_
 
 bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10 BEFORE=another/sentinel-node)
 	@deploy/install-deps.sh bench $(if $(CONDITIONS),network python)

@@ -265,6 +265,11 @@ impl InstanceReport {
         if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
             return;
         }
+        // Valkey lists the connection that carries a full copy beside its replica's own.
+        if value.split(',').any(|field| field == "type=rdb-channel") {
+            self.connected_replicas = self.connected_replicas.map(|count| count.saturating_sub(1));
+            return;
+        }
         if self.replicas.len() >= MAX_REPLICAS {
             return;
         }
@@ -357,6 +362,16 @@ mod tests {
         slave1:ip=::1,port=6381,state=wait_bgsave,offset=0,lag=1\r\nslave_weird:x\r\nslave2:10.0.0.9,7000,online\r\n\
         master_failover_state:no-failover\r\nmaster_replid:aa\r\nmaster_replid2:0000\r\n\
         master_repl_offset:1400\r\nsecond_repl_offset:-1\r\n";
+
+    #[test]
+    fn the_connection_of_a_dual_channel_copy_is_no_replica() {
+        let report = InstanceReport::parse(
+            "connected_slaves:2\r\nslave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0,type=rdb-channel\r\n\
+             slave1:ip=replica,port=6379,state=bg_transfer,offset=0,lag=0,type=main-channel\r\n",
+        );
+        assert_eq!(report.replicas, [HostPort::new("replica", 6379)]);
+        assert_eq!((report.attached.len(), report.connected_replicas), (1, Some(1)));
+    }
 
     const REPLICA: &str = "role:slave\nmaster_host:fe80::1\nmaster_port:6379\nmaster_link_status:down\n\
         master_last_io_seconds_ago:-1\nmaster_sync_in_progress:1\nslave_repl_offset:77\n\

@@ -7,7 +7,9 @@ use anyhow::Result;
 use clap::Parser;
 use integration::harness::conditions::Conditions;
 use integration::harness::sentinel::Program;
-use integration::parity::{Outcome, Persistence, SCENARIOS, Setup, run, run_random};
+use integration::parity::{
+    JOB_SCENARIOS, JobScenario, Outcome, Persistence, SCENARIOS, Setup, run, run_jobs, run_random,
+};
 
 /// Compares sentinel-node with redis-sentinel on real servers
 #[derive(Parser)]
@@ -28,24 +30,30 @@ struct Arguments {
     jobs: usize,
 }
 
+impl Arguments {
+    fn wants(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| name.contains(only))
+    }
+}
+
 type Run = Box<dyn Fn(&Program) -> Result<Outcome> + Sync>;
 
 struct Row {
     name: String,
     setup: Setup,
-    rule: Option<u8>, is_planned: bool,
+    rule: Option<u8>,
+    is_planned: bool,
     run: Run,
 }
 
 fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
     let Some(count) = arguments.random else {
-        let wanted = SCENARIOS
-            .iter()
-            .filter(|s| arguments.only.is_empty() || arguments.only.iter().any(|only| s.name.contains(only)));
+        let wanted = SCENARIOS.iter().filter(|s| arguments.wants(s.name));
         let row = |s: &'static integration::parity::Scenario| Row {
             name: s.name.to_owned(),
             setup: s.setup.under(conditions),
-            rule: s.rule, is_planned: s.is_planned,
+            rule: s.rule,
+            is_planned: s.is_planned,
             run: Box::new(move |program| {
                 let mut scenario = *s;
                 scenario.setup = s.setup.under(conditions);
@@ -73,7 +81,8 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
         Row {
             name: format!("{count} random operations, seed {seed}"),
             setup,
-            rule: None, is_planned: false,
+            rule: None,
+            is_planned: false,
             run: Box::new(move |program| run_random(setup, program, seed, count)),
         }
     };
@@ -94,8 +103,10 @@ fn compare(row: &Row, program: &Program) -> bool {
         (Ok(ours), Ok(_), Some(rule)) if ours.masters == 1 && ours.fails_over => {
             (true, format!("rule {rule}"))
         }
-        (Ok(ours), Ok(stock), _) if row.is_planned && ours.only_pauses_more_than(stock) => (true, "write pause".to_owned()),
-(Ok(_), Ok(_), _) => (false, "WORSE".to_owned()),
+        (Ok(ours), Ok(stock), _) if row.is_planned && ours.only_pauses_more_than(stock) => {
+            (true, "write pause".to_owned())
+        }
+        (Ok(_), Ok(_), _) => (false, "WORSE".to_owned()),
         _ => (false, "ERROR".to_owned()),
     };
     let [ours, stock] = [ours, stock].map(|outcome| {
@@ -121,6 +132,44 @@ fn compare(row: &Row, program: &Program) -> bool {
     is_good
 }
 
+/// Prints the table of the scenarios with workers, and returns whether all are acceptable.
+fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
+    println!(
+        "\nEach framework: worker exits / jobs that never ran / jobs that ran twice. Errors are -UNBLOCKED and -READONLY.\n"
+    );
+    println!("| Operation | Setup | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
+    let is_good = |(scenario, conditions): &(JobScenario, Conditions)| {
+        let setup = Setup {
+            server: Some("redis-8"),
+            persistence: Persistence::Aof,
+            has_names: false,
+            down_after_ms: Some(2_000),
+            conditions: Conditions::NONE,
+        }
+        .under(*conditions);
+        let mut stock = Err(anyhow::anyhow!("it did not run"));
+        let ours = std::thread::scope(|scope| {
+            scope.spawn(|| stock = run_jobs(scenario, setup, &Program::Stock));
+            run_jobs(scenario, setup, program)
+        });
+        let verdict = match (&ours, &stock) {
+            (Ok(ours), Ok(stock)) if ours.is_worse_than(stock) => "WORSE",
+            (Ok(_), Ok(_)) => "ok",
+            _ => "ERROR",
+        };
+        let [ours, stock] = [ours, stock].map(|outcome| {
+            let outcome = outcome.inspect_err(|error| eprintln!("{}: {error:#}", scenario.name));
+            outcome.map_or_else(|_| "error".to_owned(), |outcome| outcome.to_string())
+        });
+        println!(
+            "| {} × {} | redis-8, Aof, {conditions} | {ours} | {stock} | {verdict} |",
+            scenario.name, scenario.failovers
+        );
+        verdict == "ok"
+    };
+    rows.iter().filter(|row| !is_good(row)).count() == 0
+}
+
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let program = Program::from_environment()?;
@@ -129,8 +178,19 @@ fn main() -> Result<ExitCode> {
         .iter()
         .flat_map(|conditions| rows(&arguments, *conditions))
         .collect();
+    let jobs = JOB_SCENARIOS
+        .into_iter()
+        .filter(|scenario| arguments.random.is_none() && arguments.wants(scenario.name));
+    let jobs: Vec<_> = jobs
+        .flat_map(|scenario| {
+            arguments
+                .conditions
+                .iter()
+                .map(move |conditions| (scenario, *conditions))
+        })
+        .collect();
     anyhow::ensure!(
-        !rows.is_empty(),
+        !rows.is_empty() || !jobs.is_empty(),
         "no scenario matches; run without arguments to see all"
     );
     println!(
@@ -147,5 +207,8 @@ fn main() -> Result<ExitCode> {
             });
         }
     });
-    Ok(ExitCode::from(u8::from(failed.into_inner() > 0)))
+    let jobs_are_good = jobs.is_empty() || compare_jobs(&jobs, &program);
+    Ok(ExitCode::from(u8::from(
+        failed.into_inner() > 0 || !jobs_are_good,
+    )))
 }

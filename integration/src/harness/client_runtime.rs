@@ -20,10 +20,15 @@ pub enum Runtime {
 
 /// `packages` (as pip writes them) in a virtual environment.
 pub fn python(packages: &[&str]) -> Result<Runtime> {
+    python_in("python", packages)
+}
+
+/// The same in an environment of this name, for other versions.
+pub fn python_in(name: &str, packages: &[&str]) -> Result<Runtime> {
     let Some(python) = find_program("python3") else {
         return Ok(Runtime::Absent(String::from("python3 is not installed")));
     };
-    let folder = folder("python")?;
+    let folder = folder(name)?;
     let _lock = lock(&folder)?;
     let program = folder.join("venv/bin/python");
     if !program.is_file() {
@@ -56,10 +61,15 @@ pub fn python(packages: &[&str]) -> Result<Runtime> {
 
 /// `packages` (as npm writes them) in a folder of their own.
 pub fn node(packages: &[&str]) -> Result<Runtime> {
+    node_in("node", packages)
+}
+
+/// The same in a folder of this name, for other versions.
+pub fn node_in(name: &str, packages: &[&str]) -> Result<Runtime> {
     let (Some(node), Some(npm)) = (find_program("node"), find_program("npm")) else {
         return Ok(Runtime::Absent(String::from("node and npm are not installed")));
     };
-    let folder = folder("node")?;
+    let folder = folder(name)?;
     let _lock = lock(&folder)?;
     if !folder.join("package.json").is_file() {
         std::fs::write(folder.join("package.json"), "{\"private\":true}\n").context("package.json")?;
@@ -132,7 +142,9 @@ pub fn script(name: &str) -> PathBuf {
 
 fn folder(language: &str) -> Result<PathBuf> {
     let own = std::env::current_exe().context("own path")?;
-    let target = own.ancestors().nth(3).context("no target folder")?;
+    // Tests run from `deps`, one level below the programs.
+    let profile = own.ancestors().skip(1).find(|folder| !folder.ends_with("deps"));
+    let target = profile.and_then(Path::parent).context("no target folder")?;
     let folder = target.join("clients").join(language);
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     Ok(folder)

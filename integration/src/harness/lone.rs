@@ -25,7 +25,7 @@ pub struct Lone {
 impl Lone {
     /// Our node, built beside this test.
     pub fn program() -> Result<PathBuf> {
-        match Program::built_here()? {
+        match Program::from_environment()? {
             Program::Ours(path) => Ok(path),
             Program::Stock => bail!("not ours"),
         }

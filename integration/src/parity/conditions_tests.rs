@@ -13,7 +13,7 @@ use crate::harness::runs;
 use crate::harness::sentinel::Program;
 use crate::harness::wait::holds_for;
 
-fn setup(conditions: &str) -> Result<Setup> {
+pub(super) fn setup(conditions: &str) -> Result<Setup> {
     Ok(Setup {
         server: None,
         persistence: Persistence::Rdb,
@@ -23,7 +23,7 @@ fn setup(conditions: &str) -> Result<Setup> {
     })
 }
 
-fn deployed(setup: Setup, steps: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
+pub(super) fn deployed(setup: Setup, steps: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
     let mut d = Deployment::start(setup, &Program::from_environment()?)?;
     let outcome = d.await_voters().and_then(|()| steps(&mut d));
     outcome.and_then(|()| recovers(&mut d)).with_context(|| d.logs())
@@ -38,7 +38,10 @@ fn recovers(d: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
-fn loses_nothing(d: &mut Deployment, operation: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
+pub(super) fn loses_nothing(
+    d: &mut Deployment,
+    operation: impl FnOnce(&mut Deployment) -> Result<()>,
+) -> Result<()> {
     let old = d.master()?;
     operation(d)?;
     recovers(d)?;

@@ -393,6 +393,35 @@ impl Deployment {
         Ok(())
     }
 
+    /// Starts a proxy that trusts the test CA, has no certificate, and asks one sentinel over TLS.
+    #[cfg(test)]
+    pub(super) fn start_proxy(&self, sentinel: usize) -> Result<(Process, Port)> {
+        let (port, [_, tls_port]) = (
+            Port::reserve()?,
+            self.network.tls_ports.as_ref().context("no TLS")?,
+        );
+        let ca = tls_files()
+            .into_iter()
+            .skip_while(|word| word != "--tls-ca-cert-file")
+            .nth(1);
+        let args = format!(
+            "proxy {GROUP} {} --sentinel {}:{} --tls-servers --tls-sentinels --tls-ca-cert-file {}",
+            port.number(),
+            self.network.sentinel_ip(sentinel),
+            tls_port.number(),
+            ca.context("no CA")?
+        );
+        let args: Vec<String> = args.split(' ').map(str::to_owned).collect();
+        let proxy = Process::spawn(
+            "proxy",
+            &self.program.path()?,
+            &args,
+            self.folder.path(),
+            &self.file("proxy", 0, "log"),
+        )?;
+        Ok((proxy, port))
+    }
+
     pub(super) fn process(&mut self, server: usize) -> Result<&mut Process> {
         self.servers[server].as_mut().context("the server is not running")
     }

@@ -4,9 +4,12 @@ mod client;
 #[cfg(test)]
 mod conditions_tests;
 mod deployment;
+mod jobs;
 mod operations;
 mod scenarios;
 mod stalls;
+#[cfg(test)]
+mod surroundings_tests;
 mod timing;
 #[cfg(test)]
 mod upgrade_tests;
@@ -24,6 +27,7 @@ use rand::seq::IndexedRandom;
 use crate::harness::sentinel::Program;
 use deployment::Deployment;
 pub use deployment::{Persistence, Setup};
+pub use jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, run_jobs};
 pub use scenarios::{SCENARIOS, Scenario};
 pub use timing::{Timing, time_failovers};
 

@@ -1,6 +1,7 @@
 //! The admin RPC, the command line, the console and the metrics.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod addresses;
 mod alerts;
 mod api_document;
 mod audit;

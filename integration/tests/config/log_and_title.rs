@@ -7,7 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::harness::lone::Lone;
 use integration::harness::ports::Port;
-use integration::harness::process::find_program;
+use integration::harness::process::{Process, find_program};
+use integration::harness::redis::info_fields;
+use integration::harness::resp::Client;
 use integration::harness::wait::wait_for;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -129,6 +131,32 @@ fn title(pid: u32) -> Result<String> {
     let bytes = std::fs::read(format!("/proc/{pid}/cmdline"))?;
     let first = bytes.split(|byte| *byte == 0).next().context("no command line")?;
     Ok(String::from_utf8_lossy(first).into_owned())
+}
+
+#[test]
+fn the_process_keeps_the_name_of_the_link_that_started_it() -> Result<()> {
+    for more in ["", "set-proc-title no", "daemonize yes\npidfile pid"] {
+        let folder = tempfile::tempdir()?;
+        let (port, admin) = (Port::reserve()?, Port::reserve()?);
+        let (link, file) = (folder.path().join("redis-sentinel"), folder.path().join("s.conf"));
+        std::os::unix::fs::symlink(Lone::program()?, &link)?;
+        std::fs::write(&file, text(&port, &admin, more))?;
+        let output = folder.path().join("output");
+        let _started = Process::spawn("sentinel", &link, &["s.conf".to_owned()], folder.path(), &output)?;
+        let mut client = wait_for("it listens", PATIENCE, || {
+            Client::connect(port.number(), PATIENCE)
+        })?;
+        let name = std::fs::read_to_string(format!(
+            "/proc/{}/comm",
+            info_fields(&mut client, "server")?["process_id"]
+        ));
+        client.send(&["SHUTDOWN"])?;
+        ensure!(
+            client.read().is_err() && name? == "redis-sentinel\n",
+            "with {more:?}"
+        );
+    }
+    Ok(())
 }
 
 #[test]

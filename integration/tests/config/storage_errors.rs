@@ -1,13 +1,18 @@
 //! Acceptance 8, on disk: a data directory that is read-only, full, a copy, or of another group. A clear error, and
 //! nothing overwritten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::cli::cli;
+use integration::harness::lone::Lone;
+use integration::harness::ports::Port;
 use integration::harness::process::{Process, tail};
+use integration::harness::resp::Client;
+use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
@@ -146,6 +151,95 @@ fn with_servers(name: &str, body: impl FnOnce(&mut Cluster) -> Result<()>) {
         eprintln!("REPRODUCE WITH: cargo test -p integration -- --exact --nocapture {name}");
         panic!("{name}: {reason:#}");
     }
+}
+
+#[test]
+fn a_read_only_data_directory_by_default_gives_way_to_the_folder_of_the_file() -> Result<()> {
+    let [home, read_only, elsewhere] = [tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?];
+    let mounted =
+        Tmpfs::mount(read_only.path(), "1m").context("this test needs the right to mount a file system")?;
+    let (port, admin) = (Port::reserve()?, Port::reserve()?);
+    let lines = format!("port {}\nadmin-port {}\n", port.number(), admin.number());
+    let file = home.path().join("sentinel.conf");
+    std::fs::write(read_only.path().join("sentinel.conf"), &lines)?;
+    mounted.remount_read_only()?;
+
+    let mut check = Command::new(Lone::program()?);
+    let checked = check
+        .args(["check-config", "sentinel.conf"])
+        .current_dir(read_only.path())
+        .output()?;
+    ensure!(!checked.status.success() && String::from_utf8(checked.stderr)?.contains("Set 'dir'"));
+
+    let mut ids = BTreeSet::new();
+    let dir_line = |folder: &Path| format!("dir {}\n", folder.display());
+    for (working, more) in [
+        (&read_only, String::new()),
+        (&read_only, dir_line(read_only.path())),
+        (&elsewhere, String::new()),
+        (&elsewhere, dir_line(elsewhere.path())),
+    ] {
+        std::fs::write(&file, format!("{lines}{more}"))?;
+        let output = tempfile::NamedTempFile::new()?;
+        let args = [file.display().to_string()];
+        let _node = Process::spawn(
+            "sentinel",
+            &Lone::program()?,
+            &args,
+            working.path(),
+            output.path(),
+        )?;
+        ids.insert(wait_for(
+            "it answers, and says where its data is",
+            PATIENCE,
+            || {
+                let said = tail(output.path(), 40);
+                ensure!(said.contains("beside the configuration file"), "{said}");
+                Client::connect(port.number(), PATIENCE)?
+                    .command(&["SENTINEL", "MYID"])?
+                    .text()
+            },
+        )?);
+    }
+    ensure!(ids.len() == 1 && raft_dir(home.path()).is_ok() && raft_dir(elsewhere.path()).is_err());
+    Ok(())
+}
+
+#[test]
+fn a_read_only_data_directory_is_exported_after_a_crash() {
+    with_servers(
+        "a_read_only_data_directory_is_exported_after_a_crash",
+        |cluster| {
+            let mounted = on_tmpfs(cluster, 0, "64m")?;
+            cluster.nodes.iter_mut().try_for_each(|node| node.start())?;
+            cluster.wait_ready()?;
+            ensure!(
+                cluster
+                    .node(0)?
+                    .command(&["SENTINEL", "SET", GROUP, "parallel-syncs", "7"])?
+                    .is_ok()
+            );
+            cluster.node_mut(0)?.process()?.kill9()?;
+            let before = snapshot(&mounted.path)?;
+            for is_read_only in [false, true] {
+                if is_read_only {
+                    mounted.remount_read_only()?;
+                }
+                let answer = cli(
+                    cluster,
+                    0,
+                    &["export", "--dir", &mounted.path.display().to_string()],
+                    "",
+                )?;
+                ensure!(
+                    answer.status == 0 && answer.text.contains(&format!("parallel-syncs {GROUP} 7")),
+                    "{answer:?}"
+                );
+                ensure!(snapshot(&mounted.path)? == before, "the export changed a file");
+            }
+            Ok(())
+        },
+    );
 }
 
 #[test]

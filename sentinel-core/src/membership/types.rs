@@ -29,7 +29,7 @@ pub struct Own {
     pub settings: Arc<State>,
     /// The group of whose log this node last said what its file holds; 0 = none.
     pub lines_gid: u64,
-    /// The options in the file, to tell which of `settings` were changed at run time.
+    /// The options in the file when it was first read, to tell which of `settings` were set or edited since.
     pub file_options: Arc<BTreeMap<MasterName, crate::replicated::GroupOptions>>,
 }
 

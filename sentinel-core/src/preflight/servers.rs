@@ -37,7 +37,8 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         }
         Access::Open => {}
     }
-    let checks: [Check; 10] = [
+    let checks: [Check; 11] = [
+        exits_during_a_copy,
         is_not_looked_at,
         forgets_its_role,
         comes_back_empty,
@@ -71,6 +72,26 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
             ),
         );
     }
+    let remedy = match error.split(' ').next().unwrap_or_default() {
+        "MISCONF" => Some(
+            "it cannot save its data: free or repair the disk of its 'dir', then run BGSAVE. Its log has the cause",
+        ),
+        "LOADING" => Some("wait until it has loaded its data, and check again"),
+        "BUSY" => Some("wait for its script to end, or run SCRIPT KILL or FUNCTION KILL"),
+        "MASTERDOWN" => Some("restore its link to the master, and check again"),
+        "OOM" => Some("raise its maxmemory, or delete keys"),
+        _ if error.to_lowercase().contains("unknown") => None,
+        _ => Some("see its log. Sentinels must reach the server itself, not a proxy"),
+    };
+    if let Some(remedy) = remedy {
+        return Finding::new(
+            "server-error",
+            &server.address,
+            what,
+            "a failover may fail while this lasts",
+            remedy,
+        );
+    }
     let first = command.split(' ').next().unwrap_or(command);
     Finding::new(
         "renamed-command",
@@ -94,6 +115,18 @@ fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
             format!("some checks were skipped: the sentinels' user lacks +{rights}"),
             "failover still works, but problems with persistence, backlog, passwords and clocks go unnoticed",
             format!("ACL SETUSER <auth-user> +{rights}, at least during the check"),
+        )
+    })
+}
+
+fn exits_during_a_copy(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    (group.options.is_sync && server.is("dual-channel-replication-enabled", "yes")).then(|| {
+        Finding::new(
+            "dual-channel",
+            &server.address,
+            "it has dual-channel-replication-enabled yes",
+            "Valkey 9.1 exits if its master dies while it loads a full copy, and durability sync may then hold the failover for an operator",
+            "set 'dual-channel-replication-enabled no' in its file and with CONFIG SET",
         )
     })
 }

@@ -23,6 +23,26 @@ impl Stage {
 }
 
 impl Obstacle {
+    /// Every [`Self::name`] of a hold.
+    pub const HOLD_NAMES: [&str; 16] = [
+        "replica-witness",
+        "no-good-replica",
+        "reports",
+        "backoff",
+        "sync-unproven",
+        "no-majority",
+        "lone",
+        "dissolved",
+        "not-settled",
+        "suspended",
+        "paused",
+        "awaiting-data",
+        "another-master",
+        "serves-again",
+        "auto-failover-off",
+        "downtime",
+    ];
+
     /// For programs.
     #[must_use]
     pub fn name(&self) -> &'static str {

@@ -274,6 +274,15 @@ pub enum PlanOutcome {
 }
 
 impl PlanOutcome {
+    /// Every outcome.
+    pub const ALL: [Self; 6] = [
+        Self::Done,
+        Self::DoneForTimeout,
+        Self::NoGoodReplica,
+        Self::ReplicaTimeout,
+        Self::RevokeTimeout,
+        Self::MasterReturned,
+    ];
     /// Name in the admin API.
     #[must_use]
     pub fn name(&self) -> &'static str {

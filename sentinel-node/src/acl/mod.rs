@@ -11,6 +11,7 @@
 //! - Changes live until the node ends unless saved (ACL SAVE, or `sentinel rewrite-config yes`), as in Sentinel.
 
 mod file;
+mod logins;
 mod task;
 
 use std::path::PathBuf;
@@ -20,7 +21,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use sentinel_core::acl::{Denial, LogEntry, User, Users};
-use sentinel_proto::command::find_by_full_name;
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
@@ -28,6 +28,8 @@ use crate::clock::SharedClock;
 use crate::connected::Clients;
 use crate::file::{Config, policy, sha256};
 
+pub(crate) use logins::credentials;
+use logins::{Changed, may_peer};
 use task::{Message, Task};
 
 /// Requests to the task under way. A client waits for its own; refusals to be noted beyond it are dropped.
@@ -106,6 +108,7 @@ pub struct Acl {
 #[derive(Debug)]
 struct Shared {
     users: ArcSwap<Users>,
+    changed: ArcSwap<Changed>,
     /// Raised after each change of the users.
     generation: AtomicU64,
     file: Option<PathBuf>,
@@ -118,6 +121,7 @@ impl Acl {
         let (sender, receiver) = mpsc::channel(QUEUE);
         let shared = Arc::new(Shared {
             users: ArcSwap::from_pointee(settings.users),
+            changed: ArcSwap::default(),
             generation: AtomicU64::new(0),
             file: settings.file,
         });
@@ -166,16 +170,29 @@ impl Acl {
     /// monitoring has it, and a peer may propose anything. A user that takes any password proves nothing.
     #[must_use]
     pub fn proves_peer(&self, auth: &[Bytes]) -> bool {
-        let (name, password) = match auth {
-            [password] => (&b"default"[..], password),
-            [name, password] => (&name[..], password),
-            _ => return false,
-        };
+        let (name, password) = credentials(auth);
         let users = self.users();
-        let Some(user) = users.get(name) else { return false };
-        user.is_proven_by(password, sha256)
-            && find_by_full_name("sentinel|peer")
-                .is_some_and(|spec| user.check(spec, &["sentinel", "peer"]).is_ok())
+        let is_proven = |user: &Arc<User>| user.is_proven_by(password, sha256) && may_peer(user);
+        matches!(auth.len(), 1 | 2) && users.get(name).is_some_and(is_proven)
+    }
+
+    /// Whether an ACL command has taken these credentials away since the start.
+    pub(crate) fn has_revoked(&self, auth: &[Bytes]) -> bool {
+        let users = self.users();
+        self.shared.changed.load().revokes(&users, credentials(auth))
+    }
+
+    /// Records another sentinel's login. The result resolves when its connection must be closed.
+    pub(crate) async fn log_in(&self, user: Bytes) -> oneshot::Receiver<()> {
+        let (open, closed) = oneshot::channel();
+        // An error drops `open`.
+        let _ = self.ask(|reply| Message::LogIn { user, open, reply }).await;
+        closed
+    }
+
+    /// CLIENT KILL USER, for the connections of other sentinels: how many there were.
+    pub(crate) async fn kill_logins(&self, user: Bytes) -> usize {
+        self.ask(|reply| Message::Kill { user, reply }).await.unwrap_or(0)
     }
 
     /// ACL SETUSER by connection `me`.

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::clock::SharedClock;
 use crate::connected::Clients;
 
+use super::logins::{Changed, Logins};
 use super::{Shared, file};
 
 type Reply<T> = oneshot::Sender<Result<T, ErrorReply>>;
@@ -36,6 +37,15 @@ pub(super) enum Message {
     Save {
         reply: Reply<()>,
     },
+    LogIn {
+        user: Bytes,
+        open: oneshot::Sender<()>,
+        reply: Reply<()>,
+    },
+    Kill {
+        user: Bytes,
+        reply: Reply<usize>,
+    },
     Denied {
         denial: Denial,
         client: String,
@@ -53,6 +63,7 @@ pub(super) struct Task {
     shared: Arc<Shared>,
     policy: Policy,
     log: AclLog,
+    logins: Logins,
     clients: Clients,
     clock: SharedClock,
 }
@@ -69,6 +80,7 @@ impl Task {
             shared,
             policy,
             log: AclLog::new(log_max_len),
+            logins: Logins::default(),
             clients,
             clock,
         }
@@ -100,6 +112,13 @@ impl Task {
             Message::Save { reply } => {
                 let _ = reply.send(self.save().await);
             }
+            Message::LogIn { user, open, reply } => {
+                self.logins.add(user, open);
+                let _ = reply.send(Ok(()));
+            }
+            Message::Kill { user, reply } => {
+                let _ = reply.send(Ok(self.logins.close(|name| name == user)));
+            }
             Message::Denied { denial, client } => self.log.add(denial, client, self.clock.mono()),
             Message::Log { count, reply } => {
                 let _ = reply.send(Ok(self.log.newest(count)));
@@ -115,14 +134,14 @@ impl Task {
         Users::clone(&self.shared.users.load())
     }
 
-    async fn set(&self, me: u64, name: &[u8], rules: &[Bytes]) -> Result<(), ErrorReply> {
+    async fn set(&mut self, me: u64, name: &[u8], rules: &[Bytes]) -> Result<(), ErrorReply> {
         let mut users = self.users();
         users.set(name, rules, &self.policy).map_err(ErrorReply::err)?;
         self.publish(me, users).await;
         Ok(())
     }
 
-    async fn delete(&self, me: u64, names: &[Bytes]) -> Result<usize, ErrorReply> {
+    async fn delete(&mut self, me: u64, names: &[Bytes]) -> Result<usize, ErrorReply> {
         let mut users = self.users();
         let count = users.delete(names).ok_or_else(ErrorReply::acl_default_stays)?;
         if count > 0 {
@@ -131,7 +150,7 @@ impl Task {
         Ok(count)
     }
 
-    async fn load(&self, me: u64) -> Result<(), ErrorReply> {
+    async fn load(&mut self, me: u64) -> Result<(), ErrorReply> {
         let (path, policy) = (self.path()?, self.policy);
         let read = tokio::task::spawn_blocking(move || file::read(&path, &policy)).await;
         let loaded = read.map_err(ErrorReply::err)?.map_err(ErrorReply::err)?;
@@ -159,10 +178,15 @@ impl Task {
     }
 
     /// Makes a table the present one; everybody else it concerns is told.
-    async fn publish(&self, me: u64, users: Users) {
+    async fn publish(&mut self, me: u64, users: Users) {
+        let before = self.shared.users.load_full();
+        let mut changed = Changed::clone(&self.shared.changed.load());
+        changed.note(&before, &users);
+        self.shared.changed.store(Arc::new(changed));
         self.shared.users.store(Arc::new(users));
         self.shared.generation.fetch_add(1, Ordering::Release);
         let users = self.shared.users.load_full();
+        self.logins.close_revoked(&before, &users);
         for client in self.clients.list().await {
             if client.id == me {
                 continue;

@@ -85,6 +85,14 @@ pub(super) async fn prometheus(State(admin): State<Admin>) -> Response {
     let explained = (admin.why)(None).await.unwrap_or_default();
     let mut page = metrics::page(&admin.context, &snapshot::reader(&admin.context), &explained);
     if let Some(recorded) = &admin.recorded {
+        admin
+            .context
+            .view
+            .state
+            .load()
+            .groups
+            .keys()
+            .for_each(crate::read::counted::declare);
         page.push_str(&recorded.render());
     }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response()

@@ -182,12 +182,22 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
         ));
     };
     let reader = snapshot::reader(&admin.context);
+    let (members, refusals) = (reader.view.members.load(), reader.view.refusals.load());
+    let mut missing = members.members.iter().filter(|member| !member.healthy);
+    let refusal = missing.find_map(|member| refusals.get(&member.address));
     let each = explained.iter().map(|explained| {
         let group = reader.group(explained.master.as_str());
         let opinions = group.map(|group| snapshot::opinions(&reader, group));
         let mut why = why(explained, opinions.unwrap_or_default());
         if reader.view.is_overloaded.load(Ordering::Relaxed) {
             why.summary.push_str(OVERLOADED);
+        }
+        let obstacle = why
+            .obstacle
+            .as_mut()
+            .filter(|obstacle| obstacle.reason == "no-majority");
+        if let Some((obstacle, refusal)) = obstacle.zip(refusal.as_ref()) {
+            obstacle.remedy = format!("{refusal}. Otherwise, {}", obstacle.remedy);
         }
         why
     });

@@ -114,6 +114,7 @@ fn the_admin_address_may_be_a_url() {
         let Invocation::Command(cli) = of(&format!("status {words}")) else {
             panic!("{words}")
         };
-        assert_eq!(cli.client.target(), Ok(("h:1", ca.map(Into::into))));
+        let (target, file) = cli.client.target().unwrap();
+        assert_eq!((target.address.as_str(), file), ("h:1", ca.map(Into::into)));
     }
 }

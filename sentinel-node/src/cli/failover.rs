@@ -49,7 +49,7 @@ pub(super) struct FailoverArgs {
 }
 
 /// How often, and with which pauses, it is looked whether the failover has ended.
-const LOOKS: usize = 300;
+const PATIENCE: Duration = Duration::from_secs(30);
 const PERIOD: Duration = Duration::from_millis(100);
 
 /// Says what will happen, has it done, and waits for its end. The exit status is 0 when the new master is there, 2 when the
@@ -136,7 +136,8 @@ pub(super) fn begin(
 
 /// Looks again and again, for half a minute.
 pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
-    for _ in 0..LOOKS {
+    let until = crate::clock::Moment::now().plus(PATIENCE);
+    while until.is_to_come() {
         pause(PERIOD);
         if let Some(found) = look() {
             return Some(found);

@@ -1,6 +1,8 @@
 //! The global options, and requests to the admin port that they describe.
 
 use std::path::PathBuf;
+use std::pin::pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -9,10 +11,13 @@ use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
 
+use super::target::Target;
 use crate::admin::model::Problem;
+use crate::deadlines::REQUEST;
 use crate::file::os_text;
 use crate::net::dial::connect;
 use crate::net::stream::Stream;
@@ -23,7 +28,7 @@ const MAX_REPLY_BYTES: usize = 64 * 1024 * 1024;
 #[derive(Clone, clap::Args)]
 #[command(next_help_heading = "Global options")]
 pub(super) struct Client {
-    /// Admin address of a sentinel, or an http:// or https:// URL
+    /// Admin address of a sentinel, or an http:// or https:// URL, whose default ports are 80 and 443
     #[arg(
         long,
         global = true,
@@ -47,28 +52,27 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
-        self.request(Method::GET, path, "")
+        self.request(Method::GET, path, "", REQUEST)
     }
 
     pub(super) fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
-        self.request(Method::POST, path, "")
+        self.request(Method::POST, path, "", REQUEST)
     }
 
     pub(super) fn post_text<T: DeserializeOwned>(&self, path: &str, text: &str) -> Result<T, String> {
-        self.request(Method::POST, path, text)
+        self.request(Method::POST, path, text, REQUEST)
     }
 
-    /// The `host:port`, and the CA file if the connection uses TLS. `https://host:port#file` names both.
-    pub(super) fn target(&self) -> Result<(&str, Option<PathBuf>), String> {
-        let secure = self.admin.strip_prefix("https://");
-        let rest = secure
-            .or(self.admin.strip_prefix("http://"))
-            .unwrap_or(&self.admin);
-        let (address, inline) = rest
-            .split_once('#')
-            .map_or((rest, None), |(address, file)| (address, Some(file.into())));
-        let address = address.trim_end_matches('/');
-        if secure.is_none() && !self.tls && self.cacert.is_none() {
+    /// A POST that must be answered within `limit`.
+    pub(super) fn post_within<T: DeserializeOwned>(&self, path: &str, limit: Duration) -> Result<T, String> {
+        self.request(Method::POST, path, "", limit)
+    }
+
+    /// The admin address, and the CA file if the connection uses TLS.
+    pub(super) fn target(&self) -> Result<(Target, Option<PathBuf>), String> {
+        let mut address = Target::parse(&self.admin)?;
+        let inline = address.ca.take();
+        if !address.is_https && !self.tls && self.cacert.is_none() {
             return Ok((address, None));
         }
         let ca = self
@@ -82,8 +86,15 @@ impl Client {
         Ok((address, Some(ca)))
     }
 
-    fn request<T: DeserializeOwned>(&self, method: Method, path: &str, body: &str) -> Result<T, String> {
-        let (address, ca) = self.target()?;
+    fn request<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &str,
+        limit: Duration,
+    ) -> Result<T, String> {
+        let (target, ca) = self.target()?;
+        let address = &target.address;
         let doubt = if method == Method::POST {
             " The change may have been applied: check with 'sentinel-node audit'."
         } else {
@@ -91,8 +102,8 @@ impl Client {
         };
         let mut request = Request::builder()
             .method(method)
-            .uri(path)
-            .header(HOST, address)
+            .uri(format!("{}{path}", target.prefix))
+            .header(HOST, &target.authority)
             .header(CONTENT_TYPE, "text/plain");
         if let Some(token) = &self.token {
             if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -107,13 +118,24 @@ impl Client {
             .enable_all()
             .build()
             .map_err(|error| os_text(&error))?;
-        let (status, body) = runtime.block_on(async {
-            let stream = connect(address).await.map_err(|error| {
+        let answer = runtime.block_on(async {
+            let mut late = pin!(sleep(limit));
+            let connected = tokio::select! {
+                connected = connect(address) => connected,
+                () = &mut late => Err(std::io::ErrorKind::TimedOut.into()),
+            };
+            let stream = connected.map_err(|error| {
                 format!("cannot connect to the sentinel at {address}: {}. Check that it is running, and pass its admin port (port + 1000 by default) with --admin HOST:PORT", os_text(&error))
             })?;
-            let reply = timeout(crate::deadlines::REQUEST, exchange(stream, ca, request)).await.unwrap_or_else(|late| Err(late.into()));
+            let reply = tokio::select! {
+                reply = exchange(stream, &target.host, ca, request) => reply,
+                () = late => Err("timed out".into()),
+            };
             reply.map_err(|error| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{doubt}"))
-        })?;
+        });
+        // A name lookup cannot be cancelled, and must not outlast the limit.
+        runtime.shutdown_background();
+        let (status, body) = answer?;
         if status != StatusCode::OK {
             return Err(match serde_json::from_slice::<Problem>(&body) {
                 Ok(problem) => format!("{} ({})", problem.error, problem.remedy),
@@ -126,6 +148,7 @@ impl Client {
 
 async fn exchange(
     stream: TcpStream,
+    host: &str,
     ca: Option<PathBuf>,
     request: Request<Full<Bytes>>,
 ) -> Result<(StatusCode, Bytes), axum::BoxError> {
@@ -133,12 +156,9 @@ async fn exchange(
         None => Stream::Tcp(stream),
         Some(ca) => {
             let connector = TlsConnector::from(tls::asking(&ca).map_err(|error| error.reason)?);
-            Stream::Tls(Box::new(
-                connector
-                    .connect(stream.peer_addr()?.ip().into(), stream)
-                    .await?
-                    .into(),
-            ))
+            // A host name is sent as SNI, by which a reverse proxy may route.
+            let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr()?.ip().into());
+            Stream::Tls(Box::new(connector.connect(name, stream).await?.into()))
         }
     };
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;

@@ -31,6 +31,7 @@ mod rollback;
 mod servers;
 mod status;
 mod switchover;
+mod target;
 mod timeline;
 mod token;
 mod top;

@@ -8,21 +8,21 @@ use std::time::Duration;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::servers::{Boot, Drain};
+use crate::clock::Moment;
+use crate::deadlines::REQUEST;
 
 use super::http::{Client, encoded};
 use super::output::{failed, json, print};
 use super::progress::waiting;
 use crate::clock::pause;
 
-const PERIOD_MS: u64 = 200;
-const PERIOD: Duration = Duration::from_millis(PERIOD_MS);
-const PERIODS_PER_S: u64 = 5;
+const PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct DrainArgs {
     /// The server, host:port
     server: HostPort,
-    /// Seconds to wait
+    /// Seconds to wait in all; 0 asks once
     #[arg(long, default_value_t = 60)]
     timeout: u64,
     /// Only show whether it is safe to stop
@@ -50,32 +50,39 @@ pub(super) struct BootRoleArgs {
 pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
     let server = encoded(&args.server.to_string());
     let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
-    let mut told = String::new();
     let progress = waiting("draining");
-    let mut looks_left = args.timeout.saturating_mul(PERIODS_PER_S);
-    loop {
-        let drain: Drain = match client.post(&path) {
-            Ok(drain) => drain,
-            Err(text) => return progress.suspend(|| failed(&text)),
+    let began = Moment::now();
+    let left = || Duration::from_secs(args.timeout).saturating_sub(began.elapsed());
+    let mut last: Option<Drain> = None;
+    let drain = loop {
+        let limit = if args.timeout == 0 {
+            REQUEST
+        } else {
+            left().min(REQUEST)
         };
-        if drain.text != told && !client.json {
+        let (drain, told): (Drain, _) = match (client.post_within(&path, limit), last) {
+            (Ok(drain), last) => (drain, last.map(|last| last.text)),
+            (Err(_), Some(last)) if left().is_zero() => break last,
+            (Err(text), _) => return progress.suspend(|| failed(&text)),
+        };
+        if told.as_ref() != Some(&drain.text) && !client.json {
             progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
-            told.clone_from(&drain.text);
         }
         // For the only server waiting does not help.
-        if drain.may_stop || drain.state == "only-server" || args.dry_run || looks_left == 0 {
-            if client.json {
-                progress.suspend(|| print(&json(&drain)));
-            }
-            return ExitCode::from(match (drain.may_stop, drain.state.as_str()) {
-                (true, "safe") => 0,
-                (true, _) => 3,
-                (false, _) => 2,
-            });
+        if drain.may_stop || drain.state == "only-server" || args.dry_run || left() <= PERIOD {
+            break drain;
         }
-        looks_left -= 1;
+        last = Some(drain);
         pause(PERIOD);
+    };
+    if client.json {
+        progress.suspend(|| print(&json(&drain)));
     }
+    ExitCode::from(match (drain.may_stop, drain.state.as_str()) {
+        (true, "safe") => 0,
+        (true, _) => 3,
+        (false, _) => 2,
+    })
 }
 
 /// The exit status is 0 when the line is printed, 2 when the server has to wait, 1 when the sentinels do not know the server, or cannot
@@ -91,10 +98,11 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
         path.push_str(&format!("&master={}", encoded(master.as_str())));
     }
     let mut told = String::new();
-    let mut waited_ms: u64 = 0;
+    let mut waited = Duration::ZERO;
     let progress = waiting("waiting for a role");
     loop {
-        let asked = client.get::<Boot>(&format!("{path}&waited={waited_ms}"));
+        let began = Moment::now();
+        let asked = client.get::<Boot>(&format!("{path}&waited={}", waited.as_millis()));
         let asked = asked.and_then(|boot| match boot.needs_adding {
             true => super::replicas::post(client, "add-replica", &boot.master, &args.server).map(|_| boot),
             false => Ok(boot),
@@ -111,7 +119,7 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
             }
             Ok(boot) => {
                 // Only this counts towards data-grace: while the sentinels cannot say anything, nobody who is waited for can start.
-                waited_ms = waited_ms.saturating_add(PERIOD_MS);
+                waited = waited.saturating_add(began.elapsed() + PERIOD);
                 (boot.reason.unwrap_or_default(), 2)
             }
             Err(text) => (text, 1),

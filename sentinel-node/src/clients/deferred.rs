@@ -42,6 +42,8 @@ pub(super) enum Deferred {
     Drain(HostPort),
     /// A starting server, whether it has data, and for how many milliseconds it has waited.
     BootRole(HostPort, Option<bool>, u64),
+    /// `GET-MASTER-ADDR-BY-NAME`, or without a name `MASTERS`, during a planned failover.
+    Discover(Option<String>),
     /// `CKQUORUM` while the cluster forms.
     CkQuorum(MasterName),
     /// With `true`: DRYRUN.
@@ -74,6 +76,7 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
         _ => {}
     }
     let result = match operation {
+        Deferred::Discover(name) => return super::switching::answer(context, name.as_deref()).await,
         Deferred::CkQuorum(name) => {
             return super::sentinel::ck_quorum(context, name.as_str()).unwrap_or_else(Frame::from);
         }
@@ -250,9 +253,22 @@ pub(super) async fn clients(context: &Context, me: u64, operation: ClientsOperat
                 close_me |= kill(client, me);
                 killed = killed.saturating_add(1);
             }
+            if let Some(user) = filter.user.as_ref().filter(|_| names_only_a_user(&filter)) {
+                let links = context.acl.kill_logins(bytes::Bytes::copy_from_slice(user)).await;
+                killed = killed.saturating_add(u64::try_from(links).unwrap_or(0));
+            }
             (integer(killed), close_me)
         }
     }
+}
+
+/// The connections of other sentinels have no client ID or age, and count as normal clients.
+fn names_only_a_user(filter: &KillFilter) -> bool {
+    filter.id.is_none()
+        && filter.address.is_none()
+        && filter.local_address.is_none()
+        && filter.max_age_s.is_none()
+        && filter.kind.is_none_or(|kind| kind == ClientKind::Normal)
 }
 
 /// Closes another client; says that the caller is meant.

@@ -42,6 +42,7 @@ mod sentinel;
 mod session;
 mod set;
 mod sockets;
+mod switching;
 #[cfg(test)]
 mod tests;
 mod thread;

@@ -49,12 +49,8 @@ fn known<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, Error
 fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
     use SentinelRequest as R;
     let frame = match request {
-        R::GetMasterAddr(name) => return Ok(address_of(context, &name)),
-        R::Masters => {
-            let reader = reader(context);
-            let groups = reader.listed();
-            Frame::Array(groups.map(|group| Frame::from(&reader.master(group))).collect())
-        }
+        R::GetMasterAddr(name) => return Ok(discover(context, Some(&name))),
+        R::Masters => return Ok(discover(context, None)),
         R::Master(name) => {
             let reader = reader(context);
             Frame::from(&reader.master(known(&reader, &name)?))
@@ -115,14 +111,27 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
     Ok(Action::Reply(frame))
 }
 
-fn address_of(context: &Context, name: &str) -> Action {
+fn discover(context: &Context, name: Option<&str>) -> Action {
+    match super::switching::is_pending(&context.view, name) {
+        true => Action::Control(Deferred::Discover(name.map(str::to_owned))),
+        false => Action::Reply(discovered(context, name)),
+    }
+}
+
+/// The address of one master, or the list of all.
+pub(super) fn discovered(context: &Context, name: Option<&str>) -> Frame {
+    let Some(name) = name else {
+        let reader = reader(context);
+        let groups = reader.listed();
+        return Frame::Array(groups.map(|group| Frame::from(&reader.master(group))).collect());
+    };
     let address = master_address(
         &context.view,
         context.clock.mono(),
         context.settings.stale_reads,
         name,
     );
-    Action::Reply(replies::master_address(address.as_ref()))
+    replies::master_address(address.as_ref())
 }
 
 pub(super) async fn told_role(

@@ -1,22 +1,26 @@
 //! Connecting through the system resolver, for the programs that are not a sentinel.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 
+use futures::FutureExt as _;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
+use super::race::race;
 use crate::deadlines::CONNECT;
 
-/// Tries each address of the host in turn.
+/// Connects to the address of the host that answers first.
 pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
-    let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in lookup_host(address).await? {
-        connected = timeout(CONNECT, TcpStream::connect(address))
-            .await
-            .unwrap_or_else(|late| Err(late.into()));
-        if connected.is_ok() {
-            break;
+    let found: Vec<SocketAddr> = lookup_host(address).await?.collect();
+    let attempt = |ip: IpAddr| {
+        let address = found.iter().copied().find(|address| address.ip() == ip);
+        async move {
+            let address = address.ok_or(io::ErrorKind::AddrNotAvailable)?;
+            timeout(CONNECT, TcpStream::connect(address)).await?
         }
-    }
-    connected
+        .boxed()
+    };
+    let known = found.iter().map(SocketAddr::ip).collect();
+    Ok(race(known, std::future::pending(), attempt).await?.1)
 }

@@ -13,6 +13,7 @@ use super::link::{self, Via};
 use super::roster::Note;
 use super::service::{Peers, Shared};
 use super::settings::Live;
+use crate::acl::credentials;
 use crate::file::Parameters;
 use crate::net::stream::Stream;
 
@@ -60,7 +61,14 @@ async fn serve(
     let Some(remote) = stream.peer_addr() else { return };
     let ip = remote.ip();
     let patience = shared.settings.timing.connect_timeout;
-    let secret = match admit(&shared, &stream, version, &gid, &auth) {
+    let mut login = None;
+    let mut admitted = admit(&shared, &stream, version, &gid, &auth);
+    if let (Ok(_), Some(acl)) = (&admitted, shared.acl.get()) {
+        login = Some(acl.log_in(Bytes::copy_from_slice(credentials(&auth).0)).await);
+        // The user may have been deleted meanwhile.
+        admitted = admit(&shared, &stream, version, &gid, &auth);
+    }
+    let secret = match admitted {
         Ok(secret) => secret,
         Err(refusal) => {
             let _ = timeout(patience, send(&mut stream, &format!("-{refusal}"))).await;
@@ -79,7 +87,17 @@ async fn serve(
         return;
     }
     let via = Via::Accepted(remote);
-    match link::run(Arc::clone(&shared), stream, unread, via, secret, Some(pass)).await {
+    match link::run(
+        Arc::clone(&shared),
+        stream,
+        unread,
+        via,
+        secret,
+        Some(pass),
+        login,
+    )
+    .await
+    {
         Ended::Refused(reason) => shared.door.turned_away(ip, reason),
         Ended::Copied(address) => {
             let text = copy_text(&address.to_string());
@@ -102,7 +120,8 @@ fn admit(shared: &Shared, stream: &Stream, version: u32, gid: &str, auth: &[Byte
     let is_user = acl.is_some_and(|acl| acl.proves_peer(auth));
     // Where clients need a password, sentinels do.
     let is_open = secret.is_none() && acl.is_none_or(|acl| acl.users().default_user().is_open());
-    let knows_secret = !secret.is_none() && secret.accepts(auth);
+    let knows_secret =
+        !secret.is_none() && secret.accepts(auth) && acl.is_none_or(|acl| !acl.has_revoked(auth));
     if !(is_user || is_open || knows_secret) {
         return Err(if auth.is_empty() {
             "NOAUTH Authentication required.".to_owned()

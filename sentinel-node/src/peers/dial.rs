@@ -79,8 +79,12 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
             Ok((stream, unread)) => {
                 let secret = shared.settings.tls_proves && stream.is_tls();
                 let via = Via::Dialed(address.clone());
-                link::run(Arc::clone(&shared), stream, unread, via, secret, None).await
+                link::run(Arc::clone(&shared), stream, unread, via, secret, None, None).await
             }
+            Err(Ended::Refused(why)) if why.contains("WRONGPASS") => Ended::Refused(format!(
+                "as user '{}', {why}",
+                shared.live.load().secret.user().escape_debug()
+            )),
             Err(ended) => ended,
         };
         let is = match ended {

@@ -223,6 +223,7 @@ pub(super) async fn run(
     via: Via,
     secret: bool,
     pass: Option<Pass>,
+    login: Option<oneshot::Receiver<()>>,
 ) -> Ended {
     // Without it heartbeats would wait for acknowledgements of earlier ones.
     stream.set_nodelay();
@@ -263,7 +264,7 @@ pub(super) async fn run(
         }
     }
     let connection = link.id;
-    let reason = Core::serve(Arc::clone(&shared), link, greeted, reader, write, inbox).await;
+    let reason = Core::serve(Arc::clone(&shared), link, greeted, reader, write, inbox, login).await;
     let note = Note::Gone {
         connection,
         reason: reason.clone(),
@@ -367,7 +368,9 @@ impl Core {
         mut reader: FrameReader<ReadHalf<Stream>>,
         write: W,
         mut inbox: mpsc::Receiver<Command>,
+        login: Option<oneshot::Receiver<()>>,
     ) -> String {
+        let mut revoked = futures::future::OptionFuture::from(login);
         let (hello, gid, said) = greeted.into_lasting();
         let (fast, fast_rx) = mpsc::channel(FAST_LANE);
         let (bulk, bulk_rx) = mpsc::channel(BULK_LANE);
@@ -404,6 +407,7 @@ impl Core {
             let step = tokio::select! {
                 frame = reader.next_within(|| core.limit()) => core.on_frame(frame).await,
                 command = inbox.recv() => core.on_command(command),
+                Some(_) = &mut revoked => core.on_command(Some(Command::Close("its login was revoked".to_owned()))),
                 _ = tick.tick() => core.on_tick(&mut last_tick),
                 _ = release.tick(), if core.holds() => core.pass_on().await,
                 end = &mut writer => Err(end.unwrap_or_else(|e| e.to_string())),

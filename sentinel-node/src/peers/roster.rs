@@ -382,6 +382,11 @@ impl Roster {
             LineIs::Failed(_) => {}
         }
         self.lines.insert(address.clone(), is.clone());
+        let refusals = self.lines.iter().filter_map(|(address, is)| match is {
+            LineIs::Refused(why) => Some((address.clone(), why.clone())),
+            _ => None,
+        });
+        self.shared.view.refusals.store(Arc::new(refusals.collect()));
         self.shared.ports.line(address, is);
         is_own
     }

@@ -123,6 +123,15 @@ impl PeerSecret {
         self.sentinel.is_none() && self.requirepass.is_none()
     }
 
+    /// The user that this sentinel logs in as.
+    #[must_use]
+    pub fn user(&self) -> &str {
+        self.sentinel
+            .as_ref()
+            .and_then(|(user, _)| user.as_deref())
+            .unwrap_or("default")
+    }
+
     /// The arguments to send to a peer.
     #[must_use]
     pub fn outgoing(&self) -> Vec<String> {

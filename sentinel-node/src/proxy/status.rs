@@ -39,6 +39,14 @@ pub(super) fn serve(
     );
     describe_counter!("sentinel_proxy_barriers_total", "Barriers, by result.");
     gauge!("sentinel_proxy_ready").set(0);
+    // `increase()` misses a counter that first appears at 1.
+    counter!("sentinel_proxy_connections_total").increment(0);
+    for reason in ["master-lost", "no-master", "tls"] {
+        counter!("sentinel_proxy_dropped_total", "reason" => reason).increment(0);
+    }
+    for result in ["confirmed", "failed"] {
+        counter!("sentinel_proxy_barriers_total", "result" => result).increment(0);
+    }
     let readiness = move || {
         ready(match &*sessions.borrow() {
             _ if stop.is_cancelled() => (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n".to_owned()),

@@ -6,7 +6,7 @@ use metrics::{counter, describe_counter, describe_histogram};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use sentinel_core::groups::Hold;
 use sentinel_core::quorum::Obstacle;
-use sentinel_core::replicated::Change;
+use sentinel_core::replicated::{Change, PlanOutcome};
 use sentinel_proto::MasterName;
 
 /// From a fast disk to the deadline of a proposal, in seconds.
@@ -79,6 +79,9 @@ pub(crate) fn install() -> Option<PrometheusHandle> {
     ] {
         mailbox.counter().increment(0);
     }
+    for name in ["sentinel_hellos_dropped_total", "sentinel_names_refused_total"] {
+        counter!(name).increment(0);
+    }
     let kept = handle.clone();
     tokio::spawn(async move {
         loop {
@@ -87,6 +90,17 @@ pub(crate) fn install() -> Option<PrometheusHandle> {
         }
     });
     Some(handle)
+}
+
+/// Makes a master's counters exist before their first event.
+pub(crate) fn declare(master: &MasterName) {
+    for outcome in PlanOutcome::ALL {
+        counter!("sentinel_failovers_total", "master" => master.to_string(), "outcome" => outcome.name())
+            .increment(0);
+    }
+    for reason in Obstacle::HOLD_NAMES {
+        counter!("sentinel_holds_total", "master" => master.to_string(), "reason" => reason).increment(0);
+    }
 }
 
 /// A master is down, and is not replaced.

@@ -59,6 +59,8 @@ pub struct NodeView {
     pub peers: ArcSwap<BTreeMap<NodeId, Arc<PeerView>>>,
     /// Round trips and disks, written with `peers`.
     pub measured: ArcSwap<sentinel_core::infrastructure::Measurements>,
+    /// Why other sentinels refuse this one's connections, by address.
+    pub refusals: ArcSwap<BTreeMap<HostPort, String>>,
     /// The group of sentinels, and why it does not act where it does not. Empty until it is known for the first time.
     pub members: ArcSwap<MembersShown>,
     /// Scripts waiting and running, oldest first.
@@ -114,6 +116,7 @@ impl NodeView {
             confirmed: ArcSwap::default(),
             peers: ArcSwap::default(),
             measured: ArcSwap::default(),
+            refusals: ArcSwap::default(),
             members: ArcSwap::default(),
             scripts: ArcSwap::default(),
             script_paths: ArcSwap::default(),

@@ -1,26 +1,39 @@
 //! The server's own FAILOVER: the order to hand over, and its end.
 
-use redis::{Pipeline, Value};
+use redis::Value;
 use sentinel_core::operation::OperationResult;
 use sentinel_proto::HostPort;
 
 use super::channel::Channel;
 use super::link::LinkSettings;
-use super::operate::{Answer, first_error_text, read_replication, send};
+use super::operate::{AWAY, Answer, first_error_text, pipeline, read_replication, send};
 use super::reply;
 
 /// Pauses writes and orders the hand-over in one transaction, then reads how far it is.
 ///
 /// FAILOVER holds writes back by itself, but lets them go to an error when the server becomes a replica; CLIENT PAUSE
-/// holds them until their connections are closed. A user without the right to it gets the rest.
+/// holds them until their connections are closed. Blocked clients are closed at once, or they would get
+/// `-UNBLOCKED`. A user without the right to these gets the rest.
 pub(super) async fn hand_over(
     commands: &mut Channel,
     settings: &LinkSettings,
     to: &HostPort,
     ms: u64,
 ) -> Answer {
-    for with_pause in [true, false] {
-        let replies = send(commands, &transaction(settings, to, ms, with_pause)).await?;
+    let limit = ms.to_string();
+    let pause = ["CLIENT", "PAUSE", &limit, "WRITE"];
+    let order = [
+        "FAILOVER",
+        "TO",
+        &to.host,
+        &to.port.to_string(),
+        "TIMEOUT",
+        &limit,
+    ];
+    let mut courtesies: Vec<&[&str]> = vec![&pause, AWAY[0]];
+    for _ in 0..=courtesies.len() {
+        let parts = [&[&["MULTI"][..]], &courtesies[..], &[&order, &["EXEC"]]].concat();
+        let replies = send(commands, &pipeline(settings, &parts)).await?;
         let Some((exec, queued)) = replies.split_last() else {
             break;
         };
@@ -30,10 +43,12 @@ pub(super) async fn hand_over(
                 None => return read_replication(commands, settings).await,
             },
             _ => {
-                let may_pause = queued.get(1).and_then(reply::error_text);
-                if with_pause && may_pause.is_some_and(|error| error.starts_with("NOPERM")) {
+                let is_denied =
+                    |reply| reply::error_text(reply).is_some_and(|error| error.starts_with("NOPERM"));
+                if let Some(denied) = queued.iter().skip(1).take(courtesies.len()).position(is_denied) {
+                    let denied = courtesies.remove(denied).join(" ");
                     tracing::warn!(
-                        "{}: the user may not run CLIENT PAUSE; continuing without it",
+                        "{}: the user may not run {denied}; continuing without it",
                         settings.address
                     );
                     continue;
@@ -46,25 +61,6 @@ pub(super) async fn hand_over(
         }
     }
     Ok(OperationResult::Refused("the transaction was refused".to_owned()))
-}
-
-fn transaction(settings: &LinkSettings, to: &HostPort, ms: u64, with_pause: bool) -> Pipeline {
-    let mut pipe = redis::pipe();
-    pipe.cmd(settings.name("MULTI"));
-    if with_pause {
-        pipe.cmd(settings.name("CLIENT"))
-            .arg("PAUSE")
-            .arg(ms)
-            .arg("WRITE");
-    }
-    pipe.cmd(settings.name("FAILOVER"))
-        .arg("TO")
-        .arg(to.host.as_str())
-        .arg(to.port)
-        .arg("TIMEOUT")
-        .arg(ms);
-    pipe.cmd(settings.name("EXEC"));
-    pipe
 }
 
 /// Ends a hand-over that is not done yet, and reads what came of it.

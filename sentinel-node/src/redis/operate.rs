@@ -69,7 +69,9 @@ pub(super) async fn operate(
         } => follow(commands, settings, master, *resume_writes).await,
         Operation::TakeBack { master, .. } => follow(commands, settings, master, false).await,
         Operation::StepDown { parking, .. } => step_down(commands, settings, parking).await,
-        Operation::Park { parking, .. } => fence(commands, settings, parking, &[REPLICAS_AWAY]).await,
+        Operation::Park { parking, .. } => {
+            fence(commands, settings, parking, &[REPLICAS_AWAY, AWAY[0], AWAY[1]]).await
+        }
         Operation::Protect { parking, .. } => {
             fence(
                 commands,
@@ -131,12 +133,19 @@ async fn follow(
 /// What a master says about its stream, and its end, are one transaction: no write is between them.
 async fn step_down(commands: &mut Channel, settings: &LinkSettings, parking: &HostPort) -> Answer {
     let order = ["SLAVEOF", &parking.host, &parking.port.to_string()];
-    let mut replies = transact(commands, settings, &[&["INFO"], &order]).await?;
+    // Blocked clients would get `-UNBLOCKED`, and the next write `-READONLY`. Libraries only look for the new master after a close.
+    let mut parts: &[&[&str]] = &[AWAY[0], &["INFO"], &order];
+    let mut replies = transact(commands, settings, parts).await?;
+    if replies.get(1).and_then(reply::error_text).is_some() {
+        parts = parts.get(1..).unwrap_or_default();
+        replies = transact(commands, settings, parts).await?;
+    }
     let role = replies.pop();
     let Some(Value::Array(results)) = replies.last() else {
         let error = first_error_text(&replies).unwrap_or_else(|| "EXEC was not answered".to_owned());
         return Ok(OperationResult::Refused(error));
     };
+    let results = results.get(parts.len().saturating_sub(2)..).unwrap_or_default();
     if let Some(error) = first_error_text(results) {
         return Ok(OperationResult::Refused(error));
     }
@@ -408,7 +417,12 @@ pub(super) async fn transact(
     }
     let mut results = Vec::new();
     for batch in parts.split_inclusive(|words| words.first() == Some(&"SLAVEOF")) {
-        results.extend(send(commands, &pipeline(settings, batch)).await?);
+        // Without a transaction, blocked clients would get `-UNBLOCKED` before they are closed.
+        let is_demotion = matches!(batch.last(), Some(["SLAVEOF", host, _]) if *host != "NO");
+        let early = (is_demotion && parts.contains(&AWAY[0])).then_some(AWAY[0]);
+        let sent: Vec<&[&str]> = early.into_iter().chain(batch.iter().copied()).collect();
+        let replies = send(commands, &pipeline(settings, &sent)).await?;
+        results.extend(replies.into_iter().skip(usize::from(early.is_some())));
         // Writes must not be resumed on a server that refused to become a replica.
         if results.last().and_then(reply::error_text).is_some() {
             break;
@@ -420,7 +434,7 @@ pub(super) async fn transact(
     Ok(replies)
 }
 
-fn pipeline(settings: &LinkSettings, parts: &[&[&str]]) -> Pipeline {
+pub(super) fn pipeline(settings: &LinkSettings, parts: &[&[&str]]) -> Pipeline {
     let mut pipe = redis::pipe();
     for (command, arguments) in parts.iter().filter_map(|words| words.split_first()) {
         pipe.cmd(settings.name(command)).arg(arguments);

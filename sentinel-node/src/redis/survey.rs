@@ -47,6 +47,7 @@ const OPTIONS: &[&str] = &[
     "maxmemory",
     "repl-timeout",
     "repl-ping-replica-period",
+    "dual-channel-replication-enabled",
 ];
 
 /// Never fails: what went wrong is part of the answer. `wall` is the time now.
@@ -157,7 +158,7 @@ async fn refused(
         return Ok(Vec::new());
     }
     if held.as_str() != Some("QUEUED") {
-        let error = "later commands are not queued".to_owned();
+        let error = frame_error(&held).unwrap_or_else(|| "later commands are not queued".to_owned());
         return Ok(vec![("MULTI".to_owned(), error)]);
     }
     let mut refused = Vec::new();

@@ -45,7 +45,7 @@ pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
             .get_or_insert_with(|| PathBuf::from(DEFAULT_PIDFILE));
         return Ok(Process::Runs);
     }
-    let mut child = Command::new(std::env::current_exe()?);
+    let mut child = Command::new(title::program()?);
     title::give(config, &mut child);
     // A pipe only where it has something to say: what is at 0 is what scripts get.
     let input = if stdin.is_empty() {

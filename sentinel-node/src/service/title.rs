@@ -16,7 +16,7 @@ pub(crate) const MARK: &str = "SENTINEL_HAS_TITLE";
 
 /// Takes the title, unless there is none to take. Returns when that is so, or cannot be.
 pub fn take(config: &Config) {
-    let Ok(program) = std::env::current_exe() else {
+    let Ok(program) = program() else {
         return;
     };
     let mut command = Command::new(program);
@@ -26,6 +26,22 @@ pub fn take(config: &Config) {
         let error = command.exec();
         eprintln!("cannot set the process title: {error}");
     }
+}
+
+/// The path that this process was started with. The kernel names a process after it, and `pgrep` and monitors look for that name.
+pub(crate) fn program() -> std::io::Result<std::path::PathBuf> {
+    let resolved = std::env::current_exe()?;
+    #[cfg(target_os = "linux")]
+    {
+        use std::os::unix::ffi::OsStrExt as _;
+        let started = std::path::Path::new(std::ffi::OsStr::from_bytes(
+            rustix::param::linux_execfn().to_bytes(),
+        ));
+        if started.canonicalize().is_ok_and(|path| path == resolved) {
+            return std::path::absolute(started);
+        }
+    }
+    Ok(resolved)
 }
 
 /// Lets a new process have the title; false when there is none.

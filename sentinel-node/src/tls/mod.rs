@@ -187,7 +187,7 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
         ..settings.clone()
     };
     let admin = server_config(&for_anybody, &provider, own, &trust, clock)?;
-    let client = client_config(settings, &provider, shown, trust)?;
+    let client = client_config(settings, &provider, Some(shown), trust)?;
     Ok((server, admin, client))
 }
 
@@ -228,36 +228,32 @@ fn server_config(
     Ok(config)
 }
 
-/// For a command line that asks a sentinel: whatever a CA of this file has issued is trusted.
+/// For a client without a certificate: whatever a CA of this file has issued is trusted.
 ///
 /// # Errors
 /// What is wrong with the file.
 pub fn asking(ca_file: &Path) -> Result<Arc<ClientConfig>, TlsError> {
     let settings = TlsConfig::default();
     let trust = files::trust(Some(ca_file), None)?.unwrap_or_default();
-    let mut config = ClientConfig::builder_with_provider(Arc::new(settings.choice.provider()))
-        .with_protocol_versions(&settings.choice.versions())
-        .map_err(|error| no_version(&error))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(CheckServer::new(Arc::new(trust))))
-        .with_no_client_auth();
-    config.enable_sni = false;
-    Ok(Arc::new(config))
+    let provider = Arc::new(settings.choice.provider());
+    client_config(&settings, &provider, None, Arc::new(trust)).map(Arc::new)
 }
 
 fn client_config(
     settings: &TlsConfig,
     provider: &Arc<CryptoProvider>,
-    own: Arc<CertifiedKey>,
+    own: Option<Arc<CertifiedKey>>,
     trust: Arc<Trust>,
 ) -> Result<ClientConfig, TlsError> {
-    let mut config = ClientConfig::builder_with_provider(Arc::clone(provider))
+    let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&settings.choice.versions())
         .map_err(|error| no_version(&error))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(CheckServer::new(trust)))
-        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-    config.enable_sni = false;
+        .with_custom_certificate_verifier(Arc::new(CheckServer::new(trust)));
+    let mut config = match own {
+        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+        None => builder.with_no_client_auth(),
+    };
     // Links live long, and each new one shall see the certificate of the other side, as in Redis.
     config.resumption = Resumption::disabled();
     Ok(config)

@@ -331,7 +331,14 @@ fn peer_settings(config: &Config, dir: &DataDir, outgoing: Outgoing) -> anyhow::
 /// What the membership core is to know of this node before anything else.
 async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own> {
     let facts = dir.facts();
-    let lines = tokio::task::spawn_blocking(move || Members::recall_lines(&facts)).await?;
+    let masters = config.masters.clone();
+    let recall = move || {
+        (
+            Members::recall_lines(&facts),
+            seeding::Remembered::new(&facts).first_options(&masters),
+        )
+    };
+    let (lines, file_options) = tokio::task::spawn_blocking(recall).await?;
     let enough = config
         .masters
         .iter()
@@ -345,12 +352,7 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own
         alone: config.sentinel.alone,
         settings: Arc::new(dir.lone_settings(base)?),
         lines_gid: lines,
-        file_options: Arc::new(
-            base.groups
-                .values()
-                .map(|group| (group.name.clone(), group.options.clone()))
-                .collect(),
-        ),
+        file_options: Arc::new(file_options),
     })
 }
 

@@ -1,11 +1,12 @@
 //! Brings the file's per-master lines into the log at start (docs/reference/CONFIGURATION.md, "Edits"; the rule itself: `file::seed`).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
-use sentinel_core::replicated::{Command, Rejection, Signature, State};
+use sentinel_core::replicated::{Command, GroupOptions, Rejection, Signature, State};
 use sentinel_core::time::WallTime;
-use sentinel_proto::{HostPort, SentinelId};
+use sentinel_proto::{HostPort, MasterName, SentinelId};
 
 use crate::clock::SharedClock;
 use crate::file::{MasterConfig, seed};
@@ -19,6 +20,8 @@ use crate::write::control::signed;
 const FACT: &str = "config-lines";
 /// The lines that this node is about to write, or has written.
 const NEXT: &str = "config-lines-next";
+/// The lines of the first start, once they have changed.
+const FIRST: &str = "config-lines-first";
 /// Pause after a round that did not go through.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// A new or upgraded cluster needs a moment to commit its version.
@@ -222,6 +225,16 @@ impl<'a> Remembered<'a> {
         }
     }
 
+    /// Each master's options as this sentinel first read them. Its settings from before it joined began with these, whatever the
+    /// file says now.
+    pub(crate) fn first_options(&self, current: &[MasterConfig]) -> BTreeMap<MasterName, GroupOptions> {
+        let earlier = [FACT, FIRST]
+            .into_iter()
+            .filter_map(|fact| seed::from_lines(&self.get(fact)?));
+        let oldest_last = current.iter().cloned().chain(earlier.flatten());
+        oldest_last.map(|master| (master.name, master.options)).collect()
+    }
+
     /// These lines are about to be written.
     pub(crate) fn announce(&self, lines: &str) -> Result<(), String> {
         self.put(NEXT, lines)
@@ -229,7 +242,11 @@ impl<'a> Remembered<'a> {
 
     /// These lines were applied, or written.
     pub(crate) fn store(&self, lines: &str) {
-        if let Err(why) = self.put(FACT, lines) {
+        let first = self
+            .get(FACT)
+            .filter(|last| last != lines && self.get(FIRST).is_none());
+        let kept = first.map_or(Ok(()), |first| self.put(FIRST, &first));
+        if let Err(why) = kept.and_then(|()| self.put(FACT, lines)) {
             tracing::warn!("cannot record the applied configuration: {why}");
         }
     }

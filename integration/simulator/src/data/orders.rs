@@ -233,7 +233,7 @@ impl Servers {
         }
     }
 
-    /// MULTI, INFO, SLAVEOF, EXEC, ROLE. Clients stay, and the file is not rewritten.
+    /// MULTI, CLIENT KILL TYPE normal, INFO, SLAVEOF, EXEC, ROLE. The file is not rewritten.
     fn step_down(&mut self, server: usize, sending: Sending) -> Came {
         if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
             return refused(error);
@@ -242,13 +242,17 @@ impl Servers {
             .info(server, true)
             .map(|text| Box::new(InstanceReport::parse(text)));
         self.follow(server, server, By::Order(sending.number));
-        answer(match self.read_role(server) {
+        let result = match self.read_role(server) {
             OperationResult::Done { role, .. } => OperationResult::Done { role, report: before },
             other => other,
-        })
+        };
+        Came::Answer {
+            result,
+            clients_cut: true,
+        }
     }
 
-    /// MULTI, INFO replication, SLAVEOF its own address, CLIENT KILL TYPE slave, EXEC, ROLE.
+    /// MULTI, INFO replication, SLAVEOF the parking address, CLIENT KILL, EXEC, ROLE.
     fn park(&mut self, server: usize, sending: Sending) -> Came {
         if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
             return refused(error);
@@ -256,7 +260,14 @@ impl Servers {
         let before = self.report(server).map(Box::new);
         self.drop_replicas(server, 0);
         self.follow(server, server, By::Order(sending.number));
-        with_receipt(answer(self.read_role(server)), before)
+        let result = self.read_role(server);
+        with_receipt(
+            Came::Answer {
+                result,
+                clients_cut: true,
+            },
+            before,
+        )
     }
 
     /// MULTI, SLAVEOF NO ONE, INFO replication, CLIENT KILL TYPE normal, EXEC, ROLE.
@@ -359,7 +370,10 @@ impl Servers {
         if let Some(process) = self.process_mut(server) {
             process.handing_over = Some(HandingOver { to: target, until });
         }
-        answer(self.read_replication(server))
+        Came::Answer {
+            result: self.read_replication(server),
+            clients_cut: true,
+        }
     }
 
     /// MULTI, the order, CLIENT KILL, perhaps CLIENT UNPAUSE and CONFIG REWRITE, EXEC, ROLE.

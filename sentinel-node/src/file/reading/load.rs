@@ -199,7 +199,7 @@ fn resolve_paths(config: &mut Config) -> Result<(), (&'static str, String)> {
     config.unixsocket = config.unixsocket.take().map(|path| dir.join(path));
     config.tls.resolve(&dir);
     config.dir = dir;
-    Ok(())
+    super::data_dir::choose(config).map_err(|reason| ("dir", reason))
 }
 
 /// Creates nothing: a log file left by `check-config` as root would stop the service from starting.

@@ -260,6 +260,6 @@ fn option_line(name: &str, change: &OptionChange) -> Option<String> {
 }
 
 /// Reads [`to_lines`] back; `None` when it is not that.
-fn from_lines(text: &str) -> Option<Vec<MasterConfig>> {
+pub(crate) fn from_lines(text: &str) -> Option<Vec<MasterConfig>> {
     parse("", text, &mut NoIncludes).ok().map(|config| config.masters)
 }

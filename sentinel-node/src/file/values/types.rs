@@ -217,6 +217,8 @@ pub struct MasterConfig {
 pub struct Config {
     /// The file, absolute; empty for a configuration built in a test.
     pub path: PathBuf,
+    /// The data directory, if it is not in `dir`.
+    pub data_beside_file: Option<PathBuf>,
     /// Its text as read, without included files.
     pub main_text: String,
     /// Further lines, from standard input and the command line.
@@ -289,6 +291,7 @@ impl Config {
     pub fn new() -> Self {
         Self {
             path: PathBuf::new(),
+            data_beside_file: None,
             main_text: String::new(),
             extra: String::new(),
             port: 26_379,
@@ -361,10 +364,11 @@ impl Config {
         }
     }
 
-    /// `<dir>/raft-<port>`: everything this node keeps on disk.
+    /// `raft-<port>`, normally in `dir`: everything this node keeps on disk.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {
-        self.dir.join(format!("raft-{}", self.main_port()))
+        let in_dir = || self.dir.join(format!("raft-{}", self.main_port()));
+        self.data_beside_file.clone().unwrap_or_else(in_dir)
     }
 }
 

@@ -1,0 +1,266 @@
+//! Celery, RQ and BullMQ workers through failovers, beside two plain clients that report the errors that frameworks hide.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+
+use super::deployment::{ALL, Deployment, Network, Setup};
+use super::operations::{self as op, Operation};
+use crate::harness::client_runtime::{self, Runtime, script};
+use crate::harness::process::{Process, find_program, tail};
+use crate::harness::sentinel::{GROUP, Program};
+use crate::harness::time::pause_ms;
+use crate::harness::wait::wait_for;
+
+const FRAMEWORKS: [&str; 3] = ["celery", "rq", "bullmq"];
+/// redis-py 8 retries after `-UNBLOCKED`, which would hide it.
+const PYTHON: [&str; 3] = ["celery==5.5.3", "rq==2.6.0", "redis==5.2.1"];
+const NODE: [&str; 1] = ["bullmq@5.58.0"];
+
+/// What the workers go through.
+#[derive(Debug, Clone, Copy)]
+pub struct JobScenario {
+    /// The row's name.
+    pub name: &'static str,
+    /// Jobs arrive ten times a second.
+    pub is_busy: bool,
+    /// How many failovers there are.
+    pub failovers: usize,
+    pub(super) operation: Operation,
+}
+
+/// All scenarios with workers.
+#[rustfmt::skip]
+pub const JOB_SCENARIOS: [JobScenario; 4] = [
+    JobScenario { name: "idle workers, planned failovers", is_busy: false, failovers: 10, operation: op::sentinel_failover },
+    JobScenario { name: "busy workers, planned failovers", is_busy: true, failovers: 10, operation: op::sentinel_failover },
+    JobScenario { name: "idle workers, crashes", is_busy: false, failovers: 5, operation: op::crash_master },
+    JobScenario { name: "busy workers, crashes", is_busy: true, failovers: 5, operation: op::crash_master },
+];
+
+/// What happened to one framework.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Exits of the worker, which is then restarted.
+    pub exits: usize,
+    /// Accepted jobs that did not run.
+    pub never: usize,
+    /// Jobs that ran more than once.
+    pub twice: usize,
+}
+
+/// How one run ended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct JobOutcome {
+    /// For Celery, RQ and BullMQ.
+    pub frameworks: [Counts; 3],
+    /// `-UNBLOCKED` and `-READONLY` replies to the plain clients.
+    pub errors: usize,
+}
+
+impl JobOutcome {
+    /// Whether any count is worse than in `other`. A job may be in flight when its connection closes.
+    #[must_use]
+    pub fn is_worse_than(&self, other: &Self) -> bool {
+        let is_worse = |(own, other): (&Counts, &Counts)| {
+            own.exits > other.exits
+                || own.never > other.never + super::IN_FLIGHT
+                || own.twice > other.twice + super::IN_FLIGHT
+        };
+        self.errors > other.errors || self.frameworks.iter().zip(&other.frameworks).any(is_worse)
+    }
+}
+
+impl fmt::Display for JobOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, Counts { exits, never, twice }) in FRAMEWORKS.iter().zip(self.frameworks) {
+            write!(f, "{name} {exits}/{never}/{twice}, ")?;
+        }
+        write!(f, "{} errors", self.errors)
+    }
+}
+
+struct Framework {
+    name: &'static str,
+    folder: PathBuf,
+    /// The arguments of `env`, up to the role.
+    command: Vec<String>,
+    sentinels: Vec<String>,
+    worker: Option<Process>,
+    exits: usize,
+}
+
+impl Framework {
+    fn new(name: &'static str, d: &Deployment) -> Result<Self> {
+        let (runtime, file) = match name {
+            "bullmq" => (client_runtime::node_in("node-jobs", &NODE)?, "jobs/bullmq.js"),
+            _ => (
+                client_runtime::python_in("python-jobs", &PYTHON)?,
+                "jobs/queues.py",
+            ),
+        };
+        let Runtime::Ready(program, packages) = runtime else {
+            bail!("cannot run {name}: {runtime:?}");
+        };
+        let port = d.network.sentinel_port.number();
+        Ok(Self {
+            name,
+            folder: d.file(name, 0, "log").parent().context("no folder")?.to_owned(),
+            command: vec![
+                "PYTHONDONTWRITEBYTECODE=1".to_owned(),
+                format!("NODE_PATH={}/node_modules", packages.display()),
+                program.display().to_string(),
+                script(file).display().to_string(),
+                name.to_owned(),
+            ],
+            sentinels: ALL
+                .map(|at| format!("{}:{port}", d.network.sentinel_ip(at)))
+                .into(),
+            worker: None,
+            exits: 0,
+        })
+    }
+
+    fn file(&self, extension: &str) -> PathBuf {
+        self.folder.join(format!("{}.{extension}", self.name))
+    }
+
+    fn spawn(&self, role: &str) -> Result<Process> {
+        let args = [
+            &self.command[..],
+            &[role.to_owned(), GROUP.to_owned()],
+            &self.sentinels,
+        ]
+        .concat();
+        let env = find_program("env").context("env is not installed")?;
+        Process::spawn(self.name, &env, &args, &self.folder, &self.file(role))
+    }
+
+    /// Waits until the worker has run a new job, and restarts it as a service manager would.
+    fn works(&mut self) -> Result<()> {
+        let before = numbers(&self.file("ran")).len();
+        let _producer = self.spawn("one-job")?;
+        wait_for("the worker runs a job", Duration::from_secs(90), || {
+            if self
+                .worker
+                .as_mut()
+                .is_none_or(|worker| worker.exit_status().is_some())
+            {
+                self.exits += usize::from(self.worker.is_some());
+                self.worker = Some(self.spawn("worker")?);
+            }
+            ensure!(
+                numbers(&self.file("ran")).len() > before,
+                "{}",
+                tail(&self.file("worker"), 20)
+            );
+            Ok(())
+        })
+    }
+
+    fn counts(&self) -> Counts {
+        let ran = numbers(&self.file("ran"));
+        let accepted = numbers(&self.file("accepted"));
+        Counts {
+            exits: self.exits,
+            never: accepted.keys().filter(|job| !ran.contains_key(*job)).count(),
+            twice: ran.values().filter(|times| **times > 1).count(),
+        }
+    }
+}
+
+/// How often each line occurs.
+fn numbers(file: &Path) -> BTreeMap<String, usize> {
+    let mut times = BTreeMap::new();
+    for line in std::fs::read_to_string(file).unwrap_or_default().lines() {
+        *times.entry(line.to_owned()).or_default() += 1;
+    }
+    times
+}
+
+/// Repeats a command, reconnects at once through the sentinels without checking the role, and counts error replies.
+fn count_errors(network: &Network, words: &[&str], is_over: &AtomicBool) -> usize {
+    let mut errors = 0;
+    for sentinel in ALL
+        .into_iter()
+        .cycle()
+        .take_while(|_| !is_over.load(Ordering::SeqCst))
+    {
+        let master = network.master_at(sentinel);
+        let Ok(mut client) = master.and_then(|master| network.connect(master, Duration::from_secs(10)))
+        else {
+            pause_ms(20);
+            continue;
+        };
+        while let Ok(reply) = client.command(words) {
+            let is_error = reply
+                .error()
+                .is_some_and(|error| error.starts_with("UNBLOCKED") || error.starts_with("READONLY"));
+            errors += usize::from(is_error);
+            pause_ms(2);
+            if is_error || is_over.load(Ordering::SeqCst) {
+                break;
+            }
+        }
+    }
+    errors
+}
+
+/// Runs `steps` beside a blocked client and a writer, and returns their `-UNBLOCKED` and `-READONLY` replies.
+pub(super) fn errors_during(
+    d: &mut Deployment,
+    steps: impl FnOnce(&mut Deployment) -> Result<()>,
+) -> Result<usize> {
+    let (network, is_over) = (&*d.network.clone(), &AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let clients = [["BLPOP", "nothing", "2"], ["SET", "plain", "1"]]
+            .map(|words| scope.spawn(move || count_errors(network, &words, is_over)));
+        let is_blocked = |d: &Deployment| {
+            let clients = d.connect(d.master()?)?.command(&["CLIENT", "LIST"])?.text()?;
+            ensure!(clients.contains("cmd=blpop"));
+            Ok(())
+        };
+        let done = d
+            .wait("a client is blocked", || is_blocked(d))
+            .and_then(|()| steps(d));
+        is_over.store(true, Ordering::SeqCst);
+        let errors: Option<usize> = clients.into_iter().map(|client| client.join().ok()).sum();
+        done.and(errors.context("a client panicked"))
+    })
+}
+
+/// Runs one scenario. An error means that its steps could not be carried out.
+pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Result<JobOutcome> {
+    let mut d = Deployment::start(setup, program)?;
+    let mut frameworks = Vec::new();
+    for name in FRAMEWORKS {
+        frameworks.push(Framework::new(name, &d)?);
+    }
+    frameworks.iter_mut().try_for_each(Framework::works)?;
+    let busy = frameworks.iter().filter(|_| scenario.is_busy);
+    let producers: Vec<Process> = busy
+        .map(|framework| framework.spawn("producer"))
+        .collect::<Result<_>>()?;
+    let errors = errors_during(&mut d, |d| {
+        (0..scenario.failovers).try_for_each(|_| {
+            (scenario.operation)(d)?;
+            d.settle();
+            ensure!(!d.is_stuck, "the group did not recover\n{}", d.logs());
+            frameworks.iter_mut().try_for_each(Framework::works)
+        })
+    })?;
+    drop(producers);
+    // What has not run by then is counted.
+    let _ = wait_for("all jobs have run", Duration::from_secs(20), || {
+        ensure!(frameworks.iter().all(|framework| framework.counts().never == 0));
+        Ok(())
+    });
+    Ok(JobOutcome {
+        frameworks: std::array::from_fn(|at| frameworks[at].counts()),
+        errors,
+    })
+}

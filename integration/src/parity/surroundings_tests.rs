@@ -1,0 +1,348 @@
+//! What workers, operators' scripts and monitors see of a deployment.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::conditions_tests::{await_sync, deployed, enable_sync, loses_nothing, setup};
+use super::deployment::{ALL, Deployment};
+use super::jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, errors_during, run_jobs};
+use super::operations as op;
+use crate::harness::redis::info_fields;
+use crate::harness::resp::{Client, Value};
+use crate::harness::runs;
+use crate::harness::sentinel::Program;
+use crate::harness::wait::holds_for;
+
+#[test]
+fn idle_job_workers_survive_planned_failovers() -> Result<()> {
+    let scenario = JobScenario {
+        failovers: runs(2, 10),
+        ..JOB_SCENARIOS[0]
+    };
+    let outcome = run_jobs(&scenario, setup("none")?, &Program::from_environment()?)?;
+    ensure!(outcome == JobOutcome::default(), "{outcome}");
+    Ok(())
+}
+
+fn only_closes(d: &mut Deployment, kind: &[&str]) -> Result<()> {
+    let errors = errors_during(d, |d| {
+        loses_nothing(d, |d| {
+            let old = d.master()?;
+            d.order(0, "FAILOVER", kind)?;
+            ensure!(d.await_failover(old));
+            Ok(())
+        })
+    })?;
+    ensure!(errors == 0, "{errors} error replies in FAILOVER {kind:?}");
+    Ok(())
+}
+
+#[test]
+fn every_planned_failover_only_closes_connections() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        only_closes(d, &[])?;
+        only_closes(d, &["COORDINATED"])?;
+        enable_sync(d)?;
+        only_closes(d, &[])
+    })
+}
+
+#[test]
+fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
+    deployed(setup("fsync=200")?, |d| only_closes(d, &[]))
+}
+
+fn at_all(d: &Deployment, command: &str) -> Result<()> {
+    ALL.into_iter().try_for_each(|sentinel| {
+        let reply = d
+            .network
+            .sentinel(sentinel)?
+            .command(&command.split(' ').collect::<Vec<_>>())?;
+        ensure!(reply.error().is_none(), "{command}: {reply}");
+        Ok(())
+    })
+}
+
+#[test]
+fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
+    let mut d = Deployment::without_sentinels(setup("none")?, &Program::from_environment()?)?;
+    d.lines =
+        "user peer on >secret +@all\nsentinel sentinel-user peer\nsentinel sentinel-pass secret\n".to_owned();
+    d.start_sentinels()?;
+    let has_quorum = || {
+        ALL.into_iter()
+            .try_for_each(|sentinel| d.order(sentinel, "CKQUORUM", &[]))
+    };
+    at_all(&d, "ACL SETUSER peer resetpass >other")?;
+    holds_for(
+        "a new password closes nothing",
+        Duration::from_secs(4),
+        has_quorum,
+    )?;
+    for revocation in [
+        &["ACL DELUSER peer"][..],
+        &["ACL SETUSER peer -sentinel|peer"],
+        &["ACL SETUSER peer off", "CLIENT KILL USER peer"],
+    ] {
+        at_all(&d, "ACL SETUSER peer reset on >secret +@all")?;
+        d.wait("the links are open", has_quorum)?;
+        revocation.iter().try_for_each(|command| at_all(&d, command))?;
+        d.wait("no sentinel has a quorum, and each says why", || {
+            ALL.into_iter().try_for_each(|sentinel| {
+                ensure!(d.order(sentinel, "CKQUORUM", &[]).is_err(), "{revocation:?}");
+                let why = d.cli(sentinel, &["why"], 2)?;
+                ensure!(why.contains("as user 'peer'"), "{why}");
+                Ok(())
+            })
+        })?;
+    }
+    Ok(())
+}
+
+fn edit_and_restart_at_once(conditions: &str) -> Result<()> {
+    let mut d = Deployment::without_sentinels(setup(conditions)?, &Program::from_environment()?)?;
+    ALL.into_iter().try_for_each(|sentinel| {
+        d.write_sentinel_file(sentinel, 0)?;
+        d.start_sentinel(sentinel)
+    })?;
+    d.start_client();
+    crate::harness::wait::wait_for_every(
+        Duration::from_millis(2),
+        "INFO shows three",
+        Duration::from_secs(90),
+        || {
+            let info = d.network.sentinel(0)?.command(&["INFO", "sentinel"])?.text()?;
+            ensure!(info.contains("sentinels=3"));
+            Ok(())
+        },
+    )?;
+    for sentinel in ALL {
+        let file = d.file("sentinel", sentinel, "conf");
+        std::fs::write(&file, std::fs::read_to_string(&file)?.replace(" 10000", " 12345"))?;
+        d.stop_sentinel(sentinel)?;
+        d.start_sentinel(sentinel)?;
+        d.wait("it answers", || d.order(sentinel, "MASTER", &[]))?;
+    }
+    d.settle();
+    d.await_voters()?;
+    keeps_the_edit(&d).with_context(|| d.logs())
+}
+
+fn keeps_the_edit(d: &Deployment) -> Result<()> {
+    let has_edit = || {
+        ALL.into_iter().try_for_each(|sentinel| {
+            let timeout = &d.network.ask(sentinel, "MASTER", &[])?.pairs()?["failover-timeout"];
+            ensure!(timeout == "12345", "failover-timeout is {timeout}");
+            Ok(())
+        })
+    };
+    d.wait("the edit is applied", has_edit)?;
+    holds_for("the edit stays", Duration::from_secs(2), has_edit)
+}
+
+#[test]
+fn an_edit_right_after_the_first_start_stays() -> Result<()> {
+    (0..runs(3, 50)).try_for_each(|_| edit_and_restart_at_once("none"))
+}
+
+#[test]
+fn an_edit_right_after_the_first_start_stays_on_a_slow_link() -> Result<()> {
+    (0..runs(1, 10)).try_for_each(|_| edit_and_restart_at_once("rtt=150"))
+}
+
+#[test]
+fn a_sentinel_that_stopped_while_joining_does_not_undo_an_edit() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        for sentinel in ALL.into_iter().chain(ALL) {
+            let file = d.file("sentinel", sentinel, "conf");
+            std::fs::write(&file, std::fs::read_to_string(&file)?.replace(" 10000", " 12345"))?;
+            d.stop_sentinel(sentinel)?;
+            // As if it had stopped after it became a member, and before it merged its earlier settings.
+            let merged = d.store(sentinel).join("facts/lines-gid");
+            std::fs::remove_file(&merged)?;
+            d.start_sentinel(sentinel)?;
+            d.wait("it has merged them", || Ok(merged.metadata().map(drop)?))?;
+            keeps_the_edit(d)?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn an_edit_before_joining_is_brought_along() -> Result<()> {
+    let mut d = Deployment::without_sentinels(setup("none")?, &Program::from_environment()?)?;
+    d.write_sentinel_file(2, 0)?;
+    let file = d.file("sentinel", 2, "conf");
+    for _ in 0..2 {
+        d.start_sentinel(2)?;
+        d.wait("it has applied its file", || {
+            let timeout = &d.network.ask(2, "MASTER", &[])?.pairs()?["failover-timeout"];
+            ensure!(std::fs::read_to_string(&file)?.contains(timeout));
+            ensure!(d.store(2).join("facts/config-lines").exists());
+            Ok(())
+        })?;
+        d.stop_sentinel(2)?;
+        std::fs::write(&file, std::fs::read_to_string(&file)?.replace(" 10000", " 12345"))?;
+    }
+    d.start_fresh(0, 0)?;
+    d.start_fresh(1, 0)?;
+    d.wait("the others have a cluster", || d.order(0, "CKQUORUM", &[]))?;
+    d.start_sentinel(2)?;
+    keeps_the_edit(&d).with_context(|| d.logs())
+}
+
+#[test]
+fn check_names_a_failed_save() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        d.order(0, "SET", &["down-after-milliseconds", "90000"])?;
+        let master = d.master()?;
+        let snapshot = d.dir(master).join("dump.rdb");
+        let _ = std::fs::remove_file(&snapshot);
+        std::fs::create_dir(&snapshot)?;
+        d.tell(master, &["BGSAVE"])?;
+        d.wait("check names the cause", || {
+            let page = d.cli(0, &["check"], 2)?;
+            ensure!(
+                page.contains("cannot save") && !page.contains("rename-command"),
+                "{page}"
+            );
+            Ok(())
+        })?;
+        std::fs::remove_dir(&snapshot)?;
+        d.tell(master, &["BGSAVE"])
+    })
+}
+
+#[test]
+fn counters_exist_before_their_first_event() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        let series = |d: &Deployment| -> Result<Vec<String>> {
+            let page = d.http(d.raft_leader(), "/metrics")?.1;
+            let counters = page
+                .lines()
+                .filter(|line| line.starts_with("sentinel_") && line.contains("_total"));
+            Ok(counters
+                .filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned()))
+                .collect())
+        };
+        let before = series(d)?;
+        for name in ["failovers", "holds", "hellos_dropped", "names_refused"] {
+            ensure!(
+                before
+                    .iter()
+                    .any(|series| series.starts_with(&format!("sentinel_{name}_total"))),
+                "{name}"
+            );
+        }
+        op::crash_master(d)?;
+        let mut new = series(d)?;
+        new.retain(|series| !before.contains(series));
+        ensure!(new.is_empty(), "{new:?}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_proxy_with_only_a_ca_reaches_servers_that_cannot_resume_sessions() -> Result<()> {
+    deployed(setup("tls")?, |d| {
+        let master = d.master()?;
+        for [name, value] in [
+            ["tls-protocols", "TLSv1.2"],
+            ["tls-session-caching", "no"],
+            ["tls-auth-clients", "optional"],
+        ] {
+            d.tell(master, &["CONFIG", "SET", name, value])?;
+        }
+        d.stop_sentinel(0)?;
+        let file = d.file("sentinel", 0, "conf");
+        std::fs::write(&file, std::fs::read_to_string(&file)? + "tls-auth-clients no\n")?;
+        d.start_sentinel(0)?;
+        let (_proxy, port) = d.start_proxy(0)?;
+        let write = || {
+            let reply =
+                Client::connect(port.number(), Duration::from_secs(5))?.command(&["SET", "k", "1"])?;
+            ensure!(reply.is_ok(), "{reply}");
+            Ok(())
+        };
+        d.wait("the proxy serves", write)?;
+        (0..5).try_for_each(|_| write())
+    })
+}
+
+/// Under `sync`, a replica takes a slow full copy over two connections.
+fn copy_over_two_channels(server: &'static str) -> Result<()> {
+    let mut setup = setup("none")?;
+    setup.server = Some(server);
+    deployed(setup, |d| {
+        enable_sync(d)?;
+        let [master, replica, _] = d.roles()?;
+        for server in ALL {
+            d.tell(
+                server,
+                &["CONFIG", "SET", "dual-channel-replication-enabled", "yes"],
+            )?;
+        }
+        d.tell(master, &["DEBUG", "POPULATE", "1000"])?;
+        d.tell(
+            master,
+            &[
+                "CONFIG",
+                "SET",
+                "rdb-key-save-delay",
+                "8000",
+                "repl-diskless-sync-delay",
+                "0",
+            ],
+        )?;
+        d.kill(replica)?;
+        d.wipe(replica)?;
+        d.start_with_line(
+            replica,
+            &format!(
+                "dual-channel-replication-enabled yes\nmasterauth wrong\n{}",
+                super::conditions_tests::PARKED
+            ),
+        )?;
+        // The copy's connection shows its source address, and not the announced one.
+        d.tell(
+            replica,
+            &[
+                "CONFIG",
+                "SET",
+                "bind-source-addr",
+                "127.0.0.99",
+                "masterauth",
+                "",
+            ],
+        )?;
+        d.wait("the master lists the copy's connection", || {
+            let info = info_fields(&mut d.connect(master)?, "replication")?;
+            ensure!(
+                info.values().any(|line| line.contains("type=rdb-channel")),
+                "{info:?}"
+            );
+            Ok(())
+        })?;
+        await_sync(d)?;
+        let replicas = d.network.ask(0, "REPLICAS", &[])?;
+        ensure!(
+            matches!(&replicas, Value::Array(all) if all.len() == 2),
+            "{replicas}"
+        );
+        let page = d.cli(0, &["check"], 2)?;
+        ensure!(
+            page.contains("dual-channel-replication-enabled") && page.contains("exits"),
+            "{page}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs integration/install-servers; make soak runs it"]
+fn dual_channel_replication_adds_no_replica() -> Result<()> {
+    ["valkey-9.0", "valkey-9.1"]
+        .into_iter()
+        .try_for_each(copy_over_two_channels)
+}

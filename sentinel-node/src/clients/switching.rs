@@ -1,0 +1,64 @@
+//! A planned failover closes the old master's clients just before the switch is committed. They ask for the address at once, and would
+//! reconnect to a read-only server. So those queries wait for the switch.
+
+use std::time::Duration;
+
+use sentinel_core::replicated::{Group, Phase, Plan};
+use sentinel_core::time::MonoTime;
+use sentinel_proto::resp::Frame;
+
+use super::context::Context;
+use crate::clock::Moment;
+use crate::deadlines::CONTACT;
+use crate::read::view::{NodeView, ReportedRole};
+
+/// Covers a whole failover on a local network, and a sentinel that applies the choice of the replica a little late.
+const LEAST_WAIT: Duration = Duration::from_millis(50);
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+
+/// Whether a planned failover of this master, or of any master, is about to switch.
+pub(super) fn is_pending(view: &NodeView, master: Option<&str>) -> bool {
+    let is_switching = |group: &Group| {
+        let plan = group.plan.as_ref();
+        plan.is_some_and(|plan| plan.cause.is_requested() && !matches!(plan.phase, Phase::Switched { .. }))
+    };
+    let groups = &view.state.load().groups;
+    match master {
+        Some(name) => groups.get(name).is_some_and(|group| is_switching(group)),
+        None => groups.values().any(|group| is_switching(group)),
+    }
+}
+
+/// Whether the master may have closed its clients before `asked`: only a later probe shows that it has not.
+fn may_be_fenced(view: &NodeView, master: Option<&str>, asked: MonoTime) -> bool {
+    let state = view.state.load();
+    let group = match master {
+        Some(name) => state.groups.get(name),
+        // A list of several masters must not wait long for one of them.
+        None => state.groups.values().next().filter(|_| state.groups.len() == 1),
+    };
+    let is_chosen = |plan: &Plan| matches!(plan.phase, Phase::Chosen { .. });
+    group.is_some_and(|group| {
+        let seen = view.instance(&group.name, &group.address);
+        let serves = seen.is_some_and(|seen| {
+            seen.is_shown && seen.role == ReportedRole::Master && seen.answered_probe() > Some(asked)
+        });
+        group.plan.as_deref().is_some_and(is_chosen) && !serves
+    })
+}
+
+/// Waits, for a bounded time, until the switch is committed or the old master is seen to serve.
+pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
+    let (view, asked) = (&*context.view, context.clock.mono());
+    let least = Moment::now().plus(LEAST_WAIT);
+    let switched = async {
+        while is_pending(view, master)
+            && view.freshness.has_majority()
+            && (least.is_to_come() || may_be_fenced(view, master, asked))
+        {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    let _ = tokio::time::timeout(CONTACT, switched).await;
+    super::sentinel::discovered(context, master)
+}
