@@ -84,7 +84,10 @@ const EXEMPTIONS: usize = 10;
 /// The one file whose names are not ours: a later Redis may have more.
 const NAMED_BY_SERVERS: &str = "sentinel-proto/src/role.rs";
 
-const PURE_FILE_LINES: usize = 500;
+/// A type that needs more files than this has several jobs.
+const FILES_PER_TYPE: usize = 6;
+/// The types that exceed it. These numbers only go down.
+const SPREAD_TYPES: [(&str, usize); 2] = [("GroupsCore", 28), ("GroupSoft", 7)];
 const FILE_LINES: usize = 800;
 const FUNCTION_LINES: usize = 70;
 
@@ -487,20 +490,10 @@ fn exemptions_from_the_bans_have_a_reason() {
 fn files_and_functions_keep_to_their_size() {
     let mut wrong = Vec::new();
     for (name, _) in DIRECTION {
-        let limit = if PURE.contains(&name) {
-            PURE_FILE_LINES
-        } else {
-            FILE_LINES
-        };
         for (path, text) in sources(name) {
             let lines: Vec<&str> = text.lines().collect();
-            let limit = if path.ends_with("tests.rs") {
-                FILE_LINES
-            } else {
-                limit
-            };
-            if lines.len() > limit {
-                wrong.push(format!("{path}: {} lines, more than {limit}", lines.len()));
+            if lines.len() > FILE_LINES {
+                wrong.push(format!("{path}: {} lines, more than {FILE_LINES}", lines.len()));
             }
             for (start, length) in functions(&lines) {
                 if length > FUNCTION_LINES {
@@ -510,6 +503,41 @@ fn files_and_functions_keep_to_their_size() {
         }
     }
     assert!(wrong.is_empty(), "{} places:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+/// The type of an inherent `impl` that starts on this line.
+fn implemented_type(line: &str) -> Option<&str> {
+    let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
+    let path = match rest.strip_prefix('<') {
+        Some(generic) => generic.split_once("> ")?.1,
+        None => rest.strip_prefix(' ')?,
+    };
+    path.split(['<', ' ']).next()?.rsplit("::").next()
+}
+
+#[test]
+fn no_type_is_implemented_in_many_files() {
+    assert_eq!(implemented_type("impl<'a> super::Reader<'a> {"), Some("Reader"));
+    assert_eq!(implemented_type("impl Default for Reader {"), None);
+    let product = product();
+    let mut files: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
+    for (path, text) in &product {
+        let package = path.split('/').next().unwrap();
+        for name in text.lines().filter_map(implemented_type) {
+            files.entry((package, name)).or_default().insert(path);
+        }
+    }
+    let limit = |name: &str| {
+        SPREAD_TYPES
+            .iter()
+            .find(|(spread, _)| *spread == name)
+            .map_or(FILES_PER_TYPE, |(_, limit)| *limit)
+    };
+    files.retain(|(_, name), files| files.len() > limit(name));
+    assert!(
+        files.is_empty(),
+        "split these types by responsibility: {files:#?}"
+    );
 }
 
 /// First line and length of every function, by the indentation that rustfmt gives it.

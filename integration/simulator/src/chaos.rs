@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::{Input, Word};
+use sentinel_core::membership::{Input, Request};
 use sentinel_core::replicated::{Command, PlanCause, PlanOutcome};
 use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::types::{HostPort, KeyHash, NodeId, PublicKey, WallTime};
@@ -139,7 +139,7 @@ impl World {
             Chaos::DiskFull { ms, .. } => self.nodes[i].disk_full_until = self.now + ms,
             Chaos::Reset { .. } => self.with(i, |node, cx| node.reset(cx)),
             Chaos::Found { .. } if self.nodes[i].storage.disk.gid == 0 => {
-                self.with(i, |node, cx| node.step([Input::Word(Word::Found)], cx));
+                self.with(i, |node, cx| node.step([Input::Operator(Request::Bootstrap)], cx));
             }
             Chaos::Failover { .. } => self.with(i, Node::fail_over),
             _ => {}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::membership::{ConfigChange, Effect, FoundedBy, Reason};
+use sentinel_core::membership::{BootstrapCause, ConfigChange, Effect, Reason};
 use sentinel_proto::peer::{JoinAnswer, JoinRefusal, LeftBecause};
 
 /// Counts by kind.
@@ -43,15 +43,15 @@ impl Coverage {
             Effect::Close(..) => "effect close",
             Effect::AskJoin(..) => "effect ask-join",
             Effect::AnswerJoin(_, _, answer) => return self.answer(answer),
-            Effect::Found { by, .. } => match by {
-                FoundedBy::Meeting => "founded by meeting",
-                FoundedBy::Complete => "founded by complete",
-                FoundedBy::Silence => "founded by silence",
-                FoundedBy::Word => "founded by word",
+            Effect::Bootstrap { by, .. } => match by {
+                BootstrapCause::Meeting => "founded by meeting",
+                BootstrapCause::Complete => "founded by complete",
+                BootstrapCause::Silence => "founded by silence",
+                BootstrapCause::Operator => "founded by word",
             },
             Effect::Enter { .. } => "effect enter",
             Effect::Leave { why, .. } => left(*why),
-            Effect::Refound { .. } => "effect refound",
+            Effect::Rebuild { .. } => "effect refound",
             Effect::Propose(..) => "effect propose",
             Effect::Change(change, _) => match change {
                 ConfigChange::AddLearner(_) => "change add-learner",
@@ -61,7 +61,7 @@ impl Coverage {
                 ConfigChange::Demote(_) => "change demote",
                 ConfigChange::FinishJoint => "change finish-joint",
             },
-            Effect::LinesApplied(_) => "effect lines-applied",
+            Effect::FileImported(_) => "effect lines-applied",
             Effect::Log(_) => "effect log",
         });
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use sentinel_core::membership::{Effect, Input, LineIs, MembershipCore, Own, Topic};
+use sentinel_core::membership::{Dialled, Effect, Input, Local, MembershipCore, Topic};
 use sentinel_core::replicated::Command;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::hello::GroupHello;
@@ -62,7 +62,7 @@ pub(crate) struct Memory {
     pub(crate) links: Vec<Option<Link>>,
     pub(crate) targets: Vec<usize>,
     pub(crate) next_dial: [u64; PLACES],
-    pub(crate) lines: [Option<LineIs>; PLACES],
+    pub(crate) lines: [Option<Dialled>; PLACES],
     /// What this node says of itself, and the number of that.
     pub(crate) said: (u64, Arc<Statement>),
     pub(crate) proposals: Vec<Pending>,
@@ -212,7 +212,7 @@ impl Node {
         let facts = raft.facts(&self.storage, now.0);
         let disk = &self.storage.disk;
         let address = cx.directory.places[self.place].clone();
-        let own = Own {
+        let own = Local {
             file_options: Arc::new(
                 disk.settings
                     .groups
@@ -233,7 +233,7 @@ impl Node {
                 .collect(),
             alone: self.file.alone,
             settings: Arc::clone(&disk.settings),
-            lines_gid: disk.lines_gid,
+            imported_by: disk.lines_gid,
         };
         let mut core = MembershipCore::new(own, facts, address, now);
         if let Some(mutant) = cx.mutant.and_then(AnyMutant::core) {

@@ -68,7 +68,10 @@ impl Node {
             }
             Effect::AskJoin(key, gid) => self.send(memory, key, Item::Ask(gid), cx),
             Effect::AnswerJoin(key, gid, answer) => self.send(memory, key, Item::Answer(gid, answer), cx),
-            Effect::Found { .. } | Effect::Enter { .. } | Effect::Leave { .. } | Effect::Refound { .. } => {
+            Effect::Bootstrap { .. }
+            | Effect::Enter { .. }
+            | Effect::Leave { .. }
+            | Effect::Rebuild { .. } => {
                 memory.exchange = Some(effect);
                 self.emit(Out::Exchange, cx);
             }
@@ -93,7 +96,7 @@ impl Node {
                     inputs.push_back(Input::Changed(false));
                 }
             }
-            Effect::LinesApplied(gid) => {
+            Effect::FileImported(gid) => {
                 self.storage.disk.lines_gid = gid;
                 self.storage.wrote(Write::Lines);
             }
@@ -355,7 +358,7 @@ impl Node {
 
     pub(crate) fn exchange(&mut self, effect: Effect, applied: &Arc<State>, cx: &mut Context<'_>) {
         match effect {
-            Effect::Found { base, member, .. } => {
+            Effect::Bootstrap { base, member, .. } => {
                 let gid = self.rng.next() | 1;
                 let rank = self.draw_rank(gid, cx);
                 let raft_id = self.storage.disk.raft_id;
@@ -371,7 +374,7 @@ impl Node {
                 let raft_id = self.fresh_raft_id(cx);
                 self.begin(0, 0, raft_id, None, cx);
             }
-            Effect::Refound {
+            Effect::Rebuild {
                 member,
                 others,
                 is_recovery,

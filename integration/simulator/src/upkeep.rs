@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sentinel_core::membership::{Effect, Input, Word};
+use sentinel_core::membership::{Effect, Input, Request};
 use sentinel_proto::peer::LeftBecause;
 
 use super::node::Node;
@@ -149,7 +149,7 @@ impl World {
                 self.nodes[i].storage.reverted = Some(self.nodes[i].storage.disk.raft_id);
                 self.push(self.now + 500, Event::Start(i));
             }
-            Step::Recover => self.with(i, |node, cx| node.step([Input::Word(Word::Recover)], cx)),
+            Step::Recover => self.with(i, |node, cx| node.step([Input::Operator(Request::Recover)], cx)),
             Step::Verify(learners) => self.verify(learners),
         }
     }

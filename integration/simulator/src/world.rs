@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::{Input, LineIs, Met};
+use sentinel_core::membership::{Dialled, Input, Met};
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::Statement;
 
@@ -626,7 +626,7 @@ impl World {
             let link = there.and_then(|j| self.link(i, j));
             if let Some(link) = link {
                 if link.said.is_some() {
-                    let found = LineIs::Key(link.key);
+                    let found = Dialled::Key(link.key);
                     self.found_there(i, place, found, inputs);
                 }
                 continue;
@@ -648,14 +648,14 @@ impl World {
         }
     }
 
-    fn found_there(&mut self, i: usize, place: usize, found: LineIs, inputs: &mut Vec<Input>) {
+    fn found_there(&mut self, i: usize, place: usize, found: Dialled, inputs: &mut Vec<Input>) {
         let address = self.directory.places[place].clone();
         let Some(memory) = &mut self.nodes[i].memory else {
             return;
         };
         if memory.lines[place].as_ref() != Some(&found) {
             memory.lines[place] = Some(found.clone());
-            inputs.push(Input::Line(address, found));
+            inputs.push(Input::Dialled(address, found));
         }
     }
 
@@ -673,7 +673,7 @@ impl World {
                 "timed out"
             };
             let mut inputs = Vec::new();
-            self.found_there(i, place, LineIs::Nobody(why.to_owned()), &mut inputs);
+            self.found_there(i, place, Dialled::Nobody(why.to_owned()), &mut inputs);
             if !inputs.is_empty() {
                 self.with(i, |node, cx| node.step(inputs, cx));
             }

@@ -1,49 +1,210 @@
-//! Whose Raft messages are taken, and in whose name. Pure; the shell asks for each message, and to find a member's connection.
+//! R3, on the cluster's side: who may join, and whose Raft messages are accepted.
 
-use sentinel_proto::peer::Statement;
-use sentinel_proto::types::{NodeId, PublicKey};
+use std::collections::BTreeMap;
 
-use super::core::MembershipCore;
-use super::types::RaftFacts;
+use sentinel_proto::peer::{JoinAnswer, JoinRefusal, NameStatement, Statement};
+use sentinel_proto::types::{HostPort, NodeId, PublicKey};
+
+use super::knowledge::Knowledge;
+use super::output::Output;
+use super::peers::Peer;
+use super::types::{Effect, RaftFacts};
+use super::{GONE_MS, HEARD_MS};
+use crate::replicated::Group;
 use crate::time::MonoTime;
 
-/// The raft id in whose name `key` may speak Raft to a node of which Raft says `own`; `None` = it may not.
-///
-/// A member may, under the raft id that it has in the log; and a trusted node of the same group that uses a membership not
-/// older than ours is taken at its word: else a voter that lags behind would refuse a raft_leader that was added later.
-/// A node that joined and has no log yet takes whoever is trusted: it does not know the members.
-#[must_use]
-pub fn may_speak_raft(own: &RaftFacts, key: PublicKey, said: &Statement, is_trusted: bool) -> Option<NodeId> {
-    if own.gid == 0 || said.gid != own.gid || said.raft_id == own.raft_id {
-        return None;
+/// A cluster that has refused this node is assumed to refuse it again for this long.
+const REFUSED_MS: u64 = 60_000;
+/// The most refusals that are remembered in each direction.
+const MAX_REFUSALS: usize = 64;
+
+/// A refused request to join.
+#[derive(Debug, Clone)]
+pub(super) struct Refusal {
+    /// The other side's address.
+    pub(super) peer: HostPort,
+    pub(super) why: JoinRefusal,
+    pub(super) at: MonoTime,
+}
+
+/// The refusals that this node has received and given.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    pub(super) received: Option<Refusal>,
+    /// When each cluster last refused this node for a lasting reason.
+    by_cluster: BTreeMap<u64, MonoTime>,
+    pub(super) given: BTreeMap<PublicKey, Refusal>,
+}
+
+impl Refusals {
+    pub(super) fn record(&mut self, gid: u64, refusal: Refusal) {
+        if !is_transient(&refusal.why) {
+            self.by_cluster
+                .retain(|_, at| refusal.at.ms_since(*at) < REFUSED_MS);
+            if self.by_cluster.len() < MAX_REFUSALS {
+                self.by_cluster.insert(gid, refusal.at);
+            }
+        }
+        self.received = Some(refusal);
     }
-    let node = said.raft_id;
-    if own.state.membership.removed.contains(&key) {
+
+    pub(super) fn admitted_to(&mut self, gid: u64) {
+        self.received = None;
+        self.by_cluster.remove(&gid);
+    }
+
+    pub(super) fn is_refused_by(&self, gid: u64, now: MonoTime) -> bool {
+        self.by_cluster
+            .get(&gid)
+            .is_some_and(|at| now.ms_since(*at) < REFUSED_MS)
+    }
+
+    /// A new connection may change a peer's answer, except to a banned node.
+    pub(super) fn reconnected(&mut self, address: &HostPort) {
+        self.received
+            .take_if(|refusal| refusal.peer == *address && refusal.why != JoinRefusal::Removed);
+    }
+
+    pub(super) fn expire(&mut self, now: MonoTime) {
+        self.given
+            .retain(|_, refusal| now.ms_since(refusal.at) < HEARD_MS);
+    }
+}
+
+fn is_transient(why: &JoinRefusal) -> bool {
+    matches!(why, JoinRefusal::NoRaftLeader | JoinRefusal::Dissolving)
+}
+
+/// An untrusted peer's hello may be on its way, so that refusal is not logged either.
+pub(super) fn is_worth_logging(why: &JoinRefusal, previous: Option<&Refusal>) -> bool {
+    !is_transient(why)
+        && *why != JoinRefusal::Untrusted
+        && previous.is_none_or(|previous| previous.why != *why)
+}
+
+/// Answers a peer's request to join the cluster `gid`.
+pub(super) fn answer(known: &mut Knowledge, key: PublicKey, gid: u64, out: &mut Output<'_>) {
+    let Some(peer) = known
+        .peers
+        .get(&key)
+        .filter(|_| gid != 0 && gid == known.raft.gid)
+    else {
+        return;
+    };
+    let (answer, address) = (judge(known, key, peer, out.now), peer.address.clone());
+    let given = &mut known.refusals.given;
+    match &answer {
+        JoinAnswer::No(why)
+            if !is_transient(why) && (given.len() < MAX_REFUSALS || given.contains_key(&key)) =>
+        {
+            if is_worth_logging(why, given.get(&key)) {
+                out.log(format!("the sentinel at {address} may not join: {why}"));
+            }
+            given.insert(
+                key,
+                Refusal {
+                    peer: address,
+                    why: why.clone(),
+                    at: out.now,
+                },
+            );
+        }
+        JoinAnswer::No(_) => {}
+        JoinAnswer::Yes { .. } | JoinAnswer::See { .. } => drop(given.remove(&key)),
+    }
+    out.push(Effect::AnswerJoin(key, gid, answer));
+}
+
+fn judge(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinAnswer {
+    if let Some(why) = objection(known, key, peer, now) {
+        return JoinAnswer::No(why);
+    }
+    match known.raft_leader() {
+        _ if known.raft.leads => JoinAnswer::Yes {
+            rank: known.raft.rank,
+        },
+        Some((address, key)) => JoinAnswer::See {
+            address,
+            key: key.fingerprint(),
+        },
+        None => JoinAnswer::No(JoinRefusal::NoRaftLeader),
+    }
+}
+
+/// Why a peer may not join, whoever is the Raft leader.
+pub(super) fn objection(
+    known: &Knowledge,
+    key: PublicKey,
+    peer: &Peer,
+    now: MonoTime,
+) -> Option<JoinRefusal> {
+    let (raft, statement) = (&known.raft, &peer.statement);
+    let duplicate = raft.state.members.values().find(|member| {
+        member.myid == statement.myid && member.key != key && known.silent_ms(member.key, now) < GONE_MS
+    });
+    if raft.state.membership.removed.contains(&key) {
+        Some(JoinRefusal::Removed)
+    } else if !known.is_trusted(key, peer, now) {
+        Some(JoinRefusal::Untrusted)
+    } else if raft.dissolve_in_log {
+        Some(JoinRefusal::Dissolving)
+    } else if let Some(member) = duplicate {
+        Some(JoinRefusal::SameId(member.address.clone()))
+    } else if statement.gid != 0 {
+        None
+    } else if !known.is_related(key, peer) {
+        Some(JoinRefusal::NothingInCommon)
+    } else {
+        unrelated_master(known, statement)
+    }
+}
+
+/// Finds a master name that means other servers to the peer.
+fn unrelated_master(known: &Knowledge, statement: &Statement) -> Option<JoinRefusal> {
+    statement.names.iter().find_map(|(name, theirs)| {
+        let ours = known.raft.state.groups.get(name)?;
+        (!shares_servers(known, ours, theirs)).then(|| JoinRefusal::OtherData {
+            name: name.clone(),
+            theirs: theirs.address.clone(),
+            ours: ours.address.clone(),
+        })
+    })
+}
+
+fn shares_servers(known: &Knowledge, ours: &Group, theirs: &NameStatement) -> bool {
+    let same = |a: &HostPort, b: &HostPort| known.names.same(a, b) == Some(true);
+    ours.servers().any(|server| same(server, &theirs.address))
+        || theirs.replicas.iter().any(|replica| same(replica, &ours.address))
+}
+
+/// The Raft ID under which `key` may send Raft messages to a node with status `own`, if any.
+///
+/// A member may use the ID that the log records for it. A trusted node of the same cluster may use any other ID if its
+/// configuration is at least as new, because a lagging voter must accept a Raft leader that was added later. A node without a
+/// log knows no members, so it accepts every trusted peer.
+#[must_use]
+pub fn may_speak_raft(
+    own: &RaftFacts,
+    key: PublicKey,
+    statement: &Statement,
+    is_trusted: bool,
+) -> Option<NodeId> {
+    let node = statement.raft_id;
+    if own.gid == 0
+        || statement.gid != own.gid
+        || node == own.raft_id
+        || own.state.membership.removed.contains(&key)
+    {
         return None;
     }
     match own.state.members.get(&node) {
         Some(member) => (member.key == key).then_some(node),
         None => {
-            let uses = said.group.as_ref().map(|group| group.config_index);
-            let newer = uses.is_some_and(|index| index >= own.config.index);
-            (is_trusted && (newer || !own.has_log)).then_some(node)
+            let is_current = statement
+                .group
+                .as_ref()
+                .is_some_and(|cluster| cluster.config_index >= own.config.index);
+            (is_trusted && (is_current || !own.has_log)).then_some(node)
         }
-    }
-}
-
-impl MembershipCore {
-    /// [`may_speak_raft`] for somebody who is connected.
-    #[must_use]
-    pub fn may_speak_raft(&self, key: PublicKey, now: MonoTime) -> Option<NodeId> {
-        let peer = self.peers.get(&key)?;
-        let is_member = self.raft.state.members.contains_key(&peer.statement.raft_id);
-        let trusted = is_member || self.is_trusted(key, peer, now);
-        may_speak_raft(&self.raft, key, &peer.statement, trusted)
-    }
-
-    /// Everybody connected who may speak Raft to this node, and in whose name.
-    pub fn speakers(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, NodeId)> {
-        let keys = self.peers.keys().copied();
-        keys.filter_map(move |key| Some((key, self.may_speak_raft(key, now)?)))
     }
 }

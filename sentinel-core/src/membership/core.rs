@@ -1,343 +1,375 @@
-//! What a node knows, and the order in which it is looked at.
+//! The entry point: records each input, and lets the current phase decide.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::mem::take;
 
-use sentinel_proto::peer::{JoinRefusal, Statement};
-use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId, PublicKey};
+use sentinel_proto::hello::GroupHello;
+use sentinel_proto::peer::Statement;
+use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
-use super::LOOKS_MS;
-use super::hearing::Hearing;
-use super::intake::without_lineages;
-use super::mutants::{Mutant, Mutants};
+use super::announcer::Announcer;
+use super::connections::Connections;
+use super::hellos::Sender;
+use super::knowledge::Knowledge;
+use super::output::{Output, Pending, Reasons};
+use super::pace::{self, Pace, Rest};
+use super::phase::{Phase, Transition};
 use super::reasons::Reason;
-use super::types::{ConfigChange, Effect, FoundedBy, Input, LineIs, Own, RaftFacts, Topic, Word};
-use crate::names::Names;
-use crate::replicated::{Command, Member, State};
+use super::recovery::{self, RecoverRefusal};
+use super::removal::{self, Removal, RemoveRefusal};
+use super::shown::{self, MembersShown};
+use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
+use super::{admission, explain, follow, statement};
+use crate::replicated::Member;
 use crate::time::MonoTime;
 
-/// Somebody who is connected.
-#[derive(Debug, Clone)]
-pub(super) struct Peer {
-    pub(super) boot: u64,
-    pub(super) address: HostPort,
-    pub(super) secret: bool,
-    /// Since when it is connected in this generation of its.
-    pub(super) since: MonoTime,
-    pub(super) statement: Arc<Statement>,
-}
-
-/// See the module's documentation.
+/// One node's membership. See the module's documentation.
 #[derive(Debug)]
 pub struct MembershipCore {
-    pub(super) own: Own,
-    pub(super) raft: RaftFacts,
-    pub(super) started: MonoTime,
-    /// Where this node is reached, as far as is known.
-    pub(super) address: HostPort,
-    pub(super) names: Arc<Names>,
-    /// `sentinel peer` lines; a name that stands for several hosts is a line for each.
-    pub(super) peer_lines: BTreeSet<HostPort>,
-    pub(super) masters: BTreeMap<MasterName, Vec<HostPort>>,
-    pub(super) peers: BTreeMap<PublicKey, Peer>,
-    /// When a key was last heard, in hellos or on a connection.
-    pub(super) keys: BTreeMap<KeyHash, MonoTime>,
-    pub(super) hearing: Hearing,
-    /// What was found where we dialled.
-    pub(super) lines: BTreeMap<HostPort, LineIs>,
-    /// Keys that a trusted member named as the raft_leader's.
-    pub(super) named: BTreeMap<KeyHash, MonoTime>,
-    /// Where a group that was asked sent us.
-    pub(super) see: Option<(u64, HostPort, KeyHash, MonoTime)>,
-    pub(super) asked_at: Option<MonoTime>,
-    /// Who let us in: dialled until the group's log is here.
-    pub(super) let_in_by: Option<(HostPort, MonoTime)>,
-    /// Who refused us, and why.
-    pub(super) refused: Option<(HostPort, JoinRefusal, MonoTime)>,
-    /// Whom we refused, and why.
-    pub(super) refusing: BTreeMap<PublicKey, (HostPort, JoinRefusal, MonoTime)>,
-    /// Trusted lone nodes that were met, and since when these.
-    pub(super) met: (BTreeSet<PublicKey>, MonoTime),
-    /// When a raft_leader was last known; in this generation.
-    pub(super) leader_at: MonoTime,
-    /// Since when a majority has been connected without a raft_leader, and when that was looked at last.
-    pub(super) stuck: Option<(MonoTime, MonoTime)>,
-    /// Since when this membership is used.
-    pub(super) config_at: (u64, MonoTime),
-    /// For each name: when something last spoke against settling.
-    pub(super) disquiet: BTreeMap<MasterName, MonoTime>,
-    /// For each name: since when another server says that it is a master, and until when somebody was waited for.
-    pub(super) rivals: BTreeMap<MasterName, (MonoTime, MonoTime)>,
-    /// Since when this node, as the raft_leader, has been connected with a member whose file is not in the log.
-    pub(super) unread_since: BTreeMap<NodeId, MonoTime>,
-    /// Groups that did not let this node in, and when they said so last.
-    pub(super) refused_by: BTreeMap<u64, MonoTime>,
-    /// When this node last looked as the raft_leader.
-    led_at: MonoTime,
-    /// Members that are not connected, and since when.
-    pub(super) absent: BTreeMap<NodeId, MonoTime>,
-    pub(super) dissolved_at: Option<MonoTime>,
-    pub(super) own_lines_at: Option<MonoTime>,
-    /// What the file says was proposed, and applied.
-    pub(super) lines_agreed: bool,
-    pub(super) word: Option<Word>,
-    /// Somebody else has our key: nothing is done any more.
-    pub(super) copied: Option<HostPort>,
-    pub(super) measured: Arc<crate::infrastructure::Measurements>,
-    pub(super) proposals: BTreeMap<Topic, MonoTime>,
-    pub(super) change: Option<MonoTime>,
-    /// The generation that is being left, since when.
-    pub(super) exchange: Option<MonoTime>,
-    /// It is being left for a group that this node founds.
-    pub(super) founding: bool,
-    pub(super) exchange_failed: Option<String>,
-    pub(super) mutants: Mutants,
-    said: Option<Arc<Statement>>,
-    dialled: BTreeSet<HostPort>,
-    pub(super) reasons: BTreeMap<Option<MasterName>, Reason>,
-    pub(super) closing: BTreeMap<PublicKey, MonoTime>,
-    pub(super) is_stirred: bool,
-    /// Ticks that may be left out while nothing happens.
-    pub(super) spare_ticks: u8,
+    pub(super) known: Knowledge,
+    phase: Phase,
+    announcer: Announcer,
+    connections: Connections,
+    pending: Pending,
+    /// An operator's request that the phase has not seen yet.
+    operator: Option<Request>,
+    pub(super) reasons: Reasons,
+    pace: Pace,
 }
 
 impl MembershipCore {
-    /// Starts with what is on disk.
+    /// Starts from what is on disk.
     #[must_use]
-    pub fn new(mut own: Own, raft: RaftFacts, address: HostPort, now: MonoTime) -> Self {
-        own.settings = match raft.gid {
-            0 => Arc::clone(&raft.state),
-            _ => without_lineages(&own.settings),
-        };
-        let peer_lines = own.peers.iter().cloned().collect();
+    pub fn new(local: Local, raft: RaftFacts, address: HostPort, now: MonoTime) -> Self {
         Self {
-            own,
-            raft,
-            started: now,
-            address,
-            names: Arc::default(),
-            peer_lines,
-            masters: BTreeMap::new(),
-            peers: BTreeMap::new(),
-            keys: BTreeMap::new(),
-            hearing: Hearing::default(),
-            lines: BTreeMap::new(),
-            named: BTreeMap::new(),
-            see: None,
-            asked_at: None,
-            let_in_by: None,
-            refused: None,
-            refusing: BTreeMap::new(),
-            met: (BTreeSet::new(), now),
-            leader_at: now,
-            stuck: None,
-            config_at: (0, now),
-            disquiet: BTreeMap::new(),
-            rivals: BTreeMap::new(),
-            unread_since: BTreeMap::new(),
-            refused_by: BTreeMap::new(),
-            led_at: MonoTime::default(),
-            absent: BTreeMap::new(),
-            dissolved_at: None,
-            own_lines_at: None,
-            lines_agreed: false,
-            word: None,
-            copied: None,
-            measured: Arc::default(),
-            proposals: BTreeMap::new(),
-            change: None,
-            exchange: None,
-            founding: false,
-            exchange_failed: None,
-            mutants: Mutants::default(),
-            said: None,
-            dialled: BTreeSet::new(),
-            reasons: BTreeMap::new(),
-            closing: BTreeMap::new(),
-            is_stirred: true,
-            spare_ticks: 0,
+            phase: Phase::new(&raft, super::join_request::JoinRequest::default()),
+            known: Knowledge::new(local, raft, address, now),
+            announcer: Announcer::default(),
+            connections: Connections::default(),
+            pending: Pending::default(),
+            operator: None,
+            reasons: Reasons::new(),
+            pace: Pace::new(),
         }
     }
 
-    /// Puts a rule out of force.
-    #[cfg(feature = "mutants")]
-    pub fn mutate(&mut self, mutant: Mutant) {
-        self.mutants.set(mutant);
-    }
-
-    pub(super) fn mutant(&self, mutant: Mutant) -> bool {
-        self.mutants.has(mutant)
-    }
-
-    /// What Raft last said.
-    #[must_use]
-    pub fn raft(&self) -> &RaftFacts {
-        &self.raft
-    }
-
-    /// Takes one input at `now`.
+    /// Processes one input.
     pub fn step(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) {
-        self.is_stirred |= self.stirs(&input);
-        if !self.take(now, input, effects) {
-            // The next tick is soon enough.
+        self.pace.note(&self.known, &input);
+        if !self.record(now, input, effects) {
             return;
         }
         let statement = self.statement(now);
-        if self.copied.is_none() {
-            self.look(&statement, now, effects);
+        if self.known.copy_at.is_none() {
+            self.announcer.tick(&self.known, now, effects);
+            self.decide(&statement, now, effects);
         }
-        self.tell(statement, now, effects);
+        self.connections
+            .update(&self.known, self.phase.request(), statement, now, effects);
     }
 
-    /// Everything that follows from what is known; at most one change of the generation.
-    fn look(&mut self, statement: &Statement, now: MonoTime, effects: &mut Vec<Effect>) {
-        self.say_hellos(now, effects);
-        if self.exchange.is_some() {
-            return;
+    fn decide(&mut self, statement: &Statement, now: MonoTime, effects: &mut Vec<Effect>) {
+        if !self.phase.is_leaving() {
+            self.reasons.clear();
         }
-        self.reasons.clear();
-        if self.raft.gid == 0 {
-            self.lone(now, effects);
-            return;
-        }
-        if self.word.take() == Some(Word::Recover) && self.may_recover(now).is_ok() {
-            return self.recover(now, effects);
-        }
-        self.note_absent(now);
-        if !self.raft.has_log {
-            self.ask_again(now, effects);
-        }
-        if self.leave_if_told(now, effects)
-            || self.leave_if_dissolved(now, effects)
-            || self.refound(now, effects)
-            || self.leave_half_made(now, effects)
-        {
-            return;
-        }
-        if self.raft.leads {
-            self.lead(statement, now, effects);
-        }
-        self.propose_own(now, effects);
-        self.explain(now);
-    }
-
-    /// What only the raft_leader does.
-    fn lead(&mut self, statement: &Statement, now: MonoTime, effects: &mut Vec<Effect>) {
-        if self.raft.dissolve_in_log {
-            return;
-        }
-        // Who did not look for a while, or did not lead, does not know that it was quiet.
-        if now.ms_since(self.led_at) >= LOOKS_MS {
-            self.disquiet.clear();
-            self.rivals.clear();
-            self.unread_since.clear();
-        }
-        self.led_at = now;
-        let reports = self.reports(statement, now);
-        if self.dissolve(&reports, now, effects) {
-            return;
-        }
-        self.suspend(&reports, now, effects);
-        self.place(&reports, now, effects);
-        self.settle(&reports, now, effects);
-        self.understand(now, effects);
-    }
-
-    /// New targets, a new statement, and the end of useless connections.
-    fn tell(&mut self, statement: Statement, now: MonoTime, effects: &mut Vec<Effect>) {
-        let targets = self.targets(now);
-        if targets != self.dialled {
-            self.dialled.clone_from(&targets);
-            effects.push(Effect::Dial(targets));
-        }
-        if self.said.as_deref() != Some(&statement) {
-            let statement = Arc::new(statement);
-            self.said = Some(Arc::clone(&statement));
-            effects.push(Effect::Say(statement));
-        }
-        self.close_untrusted(now, effects);
-    }
-
-    pub(super) fn propose(
-        &mut self,
-        topic: Topic,
-        commands: Vec<Command>,
-        now: MonoTime,
-        effects: &mut Vec<Effect>,
-    ) {
-        if !self.is_proposing(&topic) {
-            self.proposals.insert(topic.clone(), now);
-            effects.push(Effect::Propose(topic, commands));
-        }
-    }
-
-    pub(super) fn is_proposing(&self, topic: &Topic) -> bool {
-        self.proposals.contains_key(topic)
-    }
-
-    pub(super) fn change(&mut self, change: ConfigChange, now: MonoTime, effects: &mut Vec<Effect>) {
-        self.change = Some(now);
-        effects.push(Effect::Change(change, self.raft.config.index));
-    }
-
-    pub(super) fn is_changing(&self) -> bool {
-        self.change.is_some()
-    }
-
-    /// The generation is about to change; nothing else is done meanwhile.
-    pub(super) fn exchange(&mut self, effect: Effect, now: MonoTime, effects: &mut Vec<Effect>) {
-        self.exchange = Some(now);
-        effects.push(effect);
-    }
-
-    pub(super) fn found(&mut self, by: FoundedBy, now: MonoTime, effects: &mut Vec<Effect>) {
-        self.word = None;
-        self.founding = true;
-        let mut base = State::clone(&self.raft.state);
-        base.understood = self.understood_by_all(now);
-        let effect = Effect::Found {
-            by,
-            base: Box::new(base),
-            member: Box::new(self.member()),
+        let out = &mut Output {
+            now,
+            pending: &mut self.pending,
+            reasons: &mut self.reasons,
+            effects,
         };
-        self.exchange(effect, now, effects);
+        let transition = self
+            .phase
+            .step(&mut self.known, statement, &mut self.operator, out);
+        self.begin(transition, now, effects);
     }
 
-    /// Where this node is reached, as far as is known.
+    fn begin(&mut self, transition: Option<Transition>, now: MonoTime, effects: &mut Vec<Effect>) {
+        if let Some(transition) = transition {
+            let (phase, effect) = take(&mut self.phase).leave(transition, &self.known, now);
+            self.phase = phase;
+            effects.push(effect);
+        }
+    }
+
+    /// Returns whether the input needs a decision before the next tick.
+    fn record(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) -> bool {
+        let known = &mut self.known;
+        match input {
+            Input::Tick => {
+                known.expire(now);
+                self.pending.expire(now);
+            }
+            Input::Raft(raft) => return self.record_raft(*raft, now, effects),
+            Input::Met(met) => {
+                known.refusals.reconnected(&met.address);
+                known.peers.connect(*met, now);
+            }
+            Input::Stated(key, new) => {
+                let is_urgent = known
+                    .peers
+                    .get(&key)
+                    .is_none_or(|peer| pace::is_urgent_statement(&new, &peer.statement));
+                known.peers.update(key, new, now);
+                return is_urgent;
+            }
+            Input::Proposed(topic, is_applied) => return self.record_proposal(&topic, is_applied),
+            Input::Changed(is_committed) => {
+                self.pending.change = None;
+                return is_committed;
+            }
+            Input::Operator(request) => self.operator = Some(request),
+            routine => {
+                self.record_routine(now, routine, effects);
+                return false;
+            }
+        }
+        true
+    }
+
+    fn record_routine(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) {
+        let (known, is_leaving) = (&mut self.known, self.phase.is_leaving());
+        let out = &mut Output {
+            now,
+            pending: &mut self.pending,
+            reasons: &mut self.reasons,
+            effects,
+        };
+        match input {
+            Input::Hellos if known.raft.leads && known.copy_at.is_none() => {
+                self.announcer.tick(known, now, effects)
+            }
+            Input::Address(address) => known.address = address,
+            Input::Names(names) => known.set_names(names),
+            Input::Masters(masters) => known.masters = masters,
+            Input::Replicates(name, replica, master) if !is_leaving => {
+                follow::replica(known, name, replica, master, out)
+            }
+            Input::Lost(key) => {
+                known.peers.disconnect(&key);
+                self.connections.closed(&key);
+            }
+            Input::Dialled(address, result) => known.peers.record_dial(address, result),
+            Input::Heard(name, hello) if hello.master_name == name => {
+                effects.extend(self.record_hello(&hello, now))
+            }
+            Input::Classic(name, hello) if known.watches(&name) => {
+                if !is_leaving {
+                    follow::classic(known, &name, &hello, out);
+                }
+                known.hellos.record_classic(name, hello, now);
+            }
+            Input::Published(name, result) => known.hellos.record_publish(name, result, now),
+            Input::AskedJoin(key, gid) => admission::answer(known, key, gid, out),
+            Input::JoinAnswer(key, gid, answer) if !is_leaving && known.copy_at.is_none() => {
+                let transition = self.phase.request().take_answer(known, (key, gid), answer, out);
+                self.begin(transition, now, effects);
+            }
+            Input::ExchangeFailed(why) => {
+                known.store_error = Some(why);
+                self.phase = take(&mut self.phase).stay();
+            }
+            Input::Copied(address) => known.copy_at = Some(address),
+            Input::Measured(measured) => {
+                effects.extend(explain::new_trouble(known, &measured).map(Effect::Log));
+                known.measured = measured;
+            }
+            // Ignored in this state.
+            Input::Hellos
+            | Input::Replicates(..)
+            | Input::Heard(..)
+            | Input::Classic(..)
+            | Input::JoinAnswer(..) => {}
+            // Handled by `record`.
+            Input::Tick
+            | Input::Raft(_)
+            | Input::Met(_)
+            | Input::Stated(..)
+            | Input::Proposed(..)
+            | Input::Changed(_)
+            | Input::Operator(_) => {}
+        }
+    }
+
+    fn record_raft(&mut self, raft: RaftFacts, now: MonoTime, effects: &mut Vec<Effect>) -> bool {
+        let is_urgent = pace::is_urgent(&raft, &self.known.raft);
+        if !self.known.set_raft(raft, now) {
+            self.phase = take(&mut self.phase).with_log(self.known.raft.has_log);
+            return is_urgent;
+        }
+        let (phase, has_file) = take(&mut self.phase).arrive(&self.known.raft);
+        (self.phase, self.pending) = (phase, Pending::default());
+        if has_file {
+            self.known.local.imported_by = self.known.raft.gid;
+            effects.push(Effect::FileImported(self.known.raft.gid));
+        }
+        true
+    }
+
+    fn record_proposal(&mut self, topic: &Topic, is_applied: bool) -> bool {
+        if let (Phase::Joined(joined), Topic::File, true) = (&mut self.phase, topic, is_applied) {
+            joined.import.applied();
+        }
+        // An unanswered `Settle` is usually only late. Repeating hundreds of them at once would delay them all further.
+        let is_settle = matches!(topic, Topic::Settle(_));
+        if is_applied || !is_settle {
+            self.pending.proposals.remove(topic);
+        }
+        is_applied && !is_settle
+    }
+
+    fn record_hello(&mut self, hello: &GroupHello, now: MonoTime) -> Option<Effect> {
+        let known = &mut self.known;
+        if hello.key == known.local.key.fingerprint() {
+            known.hellos.record_echo(&hello.master_name, now);
+            return None;
+        }
+        known.peers.hear(hello.key, now);
+        let sender = Sender {
+            address: hello.address.clone(),
+            gid: hello.gid,
+            at: now,
+        };
+        known.hellos.record(&hello.master_name, hello.key, sender);
+        self.announcer.answer(known, hello, now)
+    }
+
+    /// To be called after each tick, with its duration. Ticks use at most a hundredth of the CPU, and far less in a quiet cluster.
+    pub fn rest(&mut self, took_ms: u64) -> Rest {
+        let raft = &self.known.raft;
+        let has_timers = raft.raft_leader.is_none()
+            || !raft.config.learners.is_empty()
+            || self.phase.has_surplus_voter(raft)
+            || !self.reasons.is_empty();
+        self.pace.rest(raft, has_timers, took_ms)
+    }
+
+    /// Disables a rule, for mutation tests.
+    #[cfg(feature = "mutants")]
+    pub fn mutate(&mut self, mutant: super::Mutant) {
+        self.known.mutants.set(mutant);
+    }
+}
+
+/// Queries.
+impl MembershipCore {
+    /// Raft's last status.
+    #[must_use]
+    pub fn raft(&self) -> &RaftFacts {
+        &self.known.raft
+    }
+
+    /// This node's address.
     #[must_use]
     pub fn address(&self) -> &HostPort {
-        &self.address
+        &self.known.address
     }
 
-    /// This node as a member.
+    /// This node's member record.
     #[must_use]
     pub fn member(&self) -> Member {
-        Member {
-            myid: self.own.myid.clone(),
-            address: self.address.clone(),
-            key: self.own.key,
-            watches: Arc::clone(&self.own.watches),
-            watches_all: !self.own.peers.is_empty(),
-        }
+        self.known.member()
     }
 
-    /// Whether this node watches a name.
+    /// Whether this node monitors a master.
     #[must_use]
     pub fn watches(&self, name: &MasterName) -> bool {
-        if !self.raft.has_log {
-            return self.own.settings.groups.contains_key(name);
-        }
-        self.own.watches.contains(name)
-            || self.raft.state.groups.contains_key(name)
-                && (!self.own.peers.is_empty() || self.raft.state.membership.watched_by_all.contains(name))
+        self.known.watches(name)
     }
 
-    /// Names that this node watches.
-    pub(super) fn watched(&self) -> BTreeSet<MasterName> {
-        if !self.raft.has_log {
-            return self.own.settings.groups.keys().cloned().collect();
-        }
-        let known = self.raft.state.groups.keys().filter(|name| self.watches(name));
-        known.chain(&*self.own.watches).cloned().collect()
+    /// This node's current statement.
+    #[must_use]
+    pub fn statement(&self, now: MonoTime) -> Statement {
+        statement::of(&self.known, now)
+    }
+
+    /// Whether a key is connected and trusted.
+    #[must_use]
+    pub fn trusts(&self, key: PublicKey, now: MonoTime) -> bool {
+        self.known
+            .peers
+            .get(&key)
+            .is_some_and(|peer| self.known.is_trusted(key, peer, now))
+    }
+
+    /// [`super::may_speak_raft`] for a connected key.
+    #[must_use]
+    pub fn may_speak_raft(&self, key: PublicKey, now: MonoTime) -> Option<NodeId> {
+        let statement = &self.known.peers.get(&key)?.statement;
+        let is_trusted = self.raft().state.members.contains_key(&statement.raft_id) || self.trusts(key, now);
+        admission::may_speak_raft(self.raft(), key, statement, is_trusted)
+    }
+
+    /// The connected keys that may send Raft messages, with their Raft IDs.
+    pub fn speakers(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, NodeId)> {
+        self.known
+            .peers
+            .iter()
+            .filter_map(move |(key, _)| Some((key, self.may_speak_raft(key, now)?)))
+    }
+
+    /// Why failover is not enabled for a master, or for all of them under `None`.
+    pub fn reasons(&self) -> impl Iterator<Item = (Option<&MasterName>, &Reason)> {
+        self.reasons.iter().map(|(name, reason)| (name.as_ref(), reason))
+    }
+
+    /// The cluster, as operators see it.
+    #[must_use]
+    pub fn shown(&self, now: MonoTime) -> MembersShown {
+        let is_needed =
+            removal::is_needed_for_change(&self.known, self.phase.has_surplus_voter(self.raft()), now);
+        shown::cluster(&self.known, &self.reasons, is_needed, now)
+    }
+
+    /// Updates only the members of `before`, which is enough while [`Self::is_resting`].
+    #[must_use]
+    pub fn shown_again(&self, before: &MembersShown, now: MonoTime) -> MembersShown {
+        shown::refreshed(&self.known, before, now)
+    }
+
+    /// The trusted sentinels of each master that are not members yet. `SENTINEL SENTINELS` lists them too.
+    #[must_use]
+    pub fn met(&self, now: MonoTime) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
+        shown::newcomers(&self.known, now)
+    }
+
+    /// What `SENTINEL RAFT REMOVE` would do.
+    ///
+    /// # Errors
+    /// [`RemoveRefusal`].
+    pub fn removal(&self, myid: &SentinelId) -> Result<Removal, RemoveRefusal> {
+        removal::check(&self.known, myid, self.pending.change.is_some())
+    }
+
+    /// The members that `SENTINEL RESET` forgets.
+    #[must_use]
+    pub fn forgotten_by_reset(&self) -> BTreeSet<NodeId> {
+        removal::forgotten_by_reset(&self.known)
+    }
+
+    /// Whether `recover` may run on this sentinel.
+    ///
+    /// # Errors
+    /// [`RecoverRefusal`].
+    pub fn may_recover(&self, now: MonoTime) -> Result<(), RecoverRefusal> {
+        recovery::check(&self.known, now)
+    }
+
+    /// Whether anything but routine hellos and entries has arrived since [`Self::rest`].
+    #[must_use]
+    pub fn is_stirred(&self) -> bool {
+        self.pace.is_stirred
+    }
+
+    /// Whether [`Input::Hellos`] can replace the next tick.
+    #[must_use]
+    pub fn is_resting(&self) -> bool {
+        self.pace.is_resting()
+    }
+
+    /// How long further inputs should wait, so that a burst of hellos is read at once.
+    #[must_use]
+    pub fn rest_after_news_ms(&self) -> Option<u64> {
+        self.pace.rest_after_news_ms()
     }
 }

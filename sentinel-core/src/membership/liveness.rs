@@ -1,4 +1,4 @@
-//! Subjectively down of sentinels: nothing heard on any connection for `sdown_after`, in which this process ran. Pure.
+//! A sentinel is subjectively down after `sdown_after` of silence on all connections, during which this process ran.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use sentinel_proto::types::NodeId;
 
 use crate::time::MonoTime;
 
-/// What is known about one peer's life.
+/// One peer's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Life {
     /// Last sign of life; starts when the peer became known.
@@ -15,18 +15,17 @@ pub struct Life {
     pub sdown_since: Option<MonoTime>,
 }
 
-/// Lives of all known peers.
+/// The liveness of all known peers.
 #[derive(Debug, Default)]
 pub struct Liveness {
     lives: BTreeMap<NodeId, Life>,
     last_step: Option<MonoTime>,
-    /// End of the last time in which this process did not run: silence from before says nothing about others.
+    /// When this process last resumed from a stall. Earlier silence is no evidence.
     awake_since: MonoTime,
 }
 
 impl Liveness {
-    /// Keeps exactly the peers named, with the time each was last heard (`None` = no connection up), and returns the
-    /// changes: `true` = down now.
+    /// Takes all peers, with the time that each was last heard if it is connected. Returns those that went down (`true`) or came back.
     pub fn step(
         &mut self,
         now: MonoTime,
@@ -65,7 +64,7 @@ impl Liveness {
         changes
     }
 
-    /// One peer's life.
+    /// One peer's liveness.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<Life> {
         self.lives.get(&node).copied()

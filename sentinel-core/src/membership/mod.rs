@@ -1,56 +1,52 @@
-//! How sentinels become one group, and stay one: who founds, joins, leaves, replaces whom, and from when on a group may act.
+//! How sentinels form one cluster and keep it: bootstrap, joining, replacement, recovery, and when failover is enabled.
 //!
 //! ```text
-//!            R2 Found                         R4 Settle(n): R5 it may act on n
-//!   lone ---------------> group of one  ---------------------------------------> acts
-//!    |  \__ R3 Join ____> learner, voter __/   |                                   |
-//!    |                                         | R6 Dissolve, R7 Leave             | R8 Suspend(n): another settled
-//!    ^_________________________________________|  (nothing settled)                |    group goes first; a word lifts it
-//!    ^______________________ R10: its group was made anew without it ______________|
-//!
-//!   R9  a wiped node takes the place of its former self      R10 of two voters one is gone: the other goes on alone
-//!   R11 counting: members that watch the name                R12 a newcomer brings epochs, and an address only before Settle
-//!   R13 nobody waits who knows whom to expect                R14 each state in which nothing acts has a reason and a remedy
-//!   R15 absent members are demoted and forgotten             R16 a damaged member rejoins     R17 recovery from one survivor
+//!   Unjoined --R3 admitted--> Joining --log received--> Joined (learner or voter; at most one is the Raft leader)
+//!      |  ^                      |                       ^  |
+//!      |  |                      |      R2 bootstrap     |  |
+//!      +--|----------------------|-----------------------+  |
+//!         +----------------------+--------------------------+  R6 dissolve, R7 leave, R16 rejoin
 //! ```
 //!
-//! * A lone node founds nothing while it hears of a group, and gives no order to any server.
-//! * Nothing is decided by a hello, except that it can delay the *first* Settle: what counts is what was said on a connection
-//!   on which both sides proved their keys.
-//! * A raft id never has two logs: leaving and founding anew draw a new one.
-//! * The order of groups (rank, then gid) is drawn at founding: never time, never size.
+//! Each phase is a type in `phase/` that owns its state. Every change of cluster passes through `Leaving`, in which the node
+//! waits for its store. What the phases have in common is `Knowledge`: the configuration file, Raft's status, the connected
+//! peers and the hellos. The Raft leader's duties are in `leader/`.
 //!
-//! Pure: [`MembershipCore::step`] takes an input at a time and says what is to be done; the shell of `sentinel-node` and the
-//! simulator of `integration` drive it. docs/dev/MEMBERSHIP.md has the protocol with its reasons. Timings are here.
+//! * An unjoined node never bootstraps while it hears of a cluster, and sends no command to any server.
+//! * Anybody may publish a hello, so a hello can only delay a decision. Decisions rest on statements from authenticated peers.
+//! * A Raft ID never has two logs: a node takes a new ID whenever it leaves or rebuilds a cluster.
+//! * Precedence between clusters depends on rank and ID, never on time or size.
 //!
-//! Reference: Raft, section 6 (joint consensus). Deviation from Sentinel: there is no group in Sentinel; whoever publishes a
-//! hello is a sentinel (sentinel.c `sentinelProcessHelloMessage`).
+//! [`MembershipCore::step`] is pure. `sentinel-node` and the simulator run its effects. docs/dev/MEMBERSHIP.md explains the
+//! numbered rules. Redis Sentinel has no membership: whoever publishes a hello is a sentinel (`sentinelProcessHelloMessage`).
 
 mod admission;
+mod announcer;
+mod connections;
 mod core;
-mod dissolve;
+mod departure;
+mod expected;
+mod explain;
+mod file_import;
 mod follow;
-mod gone;
-mod hearing;
-mod intake;
-mod join;
-mod leave;
-mod lines;
+mod hellos;
+mod join_request;
+mod knowledge;
+mod leader;
 pub mod liveness;
-mod lone;
 mod mutants;
+mod output;
 mod pace;
-mod placement;
+mod peers;
+mod phase;
+mod presence;
 mod reasons;
 pub mod recovery;
 mod removal;
-mod retirement;
-mod settle;
 mod shown;
 mod statement;
 mod trust;
 mod types;
-mod understand;
 
 pub use self::core::MembershipCore;
 pub use admission::may_speak_raft;
@@ -60,53 +56,33 @@ pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
 pub use shown::{MemberShown, MembersShown, NameShown, Role};
 pub use types::{
-    Config, ConfigChange, Effect, FoundedBy, Gone, Input, LineIs, Met, Own, Published, RaftFacts, Topic, Word,
+    BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, Met, Published, RaftFacts, Request,
+    Topic,
 };
 
-/// How often [`Input::Tick`] is given.
+/// The interval of [`Input::Tick`].
 pub const TICK_MS: u64 = 200;
-/// Between two hellos about a name that is not settled, or while there is no raft_leader.
+/// The hello interval until failover is enabled, and while there is no Raft leader.
 pub const HELLO_MS: u64 = 1_000;
-/// Between two hellos of the raft_leader of a group that acts.
+/// The Raft leader's hello interval once failover is enabled.
 pub const HELLO_SETTLED_MS: u64 = 5_000;
-/// A hello keeps its speaker known, trusted and dialled for this long.
+/// A hello keeps its sender known, trusted and dialled for this long.
 pub const HEARD_MS: u64 = 10_000;
-/// A hello that arrived within this time is "now": two of them may be lost.
-const NOW_MS: u64 = 1_500;
-/// One's own hellos come back at least this often ...
-const OWN_GAP_MS: u64 = 2_500;
-/// ... and for this long, before a node counts for a name.
-const OWN_MS: u64 = 1_000;
-/// For this long the set of nodes that were met does not change, before one of them founds.
-const MET_MS: u64 = 1_000;
-/// A node with quorum 1 listens for so long before it founds alone.
-const SILENCE_MS: u64 = 5_000;
-/// A node that was told that it may join asks again after this, until it has the log.
-const ASK_AGAIN_MS: u64 = 1_500;
-/// A lone node asks to join this often.
-const ASK_MS: u64 = 700;
-/// A newcomer is connected for this long before it becomes a voter.
-const VOTER_MS: u64 = 1_000;
-/// For this long nothing speaks against a Settle.
-const QUIET_MS: u64 = 3_000;
-/// Who was not heard for this long, while another answers at its address, is gone; so long without a raft_leader a half-made
-/// group is left.
+/// A hello this recent shows that its sender is active now.
+const RECENT_MS: u64 = 1_500;
+/// The longest gap between a node's own hellos that still counts as receiving them.
+const ECHO_GAP_MS: u64 = 2_500;
+/// The silence after which a member counts as gone, and the leaderless time after which a half-formed cluster is left.
 pub const GONE_MS: u64 = 30_000;
-/// So long without a raft_leader, while a majority is connected, a half-made group is left: elections need no second.
-const STUCK_MS: u64 = 60_000;
-/// Who has not looked for so long does not know that it was quiet meanwhile, and begins to wait anew.
+/// A node that was not scheduled for this long restarts its waits, because it may have missed something.
 pub const LOOKS_MS: u64 = 1_000;
-/// A raft_leader that was not heard for this long is none.
+/// After this long without a Raft leader, every member publishes hellos.
 const NO_LEADER_MS: u64 = 4_000;
-/// The raft_leader of a dissolved group waits this long for the others to have the entry.
-const DISSOLVED_MS: u64 = 5_000;
-/// A proposal or a change without an answer is made again after this.
-const PATIENCE_MS: u64 = 5_000;
-/// Between two proposals of a member about itself.
-const OWN_LINES_MS: u64 = 1_500;
-/// Voters at most; the rest stay learners.
+/// A log that lacks at most this many entries is caught up. With hundreds of masters, some are always in flight.
+const IN_FLIGHT_ENTRIES: u64 = 64;
+/// The most voters. Further members stay learners.
 pub const MAX_VOTERS: usize = 7;
-/// Members at most.
+/// The most members.
 pub const MAX_MEMBERS: usize = 64;
 
 #[cfg(test)]

@@ -1,45 +1,45 @@
-//! Rules put out of force, for the simulator: each must be noticed. Without the feature `mutants` there are none.
+//! Mutations of the rules, each of which the simulator must detect. They exist only with the feature `mutants`.
 
-/// A rule that does not hold.
+/// A mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
-    /// A node leaves its group whenever there is no raft_leader for a while, settled or not.
+    /// A member leaves any cluster that has no Raft leader for a while, even a settled one.
     LeaveAny,
-    /// What the file says is proposed once in a node's life, not once for each group.
+    /// The file is imported once per node instead of once per cluster.
     LinesOnce,
-    /// Groups yield to each other without an order.
+    /// Every cluster yields to every other.
     NoOrder,
-    /// Between groups of equal rank the gid does not decide.
+    /// The cluster ID does not break a tie in rank.
     RankAlone,
-    /// A settled group dissolves, too.
+    /// A settled cluster dissolves too.
     DissolveSettled,
-    /// Settle does not listen for other groups and lone nodes.
+    /// `Settle` ignores other clusters and unjoined nodes.
     SettleDeaf,
-    /// Settle does not wait for what the files of members say.
+    /// `Settle` does not wait for the members' files.
     SettleUnread,
-    /// A member counts for a name although its own hello did not come back.
+    /// A member counts for a master without receiving its own hellos.
     SettleUnheard,
-    /// A node founds although it hears of a group.
+    /// A node bootstraps although it hears of a cluster.
     FoundBesideGroup,
-    /// `left` is not looked at.
+    /// Statements that a member has left are ignored.
     LeftUnread,
-    /// Who is not heard for a while is gone, although nobody else answers at its address.
+    /// A silent member is gone even if no other key answers at its address.
     GoneBySilence,
-    /// A group is made anew also where the other one would not have been heard.
+    /// R10 rebuilds even if the other voter's hellos could not have been received.
     RefoundDeaf,
-    /// No group is made anew.
+    /// R10 never rebuilds.
     NoRefound,
-    /// A half-made group is never left.
+    /// A half-formed cluster is never left.
     NeverLeave,
-    /// A half-made group is not left while its majority is connected.
+    /// A half-formed cluster is not left while its majority is connected.
     NeverStuck,
-    /// A group is dissolved also for one that nobody in it could join.
+    /// A cluster dissolves for one that none of its members could join.
     YieldsInVain,
-    /// Reports of members about other groups are not used.
+    /// The Raft leader ignores what other members report.
     OwnReportsOnly,
 }
 
-/// The mutants in force.
+/// The active mutation.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Mutants {
     #[cfg(feature = "mutants")]

@@ -1,75 +1,80 @@
-//! How soon the next tick is to come. What one costs grows with the number of names: some 3 us for each.
+//! Limits the CPU that membership uses. A step costs about 3 µs per master, so inputs are batched and quiet ticks are skipped.
 
-use super::core::MembershipCore;
+use sentinel_proto::peer::Statement;
+
+use super::knowledge::Knowledge;
 use super::types::{Input, Published, RaftFacts};
 use super::{HELLO_SETTLED_MS, LOOKS_MS, TICK_MS};
 use crate::infrastructure::Infrastructure;
+use crate::replicated::{Group, State};
 
-/// Looks at the applied state take one part in so many of the time, and so do ticks ...
-const LOOK_SHARE: u64 = 20;
-/// ... but the next look, or tick, comes within this: what is slow because the machine is busy would else be waited for.
+/// After a step, the node rests for this many times its duration ...
+const REST_FACTOR: u64 = 20;
+/// ... but no longer than this, because a busy machine also makes steps slow.
 const LONGEST_REST_MS: u64 = 1_000;
-/// ... and within this while a name waits to be settled: the quiet that it waits for counts only between looks.
+/// The limit while a master waits for `Settle`, whose timers need regular steps.
 const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
-/// While nothing happens to the members of a group that acts on all names, a tick has nothing to do but hellos.
+/// The limit while nothing happens, and ticks only publish hellos.
 const LONGEST_QUIET_REST_MS: u64 = HELLO_SETTLED_MS / 2;
-/// ... and where ticks are further apart for that, so many in a row do nothing else.
+/// This many quiet ticks in a row only publish hellos.
 const SPARE_TICKS: u8 = 3;
-/// The hellos of a crowd are read in bursts that take about so long.
+/// Hellos about many masters arrive in bursts of about this length.
 const BURST_MS: u64 = 10;
 
-/// Milliseconds from the end of a tick to the next one.
+/// The milliseconds from the end of one tick to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rest {
-    /// Once [`MembershipCore::is_stirred`].
+    /// If [`super::MembershipCore::is_stirred`].
     pub stirred_ms: u64,
-    /// Else; never less.
+    /// Otherwise. It is never shorter.
     pub quiet_ms: u64,
 }
 
-/// For how many milliseconds what is applied waits after a look at it that took so many.
+/// How long the next change of Raft's status waits, if the last one took `took_ms` to process.
 #[must_use]
 pub fn rest_after_look_ms(took_ms: u64) -> u64 {
-    took_ms.saturating_mul(LOOK_SHARE).min(LONGEST_REST_MS)
+    took_ms.saturating_mul(REST_FACTOR).min(LONGEST_REST_MS)
 }
 
-impl MembershipCore {
-    /// Whether something has happened since [`Self::rest`], beyond hellos of the own group and entries about masters.
-    #[must_use]
-    pub fn is_stirred(&self) -> bool {
-        self.is_stirred
+#[derive(Debug)]
+pub(super) struct Pace {
+    pub(super) is_stirred: bool,
+    spare_ticks: u8,
+}
+
+impl Pace {
+    pub(super) fn new() -> Self {
+        Self {
+            is_stirred: true,
+            spare_ticks: 0,
+        }
     }
 
-    /// Whether [`Input::Hellos`] will do for the next tick.
-    #[must_use]
-    pub fn is_resting(&self) -> bool {
+    pub(super) fn is_resting(&self) -> bool {
         !self.is_stirred && self.spare_ticks > 0
     }
 
-    /// For how many milliseconds further news waits. While nothing else happens, the rest of a burst is not woken for one by one.
-    #[must_use]
-    pub fn rest_after_news_ms(&self) -> Option<u64> {
+    pub(super) fn rest_after_news_ms(&self) -> Option<u64> {
         self.is_resting().then_some(BURST_MS)
     }
 
-    pub(super) fn stirs(&self, input: &Input) -> bool {
-        match input {
-            Input::Raft(raft) => outline(raft) != outline(&self.raft),
+    /// Notes whether an input, which `known` does not reflect yet, needs a full tick.
+    pub(super) fn note(&mut self, known: &Knowledge, input: &Input) {
+        self.is_stirred |= match input {
+            Input::Raft(raft) => outline(raft) != outline(&known.raft),
             Input::Measured(measured) => {
-                Infrastructure::of(measured).stalled != Infrastructure::of(&self.measured).stalled
+                Infrastructure::of(measured).stalled != Infrastructure::of(&known.measured).stalled
             }
-            Input::Heard(_, hello) => hello.gid != self.raft.gid,
+            Input::Heard(_, hello) => hello.gid != known.raft.gid,
             other => !matches!(
                 other,
                 Input::Tick | Input::Hellos | Input::Masters(_) | Input::Published(_, Published::Sent)
             ),
-        }
+        };
     }
 
-    /// To be called after each tick, with how many milliseconds it took. No more than a hundredth of the CPU goes into ticks, and far
-    /// less once the group acts on all names.
-    pub fn rest(&mut self, took_ms: u64) -> Rest {
-        let raft = &self.raft;
+    /// `has_timers` says that time alone may trigger a decision.
+    pub(super) fn rest(&mut self, raft: &RaftFacts, has_timers: bool, took_ms: u64) -> Rest {
         let is_settled = raft.state.membership.settled.len() >= raft.state.groups.len();
         let names = u64::try_from(raft.state.groups.len()).unwrap_or(u64::MAX);
         let (by_names_ms, longest_ms) = match is_settled {
@@ -79,12 +84,7 @@ impl MembershipCore {
         let stirred_ms = rest_after_look_ms(took_ms)
             .max(by_names_ms)
             .clamp(TICK_MS, longest_ms);
-        // Else something may happen by time alone.
-        let is_whole = raft.raft_leader.is_some()
-            && raft.config.learners.is_empty()
-            && self.surplus_voter().is_none()
-            && self.reasons.is_empty();
-        let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_settled && is_whole {
+        let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_settled && !has_timers {
             true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(stirred_ms),
             false => stirred_ms,
         };
@@ -96,7 +96,7 @@ impl MembershipCore {
     }
 }
 
-/// What of the facts is about the members, or the number of names.
+/// The part of Raft's status that concerns the members, or the number of masters.
 fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
     let (state, membership) = (&raft.state, &raft.state.membership);
     let names = (
@@ -113,4 +113,62 @@ fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
         &state.members,
         names,
     )
+}
+
+/// Whether a new Raft status needs a step before the next tick.
+pub(super) fn is_urgent(new: &RaftFacts, old: &RaftFacts) -> bool {
+    new.leads != old.leads
+        || new.config != old.config
+        || new.gid == 0
+        || concerns_members(&new.state, &old.state)
+        // The next newcomer can be admitted.
+        || old.state.last_applied < new.config.index && new.state.last_applied >= new.config.index
+        // A learner is catching up, or a dissolving Raft leader waits for the others.
+        || new.matched != old.matched && (!new.config.learners.is_empty() || new.dissolve_in_log)
+}
+
+/// Most entries only record replication offsets, which do not matter here.
+fn concerns_members(new: &State, old: &State) -> bool {
+    fn cluster(state: &State) -> impl PartialEq + '_ {
+        (
+            &state.membership,
+            &state.members,
+            state.understood,
+            state.groups.len(),
+        )
+    }
+    fn master(group: &Group) -> impl PartialEq + '_ {
+        (&group.address, group.config_epoch, group.options.odown_quorum)
+    }
+    let differs = |group: &Group| {
+        old.groups
+            .get(&group.name)
+            .is_none_or(|before| master(before) != master(group))
+    };
+    cluster(new) != cluster(old) || new.groups_changed_since(old).any(|group| differs(group))
+}
+
+/// Whether a peer's new statement needs a step before the next tick. Details of single masters do not: with many masters one
+/// is always changing, and every reply would wake all peers.
+pub(super) fn is_urgent_statement(new: &Statement, old: &Statement) -> bool {
+    // Naming every field forces a decision about new ones.
+    let Statement {
+        version,
+        myid,
+        raft_id,
+        gid,
+        rank,
+        left,
+        watches_all,
+        names,
+        group,
+        expects,
+        lines_applied,
+        vouches,
+    } = new;
+    (version, myid, raft_id, gid) != (&old.version, &old.myid, &old.raft_id, &old.gid)
+        || (rank, left, group) != (&old.rank, &old.left, &old.group)
+        || (watches_all, expects, lines_applied) != (&old.watches_all, &old.expects, &old.lines_applied)
+        || !names.keys().eq(old.names.keys())
+        || !vouches.keys().eq(old.vouches.keys())
 }

@@ -1,134 +1,127 @@
-//! R14: why nothing acts, and what to do about it.
+//! R14: the reasons why failover is not enabled, each with its remedy.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use sentinel_proto::peer::JoinRefusal;
-use sentinel_proto::types::{HostPort, MasterName};
+use sentinel_proto::types::HostPort;
 
-use super::core::MembershipCore;
 use super::recovery::NO_MAJORITY_REMEDY;
-use super::{GONE_MS, NO_LEADER_MS};
-use crate::infrastructure::{Infrastructure, Trouble};
+use crate::infrastructure::Trouble;
 use crate::standstill::BY_OPERATOR;
-use crate::time::MonoTime;
 
-/// Hellos that do not come back for so many rounds meet no server.
-const NO_SERVER_ROUNDS: u64 = 3;
-
-/// Why a name, or the whole group, is not acted on now; the text names the remedy.
+/// Why failover is not enabled for a master, or for the whole cluster. The text names the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
-    /// Another process has this node's key.
+    /// The process at this address has this node's key.
     Copied(HostPort),
-    /// The data directory cannot take a new generation.
+    /// The store could not change its cluster.
     Exchange(String),
-    /// Lone: a group, or a node, does not let it in.
+    /// This node may not join.
     Refused {
-        /// Who.
+        /// The sentinel that refused.
         by: HostPort,
-        /// Why.
+        /// Its reason.
         why: JoinRefusal,
     },
-    /// This node, or its group, does not let somebody in who watches the same name.
+    /// Another sentinel of the same master may not join.
     Refusing {
-        /// Whom.
+        /// That sentinel.
         whom: HostPort,
-        /// Why.
+        /// The reason.
         why: JoinRefusal,
     },
-    /// Lone: this group's hellos are heard, but nobody of it was met and trusted.
+    /// A cluster publishes hellos, but none of its members is connected and trusted.
     GroupNotReached {
-        /// Where it says that it is.
+        /// The address in the hello.
         at: HostPort,
-        /// The group.
+        /// The cluster's ID.
         gid: u64,
-        /// What happened there.
+        /// The result of connecting.
         why: String,
     },
-    /// Lone: somebody who is trusted founds.
+    /// The sentinel at this address will bootstrap the cluster.
     WaitsForFounder(HostPort),
-    /// Lone: those whom the file names did not come.
+    /// These sentinels are in the file but not connected.
     WaitsForExpected(Vec<HostPort>),
-    /// Lone: nobody else was met.
+    /// No other sentinel was found.
     Alone {
-        /// `quorum` argument.
+        /// The ODOWN quorum.
         odown_quorum: u32,
     },
-    /// Lone: it lost its place, and waits for its cluster.
+    /// This node lost its place, and waits for its cluster.
     Rejoining,
-    /// Lone: about to found.
+    /// This node is about to bootstrap the cluster.
     Founding,
-    /// The servers of the name refuse this node's hellos.
+    /// The servers refuse this node's hellos with this error.
     HelloRefused(String),
-    /// No server of the name gives this node's hellos back.
+    /// No server returns this node's hellos.
     NoServer,
-    /// The name is watched by too few sentinels.
+    /// Fewer sentinels than the ODOWN quorum monitor the master.
     TooFewWatchers {
-        /// Connected ones that hear themselves.
+        /// The connected members that receive their own hellos.
         have: usize,
-        /// `quorum` argument.
+        /// The ODOWN quorum.
         odown_quorum: u32,
     },
-    /// Members whose own hellos do not come back.
+    /// Too many members do not receive their own hellos.
     NotHeard {
-        /// They.
+        /// Their addresses.
         deaf: Vec<HostPort>,
-        /// The others.
+        /// The number of the other members.
         have: usize,
-        /// `quorum` argument.
+        /// The ODOWN quorum.
         odown_quorum: u32,
     },
     /// Newcomers are not voters yet.
     TooFewVoters {
-        /// Voters.
+        /// The number of voters.
         voters: usize,
-        /// `quorum` argument.
+        /// The ODOWN quorum.
         odown_quorum: u32,
     },
-    /// Not more than half of all sentinels that watch the name, or are said to, are here.
+    /// At most half of the master's known sentinels are connected members.
     NoMajorityOfSentinels {
-        /// Connected members that watch it.
+        /// The number of connected members.
         connected: usize,
-        /// Members that are not connected.
+        /// The members that are not connected.
         away: Vec<HostPort>,
-        /// Expected ones that did not come.
+        /// The expected sentinels that have not joined.
         expected: Vec<HostPort>,
-        /// Classic sentinels.
+        /// The number of Redis Sentinels.
         classic: usize,
     },
-    /// Another group watches the name.
+    /// Another cluster monitors the master.
     OtherGroup {
-        /// It, if it was met.
+        /// Its ID, if it is connected.
         gid: Option<u64>,
     },
-    /// Members whose file is not in the log yet.
+    /// The files of these members are not imported yet.
     LinesUnread(Vec<HostPort>),
-    /// Two servers say that they are masters, and a sentinel that may know better did not come yet.
+    /// Two servers report the master role, and sentinels with newer files may still join.
     Rival {
-        /// The one that is not this group's master.
+        /// The server that is not this cluster's master.
         rival: HostPort,
-        /// Who did not come.
+        /// The expected sentinels.
         expected: Vec<HostPort>,
     },
-    /// Somebody who does not join (yet) watches the name.
+    /// A sentinel that monitors the master has not joined.
     LoneNode,
-    /// Nothing speaks against it; a moment more.
+    /// Membership has not been stable for long enough.
     Quiet,
-    /// Another settled group acts on it.
+    /// Another cluster manages the master, or an operator has paused it.
     Suspended {
-        /// It.
+        /// That cluster's ID.
         other: u64,
     },
-    /// No raft_leader: these voters are not connected.
+    /// There is no Raft leader, and these voters are not connected.
     NoRaftLeader(Vec<HostPort>),
     /// A majority is connected, but the network or a disk keeps it from committing.
     Infrastructure(Trouble),
-    /// The log of the group did not come yet.
+    /// The cluster's log has not arrived.
     NoLog,
-    /// The group ends.
+    /// The cluster is merging into another one.
     Dissolving,
-    /// The raft_leader knows more.
+    /// Only the Raft leader, at this address, knows the reason.
     AskRaftLeader(HostPort),
 }
 
@@ -138,7 +131,6 @@ fn list(addresses: &[HostPort]) -> String {
 }
 
 impl Reason {
-    /// Files that are not read yet.
     fn whose_files_are_missing(&self) -> String {
         match self {
             Self::LinesUnread(who) => format!(
@@ -153,7 +145,6 @@ impl Reason {
         }
     }
 
-    /// Who is there, and who is not.
     fn who_is_missing(&self) -> String {
         let Self::NoMajorityOfSentinels {
             connected,
@@ -251,186 +242,6 @@ impl fmt::Display for Reason {
             Self::NoLog => f.write_str("joined, waiting for the cluster's log"),
             Self::Dissolving => f.write_str("the cluster is merging into another one"),
             Self::AskRaftLeader(at) => write!(f, "run SENTINEL RAFT MEMBERS on {at} (the Raft leader) for the reason"),
-        }
-    }
-}
-
-impl MembershipCore {
-    /// Why nothing acts: for a name, or (`None`) for all.
-    pub fn reasons(&self) -> impl Iterator<Item = (Option<&MasterName>, &Reason)> {
-        self.reasons.iter().map(|(name, reason)| (name.as_ref(), reason))
-    }
-
-    fn general(&mut self, reason: Reason) {
-        self.reasons.insert(None, reason);
-    }
-
-    pub(super) fn explain_lone(&mut self, now: MonoTime) {
-        if let Some(reason) = self.why_lone(now) {
-            self.general(reason);
-        }
-        let patience_ms = self.round_ms().saturating_mul(NO_SERVER_ROUNDS);
-        for name in self.watched() {
-            if let Some(why) = self.hearing.refusal(&name) {
-                let why = why.to_owned();
-                self.reasons.insert(Some(name), Reason::HelloRefused(why));
-            } else if !self.hearing.came_back(&name, patience_ms, now)
-                && now.ms_since(self.started) >= patience_ms
-            {
-                self.reasons.insert(Some(name), Reason::NoServer);
-            }
-        }
-    }
-
-    fn why_lone(&self, now: MonoTime) -> Option<Reason> {
-        if let Some(at) = &self.copied {
-            return Some(Reason::Copied(at.clone()));
-        }
-        if let Some(why) = &self.exchange_failed {
-            return Some(Reason::Exchange(why.clone()));
-        }
-        if let Some((by, why, at)) = self
-            .refused
-            .as_ref()
-            .filter(|(_, _, at)| now.ms_since(*at) < GONE_MS)
-        {
-            let _ = at;
-            return Some(Reason::Refused {
-                by: by.clone(),
-                why: why.clone(),
-            });
-        }
-        if let Some((_, key, speaker)) = self.hearing.speakers().find(|(_, _, s)| s.gid != 0) {
-            let met = self.peers.keys().any(|k| k.fingerprint() == *key);
-            let why = match self.lines.get(&speaker.address) {
-                Some(super::LineIs::Nobody(why)) => why.clone(),
-                _ if met => "a request is pending".to_owned(),
-                _ => "connecting".to_owned(),
-            };
-            let (at, gid) = (speaker.address.clone(), speaker.gid);
-            return Some(Reason::GroupNotReached { at, gid, why });
-        }
-        if super::lone::only_joins(&self.raft.left) {
-            return Some(Reason::Rejoining);
-        }
-        let founder = self
-            .lones(now)
-            .min_by_key(|(_, peer)| peer.statement.myid.clone());
-        if let Some((_, peer)) = founder {
-            return Some(match peer.statement.myid < self.own.myid {
-                true => Reason::WaitsForFounder(peer.address.clone()),
-                false => Reason::Founding,
-            });
-        }
-        let lines = self.peer_lines.iter().cloned().chain(self.expected_addresses());
-        let missing: BTreeSet<HostPort> = lines.filter(|line| !self.is_own(line)).collect();
-        if !missing.is_empty() {
-            return Some(Reason::WaitsForExpected(missing.into_iter().collect()));
-        }
-        let odown_quorum = self
-            .raft
-            .state
-            .groups
-            .values()
-            .map(|g| g.options.odown_quorum)
-            .max()?;
-        Some(Reason::Alone { odown_quorum })
-    }
-
-    /// The raft_leader says that no majority confirms it.
-    fn has_idle_leader(&self) -> bool {
-        let raft_leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
-        let group = raft_leader.and_then(|peer| peer.statement.group.as_ref());
-        group.is_some_and(|group| !group.leads)
-    }
-
-    /// Of a member.
-    /// The trouble, if it has stopped this sentinel or a connected majority.
-    fn blocking_trouble(&self, now: MonoTime) -> Option<Trouble> {
-        let infrastructure = Infrastructure::of(&self.measured);
-        let trouble = infrastructure.trouble(&self.raft.state)?;
-        let (config, connected) = (&self.raft.config, self.connected_members());
-        let is_stuck = self.leaderless_ms(now) >= NO_LEADER_MS / 4
-            || self.has_idle_leader()
-            || !config.is_majority(&(&connected - &infrastructure.stalled));
-        (infrastructure.stalled.contains(&self.raft.raft_id) || is_stuck && config.is_majority(&connected))
-            .then_some(trouble)
-    }
-
-    pub(super) fn explain(&mut self, now: MonoTime) {
-        if let Some(at) = self.copied.clone() {
-            self.general(Reason::Copied(at));
-        } else if let Some(why) = self.exchange_failed.clone() {
-            self.general(Reason::Exchange(why));
-        } else if self.raft.dissolve_in_log {
-            self.general(Reason::Dissolving);
-        } else if let Some(trouble) = self.blocking_trouble(now) {
-            self.general(Reason::Infrastructure(trouble));
-        } else if !self.raft.has_log {
-            self.general(match self.refused.clone() {
-                Some((by, why, _)) => Reason::Refused { by, why },
-                None => Reason::NoLog,
-            });
-        } else if self.leaderless_ms(now) >= NO_LEADER_MS / 4 || self.has_idle_leader() {
-            let connected = self.connected_members();
-            let voters = self.raft.config.voters();
-            let away = self.addresses(voters.difference(&connected));
-            let removed = self
-                .refused
-                .clone()
-                .filter(|(_, why, _)| *why == JoinRefusal::Removed);
-            self.general(match removed {
-                Some((by, why, _)) => Reason::Refused { by, why },
-                None => Reason::NoRaftLeader(away),
-            });
-        }
-        self.explain_deaf(now);
-        let suspended = self.raft.state.membership.suspended.clone();
-        for (name, other) in suspended {
-            self.reasons.insert(Some(name), Reason::Suspended { other });
-        }
-        let unsettled = self
-            .raft
-            .state
-            .groups
-            .keys()
-            .filter(|n| !self.raft.state.membership.settled.contains(n));
-        let unsettled: Vec<MasterName> = unsettled.cloned().collect();
-        for name in unsettled {
-            // Somebody watches it and is not let in: that is what it waits for.
-            if self.reasons.get(&Some(name.clone())) == Some(&Reason::LoneNode) {
-                if let Some((whom, why, _)) = self.refusing.values().next() {
-                    let (whom, why) = (whom.clone(), why.clone());
-                    self.reasons.insert(Some(name), Reason::Refusing { whom, why });
-                    continue;
-                }
-            }
-            if let Some(why) = self
-                .hearing
-                .refusal(&name)
-                .filter(|_| !self.hears_itself(&name, now))
-            {
-                let why = why.to_owned();
-                self.reasons.insert(Some(name), Reason::HelloRefused(why));
-            } else if let Some((at, _)) = self.raft_leader() {
-                self.reasons
-                    .entry(Some(name))
-                    .or_insert(Reason::AskRaftLeader(at));
-            }
-        }
-    }
-
-    /// One of two voters is away, and would not be heard (R10).
-    fn explain_deaf(&mut self, now: MonoTime) {
-        let voters = self.raft.config.voters();
-        if voters.len() != 2 || self.leaderless_ms(now) < NO_LEADER_MS {
-            return;
-        }
-        for name in self.watched() {
-            if let Some(why) = self.hearing.refusal(&name) {
-                let why = why.to_owned();
-                self.reasons.insert(Some(name), Reason::HelloRefused(why));
-            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
-use super::{Effect, MembershipCore};
+use super::knowledge::Knowledge;
 use crate::history::Lineage;
 use crate::replicated::{BY_OPERATOR, Group, KnownReplica, State};
 use crate::time::MonoTime;
@@ -40,44 +40,25 @@ pub enum RecoverRefusal {
     Behind(HostPort),
 }
 
-impl MembershipCore {
-    /// Whether this sentinel may rebuild the cluster.
-    ///
-    /// # Errors
-    /// [`RecoverRefusal`].
-    pub fn may_recover(&self, now: MonoTime) -> Result<(), RecoverRefusal> {
-        let raft = &self.raft;
-        let mut fellows = self
-            .trusted(now)
-            .map(|(_, peer)| peer)
-            .filter(|peer| peer.statement.gid == raft.gid);
-        if !raft.has_log {
-            Err(RecoverRefusal::NoState)
-        } else if raft.raft_leader.is_some() || raft.config.is_majority(&self.connected_members()) {
-            Err(RecoverRefusal::HasMajority)
-        } else if now.ms_since(self.started) < CONNECT_MS {
-            Err(RecoverRefusal::TooEarly)
-        } else {
-            fellows.try_for_each(|peer| match &peer.statement.group {
-                Some(said) if said.raft_leader.is_some() => Err(RecoverRefusal::HasMajority),
-                Some(said) if said.last > raft.last => Err(RecoverRefusal::Behind(peer.address.clone())),
-                _ => Ok(()),
-            })
-        }
-    }
-
-    pub(super) fn recover(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
-        self.founding = self.are_lines_applied();
-        let (member, others) = (Box::new(self.member()), self.others());
-        self.exchange(
-            Effect::Refound {
-                member,
-                others,
-                is_recovery: true,
-            },
-            now,
-            effects,
-        );
+/// Whether an operator may run `recover` on this sentinel.
+pub(super) fn check(known: &Knowledge, now: MonoTime) -> Result<(), RecoverRefusal> {
+    let raft = &known.raft;
+    let mut fellows = known
+        .trusted(now)
+        .map(|(_, peer)| peer)
+        .filter(|peer| peer.statement.gid == raft.gid);
+    if !raft.has_log {
+        Err(RecoverRefusal::NoState)
+    } else if raft.raft_leader.is_some() || raft.config.is_majority(&known.connected_members()) {
+        Err(RecoverRefusal::HasMajority)
+    } else if now.ms_since(known.started) < CONNECT_MS {
+        Err(RecoverRefusal::TooEarly)
+    } else {
+        fellows.try_for_each(|peer| match &peer.statement.group {
+            Some(cluster) if cluster.raft_leader.is_some() => Err(RecoverRefusal::HasMajority),
+            Some(cluster) if cluster.last > raft.last => Err(RecoverRefusal::Behind(peer.address.clone())),
+            _ => Ok(()),
+        })
     }
 }
 

@@ -1,10 +1,13 @@
-//! `SENTINEL RAFT REMOVE <myid>`: what it would do, and when it is refused.
+//! Whether a sentinel can be spared: for `SENTINEL RAFT REMOVE`, `SENTINEL RESET` and a shutdown.
 
 use std::collections::BTreeSet;
 
+use sentinel_proto::peer::Statement;
 use sentinel_proto::types::{HostPort, NodeId, PublicKey, SentinelId};
 
-use super::core::MembershipCore;
+use super::knowledge::Knowledge;
+use super::presence::FEWEST_VOTERS;
+use crate::time::MonoTime;
 
 /// Why a sentinel is not removed; the text names the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -12,33 +15,33 @@ pub enum RemoveRefusal {
     /// No such sentinel.
     #[error("no sentinel with the id {0} is a member or expected: SENTINEL RAFT MEMBERS lists them")]
     Unknown(SentinelId),
-    /// This node itself.
+    /// It is this node.
     #[error("a sentinel cannot remove itself: stop it, and run the command on another one")]
     Myself,
-    /// It runs.
+    /// It is still running.
     #[error("the sentinel at {0} is connected: stop it first")]
     Connected(HostPort),
-    /// A lone node has no members.
+    /// This node has not joined a cluster.
     #[error("this sentinel has not joined a cluster")]
     Lone,
-    /// Nobody can do it now.
+    /// There is no Raft leader.
     #[error(
         "there is no Raft leader at the moment. If this lasts, {}",
         super::recovery::NO_MAJORITY_REMEDY
     )]
     NoLeader,
-    /// A change of the members is on its way.
+    /// Another configuration change is in flight.
     #[error("another membership change is in progress: try again in a moment")]
     Busy,
-    /// The rest would not be a majority of itself.
+    /// Too few of the remaining voters are connected.
     #[error(
         "this would leave {voters} voter(s) with only {connected} connected, which is no majority. Bring \
          back {missing} first"
     )]
     EndsMajority {
-        /// Voters left.
+        /// The number of remaining voters.
         voters: usize,
-        /// Of these connected.
+        /// How many of them are connected.
         connected: usize,
         /// How many are missing for a majority.
         missing: usize,
@@ -48,26 +51,26 @@ pub enum RemoveRefusal {
 /// What a removal does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Removal {
-    /// A member goes.
+    /// Removes a member.
     Member {
-        /// Its raft ids: a sentinel that was wiped may have more than one.
+        /// Its Raft IDs. A sentinel that lost its directory may have several.
         nodes: BTreeSet<NodeId>,
-        /// Its keys, which do not come back.
+        /// Its keys, which are banned.
         keys: Vec<(NodeId, PublicKey)>,
         /// Failures that are tolerated afterwards.
         failures_tolerated: u64,
     },
-    /// A sentinel that a file names, and that never came, is not waited for any more.
+    /// Stops waiting for a sentinel that a file names.
     Expected {
-        /// Its id.
+        /// Its `myid`.
         myid: SentinelId,
-        /// Where it was said to be.
+        /// Its addresses in the files.
         addresses: Vec<HostPort>,
     },
 }
 
 impl Removal {
-    /// What is said before and after.
+    /// The consequence, for the operator.
     #[must_use]
     pub fn prediction(&self) -> String {
         match self {
@@ -83,65 +86,103 @@ impl Removal {
     }
 }
 
-impl MembershipCore {
-    /// Judges the removal of a sentinel.
-    ///
-    /// # Errors
-    /// [`RemoveRefusal`].
-    pub fn removal(&self, myid: &SentinelId) -> Result<Removal, RemoveRefusal> {
-        let raft = &self.raft;
-        if raft.gid == 0 {
-            return Err(RemoveRefusal::Lone);
-        }
-        if *myid == self.own.myid {
-            return Err(RemoveRefusal::Myself);
-        }
-        let members: Vec<_> = raft
+/// Judges the removal of a sentinel. `is_changing` says that a configuration change is in flight.
+pub(super) fn check(
+    known: &Knowledge,
+    myid: &SentinelId,
+    is_changing: bool,
+) -> Result<Removal, RemoveRefusal> {
+    let raft = &known.raft;
+    if raft.gid == 0 {
+        return Err(RemoveRefusal::Lone);
+    }
+    if *myid == known.local.myid {
+        return Err(RemoveRefusal::Myself);
+    }
+    let members: Vec<_> = raft
+        .state
+        .members
+        .iter()
+        .filter(|(_, member)| member.myid == *myid)
+        .collect();
+    if members.is_empty() {
+        let expected = raft
             .state
-            .members
+            .membership
+            .expected
             .iter()
-            .filter(|(_, m)| m.myid == *myid)
-            .collect();
-        if members.is_empty() {
-            let expected = raft
-                .state
-                .membership
-                .expected
-                .iter()
-                .filter(|e| e.myid.as_ref() == Some(myid));
-            let addresses: BTreeSet<HostPort> = expected.map(|e| e.address.clone()).collect();
-            if addresses.is_empty() {
-                return Err(RemoveRefusal::Unknown(myid.clone()));
-            }
-            return Ok(Removal::Expected {
+            .filter(|expected| expected.myid.as_ref() == Some(myid));
+        let addresses: BTreeSet<HostPort> = expected.map(|expected| expected.address.clone()).collect();
+        return match addresses.is_empty() {
+            true => Err(RemoveRefusal::Unknown(myid.clone())),
+            false => Ok(Removal::Expected {
                 myid: myid.clone(),
                 addresses: addresses.into_iter().collect(),
-            });
-        }
-        if let Some((_, member)) = members.iter().find(|(_, m)| self.peers.contains_key(&m.key)) {
-            return Err(RemoveRefusal::Connected(member.address.clone()));
-        }
-        if !raft.leads && self.raft_leader().is_none() {
-            return Err(RemoveRefusal::NoLeader);
-        }
-        if raft.config.old.is_some() || !raft.config.committed || self.is_changing() {
-            return Err(RemoveRefusal::Busy);
-        }
-        let nodes: BTreeSet<NodeId> = members.iter().map(|(node, _)| **node).collect();
-        let left: BTreeSet<NodeId> = raft.config.new.difference(&nodes).copied().collect();
-        let connected = left.intersection(&self.connected_members()).count();
-        let majority = left.len() / 2 + 1;
-        if connected < majority {
-            return Err(RemoveRefusal::EndsMajority {
-                voters: left.len(),
-                connected,
-                missing: majority.saturating_sub(connected),
-            });
-        }
-        Ok(Removal::Member {
-            keys: members.iter().map(|(node, m)| (**node, m.key)).collect(),
-            failures_tolerated: self.failures_tolerated(&nodes),
-            nodes,
-        })
+            }),
+        };
     }
+    if let Some((_, member)) = members
+        .iter()
+        .find(|(_, member)| known.peers.contains(&member.key))
+    {
+        return Err(RemoveRefusal::Connected(member.address.clone()));
+    }
+    if !raft.leads && known.raft_leader().is_none() {
+        return Err(RemoveRefusal::NoLeader);
+    }
+    if raft.config.old.is_some() || !raft.config.committed || is_changing {
+        return Err(RemoveRefusal::Busy);
+    }
+    let nodes: BTreeSet<NodeId> = members.iter().map(|(node, _)| **node).collect();
+    let remaining = &raft.config.new - &nodes;
+    let (connected, majority) = (
+        remaining.intersection(&known.connected_members()).count(),
+        remaining.len() / 2 + 1,
+    );
+    if connected < majority {
+        return Err(RemoveRefusal::EndsMajority {
+            voters: remaining.len(),
+            connected,
+            missing: majority.saturating_sub(connected),
+        });
+    }
+    Ok(Removal::Member {
+        keys: members
+            .iter()
+            .map(|(node, member)| (**node, member.key))
+            .collect(),
+        failures_tolerated: known.failures_tolerated(&nodes),
+        nodes,
+    })
+}
+
+/// The members that are not connected, as long as three voters remain.
+pub(super) fn forgotten_by_reset(known: &Knowledge) -> BTreeSet<NodeId> {
+    let (config, connected) = (&known.raft.config, known.connected_members());
+    let voters = config
+        .new
+        .difference(&connected)
+        .take(config.new.len().saturating_sub(FEWEST_VOTERS));
+    config
+        .learners
+        .difference(&connected)
+        .chain(voters)
+        .copied()
+        .collect()
+}
+
+/// Whether stopping this voter now would cost a majority that a pending change is about to secure.
+pub(super) fn is_needed_for_change(known: &Knowledge, has_surplus_voter: bool, now: MonoTime) -> bool {
+    let (raft, config) = (&known.raft, &known.raft.config);
+    let is_newcomer =
+        |statement: &Statement| [0, raft.gid].contains(&statement.gid) && !config.is_voter(statement.raft_id);
+    let mut others = known.connected_members();
+    let has_majority = config.is_majority(&others);
+    others.remove(&raft.raft_id);
+    has_majority
+        && !config.is_majority(&others)
+        && config.new.len() >= FEWEST_VOTERS
+        && (config.old.is_some()
+            || has_surplus_voter
+            || known.trusted(now).any(|(_, peer)| is_newcomer(&peer.statement)))
 }

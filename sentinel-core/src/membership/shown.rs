@@ -1,4 +1,4 @@
-//! `SENTINEL RAFT MEMBERS`: the group as this node sees it.
+//! `SENTINEL RAFT MEMBERS`: the cluster as this node sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,12 +6,13 @@ use std::sync::Arc;
 use sentinel_proto::peer::LOG_VERSION;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 
-use super::core::MembershipCore;
-use super::types::Effect;
-use crate::infrastructure::{Infrastructure, Measured, Measurements, Trouble};
+use super::HEARD_MS;
+use super::knowledge::Knowledge;
+use super::output::Reasons;
+use crate::infrastructure::Measured;
 use crate::time::MonoTime;
 
-/// What somebody is to the group.
+/// A sentinel's role in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// Counts for the majority.
@@ -20,12 +21,12 @@ pub enum Role {
     Learner,
     /// Named by a file, not seen yet.
     Expected,
-    /// In no group.
+    /// Not joined.
     Lone,
 }
 
 impl Role {
-    /// As MEMBERS shows it.
+    /// The name in `MEMBERS`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -40,65 +41,65 @@ impl Role {
 /// One sentinel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberShown {
-    /// Raft identity; `None` = not a member.
+    /// Its Raft ID, if it is a member.
     pub node: Option<NodeId>,
-    /// `myid`; `None` = expected by its address only.
+    /// Its `myid`, unless it is expected by address only.
     pub myid: Option<SentinelId>,
-    /// Where it is.
+    /// Its address.
     pub address: HostPort,
-    /// What it is.
+    /// Its role.
     pub role: Role,
     /// It is this node.
     pub is_self: bool,
-    /// It is the raft_leader.
+    /// It is the Raft leader.
     pub leads: bool,
-    /// Names that it watches.
+    /// The masters that it monitors.
     pub watches: Arc<BTreeSet<MasterName>>,
     /// It is connected, or this node itself, and its disk works.
     pub healthy: bool,
-    /// Milliseconds since it was last heard; `None` = never since this node started.
+    /// Milliseconds since it was last heard, if it was since this node started.
     pub last_contact_ms: Option<u64>,
-    /// Up to where it has the log, as far as this node knows: on the raft_leader for everybody, else for itself.
+    /// Its last log index. Only the Raft leader knows that of other members.
     pub last_index: Option<u64>,
     /// Milliseconds for which it has been connected without a break.
     pub stable_ms: Option<u64>,
-    /// Version of what it speaks.
+    /// Its log version.
     pub version: Option<u32>,
     /// Its round trip and disk.
     pub measured: Measured,
 }
 
-/// One name.
+/// One master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NameShown {
-    /// It.
+    /// Its name.
     pub name: MasterName,
-    /// The group may act on it, unless suspended.
+    /// Failover is enabled, unless it is suspended.
     pub settled: bool,
-    /// The settled group that goes first on it.
+    /// The cluster that has precedence for it.
     pub suspended_for: Option<u64>,
-    /// Classic sentinels heard by this node.
+    /// The number of Redis Sentinels that this node hears.
     pub classic: u32,
-    /// Why nothing acts; `None` = the group acts.
+    /// Why failover is not enabled.
     pub reason: Option<String>,
 }
 
-/// All of it.
+/// The whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MembersShown {
-    /// The group; 0 = none.
+    /// The cluster's ID, or 0.
     pub gid: u64,
-    /// Members, then expected and lone ones.
+    /// The members, then the expected and the unjoined sentinels.
     pub members: Vec<MemberShown>,
-    /// Names.
+    /// The masters.
     pub names: Vec<NameShown>,
-    /// Voters that may fail while a majority is left, those that are away counted as failed.
+    /// How many more voters may fail.
     pub failures_tolerated: u64,
     /// A sentinel connected or joined within the last few seconds.
     pub is_forming: bool,
     /// This voter should finish a pending membership change before it stops.
     pub is_needed: bool,
-    /// Why nothing acts at all; `None` = see the names.
+    /// Why failover is not enabled for any master.
     pub reason: Option<String>,
 }
 
@@ -112,259 +113,210 @@ impl MembersShown {
     }
 }
 
-impl MembershipCore {
-    /// The group as of now.
-    #[must_use]
-    pub fn shown(&self, now: MonoTime) -> MembersShown {
-        let raft = &self.raft;
-        let mut members = Vec::new();
-        if raft.gid == 0 {
-            members.push(self.shown_self(Role::Lone, Arc::new(self.watched())));
-        }
-        let mut nodes: BTreeSet<NodeId> = raft.config.voters();
-        nodes.extend(raft.config.learners.iter().copied());
-        members.extend(
-            nodes
-                .iter()
-                .filter(|_| raft.gid != 0)
-                .filter_map(|node| self.shown_member(*node, self.watched_by(*node), now)),
-        );
-        members.extend(self.shown_expected());
-        for (key, peer) in self.lones(now) {
-            let said = &peer.statement;
-            members.push(MemberShown {
-                node: None,
-                myid: Some(said.myid.clone()),
-                address: peer.address.clone(),
-                role: Role::Lone,
-                is_self: false,
-                leads: false,
-                watches: Arc::new(said.names.keys().cloned().collect()),
-                healthy: true,
-                last_contact_ms: Some(now.ms_since(self.last_heard(key.fingerprint(), now))),
-                last_index: None,
-                stable_ms: Some(now.ms_since(peer.since)),
-                version: Some(said.version),
-                measured: Measured::default(),
-            });
-        }
-        let general = self.reasons.get(&None).map(ToString::to_string);
-        MembersShown {
-            gid: raft.gid,
-            members,
-            names: self.shown_names(general.as_deref()),
-            failures_tolerated: self.failures_tolerated(&BTreeSet::new()),
-            is_forming: self
-                .trusted(now)
-                .any(|(_, peer)| now.ms_since(peer.since) < super::HEARD_MS),
-            is_needed: self.is_needed_for_change(now),
-            reason: general,
-        }
+pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now: MonoTime) -> MembersShown {
+    let raft = &known.raft;
+    let mut members: Vec<MemberShown> = match raft.gid {
+        0 => vec![this_node(known, Role::Lone, Arc::new(known.watched()))],
+        _ => raft
+            .config
+            .members()
+            .into_iter()
+            .filter_map(|node| member(known, node, watched_by(known, node), now))
+            .collect(),
+    };
+    members.extend(expected(known));
+    members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberShown {
+        myid: Some(peer.statement.myid.clone()),
+        watches: Arc::new(peer.statement.names.keys().cloned().collect()),
+        healthy: true,
+        last_contact_ms: Some(0),
+        stable_ms: Some(now.ms_since(peer.since)),
+        version: Some(peer.statement.version),
+        ..unseen(&peer.address, Role::Lone)
+    }));
+    let reason = reasons.get(&None).map(ToString::to_string);
+    MembersShown {
+        gid: raft.gid,
+        members,
+        names: masters(known, reasons, reason.as_deref()),
+        failures_tolerated: known.failures_tolerated(&BTreeSet::new()),
+        is_forming: known
+            .trusted(now)
+            .any(|(_, peer)| now.ms_since(peer.since) < HEARD_MS),
+        is_needed,
+        reason,
     }
+}
 
-    /// The same after a tick while it [`Self::is_resting`]. Only the members' times are new then: no name is looked at.
-    #[must_use]
-    pub fn shown_again(&self, before: &MembersShown, now: MonoTime) -> MembersShown {
-        let again = |member: &MemberShown| {
-            let later = member
-                .node
-                .and_then(|node| self.shown_member(node, Arc::clone(&member.watches), now));
-            later.unwrap_or_else(|| member.clone())
-        };
-        MembersShown {
-            members: before.members.iter().map(again).collect(),
-            ..before.clone()
-        }
+/// Updates the members, without looking at any master.
+pub(super) fn refreshed(known: &Knowledge, before: &MembersShown, now: MonoTime) -> MembersShown {
+    let refresh = |old: &MemberShown| {
+        let new = old
+            .node
+            .and_then(|node| member(known, node, Arc::clone(&old.watches), now));
+        new.unwrap_or_else(|| old.clone())
+    };
+    MembersShown {
+        members: before.members.iter().map(refresh).collect(),
+        ..before.clone()
     }
+}
 
-    /// Trusted sentinels that watch a name and are no members (yet): of a lone node everybody it has met, of a member those
-    /// who are lone or have just joined. `sentinels=` counts them, so that it is right as soon as they know each other.
-    #[must_use]
-    pub fn met(&self, now: MonoTime) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
-        let raft = &self.raft;
-        let is_member = |myid: &SentinelId| raft.state.members.values().any(|m| m.myid == *myid);
-        let mut met: BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> = BTreeMap::new();
-        for (key, peer) in &self.peers {
-            let said = &peer.statement;
-            let ours = raft.gid == 0 || said.gid == 0 || said.gid == raft.gid;
-            let counts = ours && said.myid != self.own.myid && !is_member(&said.myid);
-            // Asked last, and once for all names: the answer may rest on each of them.
-            if !counts || !self.is_trusted(*key, peer, now) {
-                continue;
-            }
-            for (name, _) in said.names.iter().filter(|(_, n)| n.watched) {
-                let of = met.entry(name.clone()).or_default();
-                of.push((said.myid.clone(), peer.address.clone()));
+/// The trusted sentinels of each master that are not members yet. An unjoined node lists all its peers.
+pub(super) fn newcomers(
+    known: &Knowledge,
+    now: MonoTime,
+) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
+    let raft = &known.raft;
+    let is_member = |myid: &SentinelId| raft.state.members.values().any(|member| member.myid == *myid);
+    let mut newcomers: BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> = BTreeMap::new();
+    for (key, peer) in known.peers.iter() {
+        let statement = &peer.statement;
+        let may_join = raft.gid == 0 || [0, raft.gid].contains(&statement.gid);
+        // Trust is checked last, because it may look at every master.
+        if may_join
+            && statement.myid != known.local.myid
+            && !is_member(&statement.myid)
+            && known.is_trusted(key, peer, now)
+        {
+            for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
+                newcomers
+                    .entry(name.clone())
+                    .or_default()
+                    .push((statement.myid.clone(), peer.address.clone()));
             }
         }
-        met
     }
+    newcomers
+}
 
-    /// How many more connected voters may fail, once those in `without` are no voters any more.
-    #[must_use]
-    pub fn failures_tolerated(&self, without: &BTreeSet<NodeId>) -> u64 {
-        let mut connected = self.connected_members();
-        connected.retain(|node| self.is_caught_up(*node) && !self.measured_of(*node).is_stalled());
-        let tolerated = |voters: &BTreeSet<NodeId>| {
-            let voters: BTreeSet<NodeId> = voters.difference(without).copied().collect();
-            let alive = voters.intersection(&connected).count();
-            let majority = voters.len() / 2 + 1;
-            u64::try_from(alive.saturating_sub(majority)).unwrap_or(u64::MAX)
-        };
-        if self.raft.gid == 0 {
-            return 0;
-        }
-        let config = &self.raft.config;
-        let old = config.old.as_ref().map_or(u64::MAX, tolerated);
-        tolerated(&config.new).min(old)
+fn watched_by(known: &Knowledge, node: NodeId) -> Arc<BTreeSet<MasterName>> {
+    let state = &known.raft.state;
+    Arc::new(match node == known.raft.raft_id {
+        true => known.watched(),
+        false => state
+            .groups
+            .keys()
+            .filter(|name| state.watches(node, name))
+            .cloned()
+            .collect(),
+    })
+}
+
+/// A sentinel of which only the address is known.
+fn unseen(address: &HostPort, role: Role) -> MemberShown {
+    MemberShown {
+        node: None,
+        myid: None,
+        address: address.clone(),
+        role,
+        is_self: false,
+        leads: false,
+        watches: Arc::default(),
+        healthy: false,
+        last_contact_ms: None,
+        last_index: None,
+        stable_ms: None,
+        version: None,
+        measured: Measured::default(),
     }
+}
 
-    /// Only the Raft leader knows how far the logs are. Other members know whether each follows a leader.
-    fn is_caught_up(&self, node: NodeId) -> bool {
-        let raft = &self.raft;
-        let peer = raft
-            .state
-            .members
-            .get(&node)
-            .and_then(|member| self.peers.get(&member.key));
-        let said = peer.and_then(|peer| peer.statement.group.as_ref());
-        said.is_none_or(|said| said.last == (0, 0))
-            && raft
-                .matched
-                .get(&node)
-                .is_none_or(|at| at.saturating_add(super::placement::ON_THEIR_WAY) >= raft.committed)
+fn this_node(known: &Knowledge, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberShown {
+    let (raft, measured) = (&known.raft, known.measured_of(known.raft.raft_id));
+    MemberShown {
+        node: Some(raft.raft_id),
+        myid: Some(known.local.myid.clone()),
+        is_self: true,
+        leads: raft.leads,
+        watches,
+        healthy: known.copy_at.is_none() && known.store_error.is_none() && !measured.is_stalled(),
+        measured,
+        last_contact_ms: Some(0),
+        last_index: Some(raft.last.1),
+        version: Some(LOG_VERSION),
+        ..unseen(&known.address, role)
     }
+}
 
-    pub(super) fn measured_of(&self, node: NodeId) -> Measured {
-        self.measured.get(&node).copied().unwrap_or_default()
+fn member(
+    known: &Knowledge,
+    node: NodeId,
+    watches: Arc<BTreeSet<MasterName>>,
+    now: MonoTime,
+) -> Option<MemberShown> {
+    let raft = &known.raft;
+    let role = if raft.config.is_voter(node) {
+        Role::Voter
+    } else {
+        Role::Learner
+    };
+    if node == raft.raft_id {
+        return Some(this_node(known, role, watches));
     }
+    let (member, measured) = (raft.state.members.get(&node)?, known.measured_of(node));
+    let peer = known.peers.get(&member.key);
+    let fellow = peer.filter(|peer| (peer.statement.gid, peer.statement.raft_id) == (raft.gid, node));
+    Some(MemberShown {
+        node: Some(node),
+        myid: Some(member.myid.clone()),
+        leads: raft.raft_leader == Some(node),
+        watches,
+        healthy: fellow.is_some() && !measured.is_stalled(),
+        measured,
+        last_contact_ms: known
+            .peers
+            .heard_at(member.key.fingerprint(), now)
+            .map(|at| now.ms_since(at)),
+        last_index: raft.matched.get(&node).copied(),
+        stable_ms: fellow.map(|peer| now.ms_since(peer.since)),
+        version: peer.map(|peer| peer.statement.version),
+        ..unseen(&member.address, role)
+    })
+}
 
-    /// Logs each new kind of trouble. All members do, because the log of a stalled one may be on the same disk.
-    pub(super) fn take_measured(&mut self, measured: Arc<Measurements>, effects: &mut Vec<Effect>) {
-        let trouble = |measured| Infrastructure::of(measured).trouble(&self.raft.state);
-        let kind = |trouble: &Option<Trouble>| trouble.as_ref().map(std::mem::discriminant);
-        let (before, now) = (trouble(&self.measured), trouble(&measured));
-        if let Some(new) = now.as_ref().filter(|_| kind(&now) != kind(&before)) {
-            effects.push(Effect::Log(format!("{new}: {}", new.remedy())));
-        }
-        self.measured = measured;
-    }
-
-    fn watched_by(&self, node: NodeId) -> Arc<BTreeSet<MasterName>> {
-        let state = &self.raft.state;
-        let names = state.groups.keys().filter(|name| state.watches(node, name));
-        Arc::new(match node == self.raft.raft_id {
-            true => self.watched(),
-            false => names.cloned().collect(),
-        })
-    }
-
-    fn shown_self(&self, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberShown {
-        MemberShown {
-            node: Some(self.raft.raft_id),
-            myid: Some(self.own.myid.clone()),
-            address: self.address.clone(),
-            role,
-            is_self: true,
-            leads: self.raft.leads,
-            watches,
-            healthy: self.copied.is_none()
-                && self.exchange_failed.is_none()
-                && !self.measured_of(self.raft.raft_id).is_stalled(),
-            measured: self.measured_of(self.raft.raft_id),
-            last_contact_ms: Some(0),
-            last_index: Some(self.raft.last.1),
-            stable_ms: None,
-            version: Some(LOG_VERSION),
-        }
-    }
-
-    fn shown_member(
-        &self,
-        node: NodeId,
-        watches: Arc<BTreeSet<MasterName>>,
-        now: MonoTime,
-    ) -> Option<MemberShown> {
-        let raft = &self.raft;
-        let role = if raft.config.is_voter(node) {
-            Role::Voter
-        } else {
-            Role::Learner
-        };
-        if node == raft.raft_id {
-            return Some(self.shown_self(role, watches));
-        }
-        let member = raft.state.members.get(&node)?;
-        let peer = self.peers.get(&member.key);
-        let fellow = peer.filter(|p| p.statement.gid == raft.gid && p.statement.raft_id == node);
-        let heard = self.last_heard(member.key.fingerprint(), now);
-        Some(MemberShown {
-            node: Some(node),
-            myid: Some(member.myid.clone()),
-            address: member.address.clone(),
-            role,
-            is_self: false,
-            leads: raft.raft_leader == Some(node),
-            watches,
-            healthy: fellow.is_some() && !self.measured_of(node).is_stalled(),
-            measured: self.measured_of(node),
-            last_contact_ms: (heard > self.started || peer.is_some()).then(|| now.ms_since(heard)),
-            last_index: raft.matched.get(&node).copied(),
-            stable_ms: fellow.map(|p| now.ms_since(p.since)),
-            version: peer.map(|p| p.statement.version),
-        })
-    }
-
-    fn shown_expected(&self) -> Vec<MemberShown> {
-        let mut shown: Vec<MemberShown> = Vec::new();
-        for expected in self.raft.state.membership.expected.iter() {
-            if self.has_come(expected) {
-                continue;
+fn expected(known: &Knowledge) -> Vec<MemberShown> {
+    let mut rows: Vec<MemberShown> = Vec::new();
+    for expected in known
+        .raft
+        .state
+        .membership
+        .expected
+        .iter()
+        .filter(|expected| !known.has_arrived(expected))
+    {
+        match rows
+            .iter_mut()
+            .find(|row| row.address == expected.address && row.myid == expected.myid)
+        {
+            Some(row) => {
+                Arc::make_mut(&mut row.watches).insert(expected.master.clone());
             }
-            let same = |m: &&mut MemberShown| m.address == expected.address && m.myid == expected.myid;
-            match shown.iter_mut().find(same) {
-                Some(known) => {
-                    Arc::make_mut(&mut known.watches).insert(expected.master.clone());
-                }
-                None => shown.push(MemberShown {
-                    node: None,
-                    myid: expected.myid.clone(),
-                    address: expected.address.clone(),
-                    role: Role::Expected,
-                    is_self: false,
-                    leads: false,
-                    watches: Arc::new(BTreeSet::from([expected.master.clone()])),
-                    healthy: false,
-                    last_contact_ms: None,
-                    last_index: None,
-                    stable_ms: None,
-                    version: None,
-                    measured: Measured::default(),
-                }),
-            }
+            None => rows.push(MemberShown {
+                myid: expected.myid.clone(),
+                watches: Arc::new(BTreeSet::from([expected.master.clone()])),
+                ..unseen(&expected.address, Role::Expected)
+            }),
         }
-        shown
     }
+    rows
+}
 
-    fn shown_names(&self, general: Option<&str>) -> Vec<NameShown> {
-        let membership = &self.raft.state.membership;
-        let names = self.raft.state.groups.keys();
-        names
-            .map(|name| {
-                let settled = membership.settled.contains(name);
-                let own = self.reasons.get(&Some(name.clone())).map(ToString::to_string);
-                NameShown {
-                    name: name.clone(),
-                    settled,
-                    suspended_for: membership.suspended.get(name).copied(),
-                    classic: u32::try_from(self.hearing.classics(name).len()).unwrap_or(u32::MAX),
-                    reason: own.or_else(|| {
-                        general
-                            .filter(|_| !settled || self.raft.raft_leader.is_none())
-                            .map(str::to_owned)
-                    }),
-                }
-            })
-            .collect()
-    }
+fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<NameShown> {
+    let raft = &known.raft;
+    let row = |name: &MasterName| {
+        let settled = known.is_settled(name);
+        let general = general.filter(|_| !settled || raft.raft_leader.is_none());
+        NameShown {
+            name: name.clone(),
+            settled,
+            suspended_for: raft.state.membership.suspended.get(name).copied(),
+            classic: u32::try_from(known.hellos.classics(name).len()).unwrap_or(u32::MAX),
+            reason: reasons
+                .get(&Some(name.clone()))
+                .map(ToString::to_string)
+                .or_else(|| general.map(str::to_owned)),
+        }
+    };
+    raft.state.groups.keys().map(row).collect()
 }

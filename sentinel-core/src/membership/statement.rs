@@ -1,126 +1,141 @@
-//! What this node says of itself.
+//! The statement that this node sends to its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{GroupStatement, LOG_VERSION, NameStatement, Statement};
+use sentinel_proto::peer::{GroupStatement, LOG_VERSION, MetGroup, NameStatement, Statement};
 use sentinel_proto::types::{KeyHash, MasterName};
 
-use super::NOW_MS;
-use super::core::MembershipCore;
+use super::RECENT_MS;
+use super::knowledge::Knowledge;
 use crate::time::MonoTime;
 
-impl MembershipCore {
-    /// The statement as of now.
-    #[must_use]
-    pub fn statement(&self, now: MonoTime) -> Statement {
-        let raft = &self.raft;
-        Statement {
-            version: LOG_VERSION,
-            myid: self.own.myid.clone(),
-            raft_id: raft.raft_id,
-            gid: raft.gid,
-            rank: raft.rank,
-            left: raft.left.clone(),
-            watches_all: !self.own.peers.is_empty(),
-            names: self.name_statements(now),
-            group: (raft.gid != 0 && raft.has_log).then(|| self.group_statement(now)),
-            expects: self.expected_keys(),
-            lines_applied: self.are_lines_applied(),
-            vouches: self.vouches(now),
-        }
+pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
+    let raft = &known.raft;
+    Statement {
+        version: LOG_VERSION,
+        myid: known.local.myid.clone(),
+        raft_id: raft.raft_id,
+        gid: raft.gid,
+        rank: raft.rank,
+        left: raft.left.clone(),
+        watches_all: !known.local.peers.is_empty(),
+        names: masters(known, now),
+        group: (raft.gid != 0 && raft.has_log).then(|| cluster(known, now)),
+        expects: known.expected_keys(),
+        lines_applied: known.is_file_imported(),
+        vouches: vouches(known, now),
     }
+}
 
-    fn name_statements(&self, now: MonoTime) -> BTreeMap<MasterName, NameStatement> {
-        let raft = &self.raft;
-        let lone_names: BTreeSet<MasterName> = self
-            .lones(now)
-            .flat_map(|(_, peer)| peer.statement.names.keys())
-            .cloned()
-            .collect();
-        let groups = raft
-            .state
-            .groups
-            .values()
-            .map(|group| (&group.name, Some(group.as_ref())));
-        // Names of the file that the group does not know yet are spoken of as in the settings.
-        let settings = self.unknown_names().map(|name| {
-            let group = self.own.settings.groups.get(name);
-            (name, group.map(AsRef::as_ref))
-        });
-        let all = groups.chain(settings.filter(|_| raft.gid != 0));
-        all.filter_map(|(name, group)| {
-            let group = group?;
-            let masters = self.masters.get(name);
-            let hearing = &self.hearing;
-            let replicas = match raft.gid {
-                0 => group.replicas.keys().cloned().collect(),
-                _ => BTreeSet::new(),
-            };
-            // Who is heard about a name matters until it is settled. Said for longer, each hello would change for a moment what is
-            // said of all names.
-            let settled = raft.state.membership.settled.contains(name);
-            let statement = NameStatement {
-                watched: self.watches(name),
+fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStatement> {
+    let (raft, hellos) = (&known.raft, &known.hellos);
+    let of_unjoined: BTreeSet<&MasterName> = known
+        .unjoined_peers(now)
+        .flat_map(|(_, peer)| peer.statement.names.keys())
+        .collect();
+    let not_imported = known
+        .local
+        .settings
+        .groups
+        .values()
+        .filter(|own| !raft.state.groups.contains_key(&own.name));
+    let groups = raft.state.groups.values().chain(not_imported);
+    groups
+        .map(|group| {
+            let name = &group.name;
+            // Once a master is settled, its hellos no longer matter. Reporting them would resend the whole statement for each.
+            let settled = known.is_settled(name);
+            let about = NameStatement {
+                watched: known.watches(name),
                 settled,
                 address: group.address.clone(),
                 config_epoch: group.config_epoch,
-                replicas,
-                is_master: masters.is_some_and(|masters| masters.contains(&group.address)),
-                hears_itself: !settled && self.hears_itself(name, now),
-                hears_group: hearing.hears_group(name, raft.gid, now),
-                hears_anybody: !settled && hearing.hears_anybody(name, NOW_MS, now),
-                meets_lone: lone_names.contains(name),
-                classic: hearing.classics(name),
+                replicas: match raft.gid {
+                    0 => group.replicas.keys().cloned().collect(),
+                    _ => BTreeSet::new(),
+                },
+                is_master: known
+                    .masters
+                    .get(name)
+                    .is_some_and(|masters| masters.contains(&group.address)),
+                hears_itself: !settled && known.hears_itself(name, now),
+                hears_group: hellos.hears_other_cluster(name, raft.gid, now),
+                hears_anybody: !settled && hellos.hears_anybody(name, RECENT_MS, now),
+                meets_lone: of_unjoined.contains(name),
+                classic: hellos.classics(name),
             };
-            Some((name.clone(), statement))
+            (name.clone(), about)
         })
         .collect()
-    }
+}
 
-    fn group_statement(&self, now: MonoTime) -> GroupStatement {
-        let raft = &self.raft;
-        let raft_leader = self.raft_leader();
-        let known = raft.raft_leader.is_some();
-        GroupStatement {
-            term: if known { 0 } else { raft.term },
-            last: if known { (0, 0) } else { raft.last },
-            config_index: raft.config.index,
-            members: raft
-                .config
-                .voters()
-                .into_iter()
-                .chain(raft.config.learners.iter().copied())
-                .collect(),
-            leads: raft.leads,
-            raft_leader: match raft.leads {
-                true => Some(self.address.clone()),
-                false => raft_leader.as_ref().map(|(address, _)| address.clone()),
-            },
-            raft_leader_key: match raft.leads {
-                true => Some(self.own.key.fingerprint()),
-                false => raft_leader.map(|(_, key)| key.fingerprint()),
-            },
-            settle_in_log: raft.settle_in_log,
-            dissolved: raft.dissolve_in_log,
-            predecessors: raft.state.membership.predecessors.clone(),
-            met: self.met_groups(now),
-        }
+fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
+    let raft = &known.raft;
+    let raft_leader = match raft.leads {
+        true => Some((known.address.clone(), known.local.key)),
+        false => known.raft_leader(),
+    };
+    // The log's position changes with every entry, and matters only without a Raft leader.
+    let (term, last) = match raft.raft_leader {
+        Some(_) => (0, (0, 0)),
+        None => (raft.term, raft.last),
+    };
+    GroupStatement {
+        term,
+        last,
+        config_index: raft.config.index,
+        members: raft.config.members(),
+        leads: raft.leads,
+        raft_leader_key: raft_leader.as_ref().map(|(_, key)| key.fingerprint()),
+        raft_leader: raft_leader.map(|(address, _)| address),
+        settle_in_log: raft.settle_in_log,
+        dissolved: raft.dissolve_in_log,
+        predecessors: raft.state.membership.predecessors.clone(),
+        met: other_clusters(known, now),
     }
+}
 
-    /// Keys heard, and those of members; nobody needs them where everybody has a secret.
-    fn vouches(&self, now: MonoTime) -> BTreeMap<KeyHash, BTreeSet<MasterName>> {
-        let mut vouches: BTreeMap<KeyHash, BTreeSet<MasterName>> = BTreeMap::new();
-        if self.raft.gid == 0 || (!self.peers.is_empty() && self.peers.values().all(|peer| peer.secret)) {
-            return vouches;
-        }
-        for (name, key, _) in self.hearing.speakers() {
-            if self.hearing.has_heard(*key, name, now) && self.watches(name) {
-                vouches.entry(*key).or_default().insert(name.clone());
-            }
-        }
-        for member in self.raft.state.members.values() {
-            vouches.insert(member.key.fingerprint(), BTreeSet::new());
-        }
-        vouches
+/// The other clusters that trusted, related peers belong to.
+fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
+    let members = known.trusted(now).filter(|(key, peer)| {
+        let statement = &peer.statement;
+        let is_alive = statement.group.as_ref().is_some_and(|cluster| !cluster.dissolved);
+        ![0, known.raft.gid].contains(&statement.gid) && is_alive && known.is_related(*key, peer)
+    });
+    let clusters = members.map(|(key, peer)| MetGroup {
+        joinable: known.is_related_by_file(key, peer)
+            && !known.refusals.is_refused_by(peer.statement.gid, now),
+        rank: peer.statement.rank,
+        gid: peer.statement.gid,
+        names: peer
+            .statement
+            .names
+            .iter()
+            .map(|(name, about)| (name.clone(), about.settled))
+            .collect(),
+    });
+    clusters.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The keys of members and of hello senders. They are not needed if all peers have the password.
+fn vouches(known: &Knowledge, now: MonoTime) -> BTreeMap<KeyHash, BTreeSet<MasterName>> {
+    let mut vouches: BTreeMap<KeyHash, BTreeSet<MasterName>> = BTreeMap::new();
+    let mut peers = known.peers.iter().peekable();
+    if known.raft.gid == 0 || peers.peek().is_some() && peers.all(|(_, peer)| peer.secret) {
+        return vouches;
     }
+    for (name, key, _) in known.hellos.senders() {
+        if known.hellos.has_heard(*key, name, now) && known.watches(name) {
+            vouches.entry(*key).or_default().insert(name.clone());
+        }
+    }
+    vouches.extend(
+        known
+            .raft
+            .state
+            .members
+            .values()
+            .map(|member| (member.key.fingerprint(), BTreeSet::new())),
+    );
+    vouches
 }

@@ -50,7 +50,7 @@ struct Node {
 
 impl Node {
     fn of(raft: RaftFacts, enough: bool) -> Self {
-        let own = Own {
+        let own = Local {
             file_options: Arc::default(),
             key: key(5),
             myid: id(5),
@@ -59,7 +59,7 @@ impl Node {
             peers: Vec::new(),
             alone: false,
             settings: Arc::clone(&raft.state),
-            lines_gid: raft.gid,
+            imported_by: raft.gid,
         };
         let now = MonoTime(100_000);
         let core = MembershipCore::new(own, raft, at(26_385), now);
@@ -142,9 +142,9 @@ impl Node {
         self.tell(Input::Met(Box::new(met)));
     }
 
-    fn founds(&self) -> Option<FoundedBy> {
+    fn founds(&self) -> Option<BootstrapCause> {
         self.effects.iter().find_map(|effect| match effect {
-            Effect::Found { by, .. } => Some(*by),
+            Effect::Bootstrap { by, .. } => Some(*by),
             _ => None,
         })
     }
@@ -236,7 +236,7 @@ fn the_smallest_of_trusted_lone_nodes_founds_after_a_second() {
     node.wait(800, &[]);
     assert_eq!(node.founds(), None);
     node.wait(600, &[]);
-    assert_eq!(node.founds(), Some(FoundedBy::Meeting));
+    assert_eq!(node.founds(), Some(BootstrapCause::Meeting));
     let mut node = Node::lone(2, false);
     node.meet(3, true, said(3, 0));
     node.wait(5_000, &[]);
@@ -250,7 +250,7 @@ fn a_stranger_founds_nothing_until_it_is_heard_on_a_server() {
     node.wait(4_000, &[]);
     assert_eq!(node.founds(), None);
     node.wait(2_000, &[7]);
-    assert_eq!(node.founds(), Some(FoundedBy::Meeting));
+    assert_eq!(node.founds(), Some(BootstrapCause::Meeting));
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn nobody_founds_beside_a_group_that_is_heard() {
     node.wait(8_000, &[]);
     assert_eq!(
         node.founds(),
-        Some(FoundedBy::Meeting),
+        Some(BootstrapCause::Meeting),
         "it was not heard for 10 s"
     );
 }
@@ -274,13 +274,13 @@ fn one_sentinel_founds_by_silence_only_where_its_file_says_that_one_is_enough() 
     node.wait(4_000, &[]);
     assert_eq!(node.founds(), None);
     node.wait(2_000, &[]);
-    assert_eq!(node.founds(), Some(FoundedBy::Silence));
+    assert_eq!(node.founds(), Some(BootstrapCause::Silence));
     // A quorum of 2 in the file, and 1 by SENTINEL SET.
     let mut node = Node::lone(1, false);
     node.wait(60_000, &[]);
     assert_eq!(node.founds(), None);
-    node.tell(Input::Word(Word::Found));
-    assert_eq!(node.founds(), Some(FoundedBy::Word));
+    node.tell(Input::Operator(Request::Bootstrap));
+    assert_eq!(node.founds(), Some(BootstrapCause::Operator));
 }
 
 #[test]
@@ -381,7 +381,7 @@ fn a_newcomer_in_the_place_of_a_voter_takes_it_in_one_change() {
     raft.matched.insert(NodeId(8), 9);
     node.tell(Input::Raft(Box::new(raft)));
     node.meet(8, true, said(8, 50));
-    node.tell(Input::Line(at(26_384), LineIs::Key(key(8))));
+    node.tell(Input::Dialled(at(26_384), Dialled::Key(key(8))));
     let changes = |node: &Node| {
         let changes = node.effects.iter().filter_map(|effect| match effect {
             Effect::Change(change, _) => Some(change.clone()),
@@ -550,8 +550,8 @@ fn a_file_with_a_later_epoch_than_the_group_acts_on_is_warned_of_once() {
     let mut lone = settings(2);
     let group = Arc::make_mut(lone.groups.get_mut(&name()).unwrap());
     (group.address, group.config_epoch) = (at(6390), 1 << 62);
-    node.core.own.settings = Arc::new(lone);
-    node.core.own.lines_gid = 0;
+    node.core.known.local.settings = Arc::new(lone);
+    node.core.known.local.imported_by = 0;
     node.effects.clear();
     let raft = RaftFacts {
         state: Arc::new(state),

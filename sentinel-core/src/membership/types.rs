@@ -1,4 +1,4 @@
-//! What the membership core is told, what it asks for, and what it says to operators.
+//! The inputs and effects of the membership core.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,65 +10,71 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 use crate::names::Names;
 use crate::replicated::{Command, Member, State};
 
-/// What does not change while the process runs.
+/// This node's identity and configuration file.
 #[derive(Debug, Clone)]
-pub struct Own {
+pub struct Local {
     /// The node's key.
     pub key: PublicKey,
-    /// Identity shown to clients.
+    /// The identity shown to clients.
     pub myid: SentinelId,
-    /// Names in the configuration file.
+    /// The masters in the file.
     pub watches: Arc<BTreeSet<MasterName>>,
-    /// Those of them whose line says that one sentinel is enough (`quorum` 1).
+    /// The masters with quorum 1 in the file.
     pub enough: BTreeSet<MasterName>,
-    /// `sentinel peer` lines, in the order of the file; may name ourselves.
+    /// The `sentinel peer` lines, which may include this node.
     pub peers: Vec<HostPort>,
-    /// `sentinel alone yes`: this node is all there will be.
+    /// `sentinel alone yes`.
     pub alone: bool,
-    /// What was set while this node was lone: the file's masters, and what SET and MONITOR made of them.
+    /// The file's masters, with the changes that were made before joining.
     pub settings: Arc<State>,
-    /// The group of whose log this node last said what its file holds; 0 = none.
-    pub lines_gid: u64,
-    /// The options in the file when it was first read, to tell which of `settings` were set or edited since.
+    /// The cluster that last imported the file, or 0.
+    pub imported_by: u64,
+    /// The options in the file when it was first read, to tell which of `settings` were changed since.
     pub file_options: Arc<BTreeMap<MasterName, crate::replicated::GroupOptions>>,
 }
 
-/// A membership as Raft uses it.
+/// A Raft configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Config {
-    /// Voters before the change; `Some` in a joint configuration.
+    /// The previous voters, in a joint configuration.
     pub old: Option<BTreeSet<NodeId>>,
-    /// Voters.
+    /// The voters.
     pub new: BTreeSet<NodeId>,
-    /// Everybody else who gets the log.
+    /// The members that receive the log but do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// Index of the entry.
+    /// The index of its log entry.
     pub index: u64,
     /// Whether that entry is committed.
     pub committed: bool,
 }
 
 impl Config {
-    /// Voters of both halves.
+    /// The voters of both halves.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         let old = self.old.iter().flatten();
         self.new.iter().chain(old).copied().collect()
     }
 
-    /// Whether it is a voter in either half.
+    /// The voters and the learners.
+    #[must_use]
+    pub fn members(&self) -> BTreeSet<NodeId> {
+        &self.voters() | &self.learners
+    }
+
+    /// Whether a node votes in either half.
     #[must_use]
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.new.contains(&node) || self.old.as_ref().is_some_and(|old| old.contains(&node))
     }
 
-    /// Voter or learner.
+    /// Whether a node is a voter or a learner.
     #[must_use]
     pub fn has(&self, node: NodeId) -> bool {
         self.is_voter(node) || self.learners.contains(&node)
     }
 
-    /// Whether these are a majority, in a joint configuration of both halves.
+    /// Whether these nodes are a majority. A joint configuration needs one in both halves.
     #[must_use]
     pub fn is_majority(&self, of: &BTreeSet<NodeId>) -> bool {
         let majority = |voters: &BTreeSet<NodeId>| voters.intersection(of).count() * 2 > voters.len();
@@ -76,180 +82,180 @@ impl Config {
     }
 }
 
-/// What Raft on this node says. Taken over as a whole whenever something in it changed.
+/// The status of Raft on this node.
 #[derive(Debug, Clone, Default)]
 pub struct RaftFacts {
-    /// Raft identity of the present generation.
+    /// This node's current Raft ID.
     pub raft_id: NodeId,
-    /// Its group; 0 = lone.
+    /// The cluster's ID, or 0 if the node has not joined one.
     pub gid: u64,
-    /// The group's rank.
+    /// The cluster's rank.
     pub rank: u64,
-    /// Generations left.
+    /// The clusters that this node has left.
     pub left: Vec<Left>,
-    /// An entry, or a snapshot, of the group is here; false for a lone node.
+    /// An entry or a snapshot of the cluster has arrived.
     pub has_log: bool,
     /// The Raft leader found that this log lacks entries which it had acknowledged.
     pub is_reverted: bool,
-    /// raft_term.
+    /// The Raft term.
     pub term: u64,
-    /// Term and index of the last entry.
+    /// The term and index of the last entry.
     pub last: (u64, u64),
-    /// Index up to which entries are known to be committed.
+    /// The highest index that is known to be committed.
     pub committed: u64,
-    /// The membership in use: the last one in the log.
+    /// The last configuration in the log.
     pub config: Config,
-    /// Voters of memberships in the log that are not applied yet.
+    /// The voters of the configurations that are not applied yet.
     pub unapplied_voters: Vec<BTreeSet<NodeId>>,
-    /// A `Settle` is in the log, applied or not.
+    /// The log has a `Settle`, applied or not.
     pub settle_in_log: bool,
-    /// A `Dissolve` is in the log, applied or not.
+    /// The log has a `Dissolve`, applied or not.
     pub dissolve_in_log: bool,
-    /// This node is the raft_leader, a majority confirmed it a moment ago, and it has applied an entry of its term.
+    /// This node is the Raft leader, was confirmed recently, and has applied an entry of its term.
     pub leads: bool,
-    /// The raft_leader, if one was heard a moment ago, or this node is it.
+    /// The Raft leader, if it was heard recently or is this node.
     pub raft_leader: Option<NodeId>,
-    /// On the raft_leader: up to where each node has the log.
+    /// On the Raft leader, the last index that each member has stored.
     pub matched: BTreeMap<NodeId, u64>,
-    /// Applied state; of a lone node its settings.
+    /// The applied state, or the settings of an unjoined node.
     pub state: Arc<State>,
 }
 
-/// What was found at an address that was dialled.
+/// The result of dialling an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LineIs {
-    /// Nobody who could prove a key; why.
+pub enum Dialled {
+    /// No sentinel was authenticated, for this reason.
     Nobody(String),
-    /// This node itself.
+    /// The address is this node's own.
     Myself,
-    /// Whoever has this key.
+    /// The sentinel with this key answered.
     Key(PublicKey),
 }
 
-/// A connection that was made: both sides proved their keys and said their statements.
+/// A new connection on which both sides have proved their keys and sent their statements.
 #[derive(Debug, Clone)]
 pub struct Met {
-    /// Its key.
+    /// The peer's key.
     pub key: PublicKey,
-    /// Run of its process.
+    /// A random number that identifies the peer's process.
     pub boot: u64,
-    /// Where clients and peers reach it: as announced, else as seen.
+    /// The peer's announced address, or else the one that it connected from.
     pub address: HostPort,
-    /// It presented the group's secret, or a client certificate where those are asked for.
+    /// The peer presented the password or a client certificate.
     pub secret: bool,
-    /// What it says of itself.
+    /// The peer's statement.
     pub statement: Arc<Statement>,
 }
 
-/// A word of an operator.
+/// An operator's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Word {
+pub enum Request {
     /// `SENTINEL RAFT FOUND`.
-    Found,
+    Bootstrap,
     /// `sentinel-node recover`.
     Recover,
 }
 
-/// What became of a PUBLISH.
+/// The result of publishing a hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Published {
-    /// Sent.
+    /// The server accepted it.
     Sent,
-    /// The server refuses it.
+    /// The server refused it with this error.
     Refused(String),
 }
 
-/// What the core is told.
+/// An input of the core.
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// Time passed; to be given every [`super::TICK_MS`].
+    /// Sent every [`super::TICK_MS`].
     Tick,
-    /// In place of a tick, while [`super::MembershipCore::is_resting`].
+    /// Sent instead of a tick while [`super::MembershipCore::is_resting`].
     Hellos,
-    /// Raft's view.
+    /// Raft's status has changed.
     Raft(Box<RaftFacts>),
-    /// Where this node is reached.
+    /// This node's address has changed.
     Address(HostPort),
-    /// Host names as they resolve.
+    /// Host names were resolved.
     Names(Arc<Names>),
-    /// Servers that say that they are masters, by the names they were watched for.
+    /// The servers of each group that report the master role.
     Masters(BTreeMap<MasterName, Vec<HostPort>>),
-    /// The supposed master of a name (the first address) streams from another server (the second).
+    /// The supposed master (the first address) replicates from another server (the second).
     Replicates(MasterName, HostPort, HostPort),
-    /// A connection.
+    /// A peer has connected.
     Met(Box<Met>),
-    /// The other side says something new of itself.
+    /// A peer has sent a new statement.
     Stated(PublicKey, Arc<Statement>),
-    /// The last connection to it ended.
+    /// The last connection to a peer has closed.
     Lost(PublicKey),
-    /// What was found at an address that we dialled.
-    Line(HostPort, LineIs),
-    /// A hello of ours was heard on a server of this name.
+    /// An address was dialled.
+    Dialled(HostPort, Dialled),
+    /// A server of this group delivered one of our hellos.
     Heard(MasterName, GroupHello),
-    /// A hello of a classic sentinel was heard on a server of this name.
+    /// A server of this group delivered a Redis Sentinel's hello.
     Classic(MasterName, Hello),
-    /// A hello was published on a server of this name.
+    /// A hello was published on a server of this group.
     Published(MasterName, Published),
-    /// Somebody asks to join.
+    /// A peer asks to join the cluster with this ID.
     AskedJoin(PublicKey, u64),
-    /// The answer to our question, by whom and of which group.
+    /// A peer answers our request to join the cluster with this ID.
     JoinAnswer(PublicKey, u64, JoinAnswer),
-    /// A proposal ended; whether it was applied.
+    /// A proposal has ended, and was applied or not.
     Proposed(Topic, bool),
-    /// A change of the membership ended; whether it was committed.
+    /// A configuration change has ended, and was committed or not.
     Changed(bool),
-    /// A change of the generation failed: why.
+    /// The store could not change its cluster, for this reason.
     ExchangeFailed(String),
-    /// Another process has our key.
+    /// The process at this address has our key.
     Copied(HostPort),
     /// The round trips and disks of the members.
     Measured(Arc<crate::infrastructure::Measurements>),
-    /// An operator's word.
-    Word(Word),
+    /// An operator's request.
+    Operator(Request),
 }
 
-/// What a proposal is about: one of each kind is on its way at a time.
+/// The subject of a proposal. At most one proposal per topic is in flight.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
-    /// Settle.
+    /// Enabling failover.
     Settle(MasterName),
-    /// Suspend.
+    /// Yielding a master to another cluster.
     Suspend(MasterName),
-    /// Dissolve.
+    /// Merging into another cluster.
     Dissolve,
-    /// This node's own entry.
+    /// This node's member record.
     Own,
-    /// What this node's file says.
-    Lines,
-    /// A newcomer's entry, before it becomes a learner.
+    /// This node's configuration file.
+    File,
+    /// A newcomer's member record.
     Admit(NodeId),
-    /// What classic sentinels did.
+    /// A change of master before failover is enabled.
     Follow(MasterName),
-    /// What all members understand.
+    /// The log version that all members understand.
     Understand,
 }
 
-/// Why a group is founded.
+/// Why a cluster is bootstrapped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FoundedBy {
-    /// Others were met, and this node's id is the smallest.
+pub enum BootstrapCause {
+    /// Other unjoined nodes are connected, and this one has the smallest `myid`.
     Meeting,
-    /// The same, without the wait: everybody expected is there.
+    /// The same, without waiting, because all expected sentinels are connected.
     Complete,
-    /// Quorum 1, and nobody else to be heard.
+    /// The quorum is 1 and no other sentinel was heard.
     Silence,
-    /// An operator's word, or line.
-    Word,
+    /// `SENTINEL RAFT FOUND` or `sentinel alone yes`.
+    Operator,
 }
 
-/// A change of the membership, to be made by the raft_leader against the membership at `index`.
+/// A change of the Raft configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigChange {
     /// Adds a learner.
     AddLearner(NodeId),
-    /// Makes a learner a voter, and voters that are gone no members.
+    /// Makes a learner a voter, and removes the voters that it replaces.
     Promote(NodeId, BTreeSet<NodeId>),
-    /// Removes a learner that is gone.
+    /// Removes a learner.
     RemoveLearner(NodeId),
     /// Makes an absent voter a learner.
     Demote(NodeId),
@@ -257,75 +263,66 @@ pub enum ConfigChange {
     FinishJoint,
 }
 
-/// What the core asks for.
+/// What the core asks its shell to do.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
-    /// Publish this hello on the servers of its name.
+    /// Publish a hello on the servers of its group.
     Publish {
-        /// The text.
+        /// The message.
         hello: GroupHello,
-        /// On the master, if no replica can be reached.
+        /// Use the master if no replica is reachable.
         allow_master: bool,
-        /// On all replicas, else on one in turn.
+        /// Use all replicas instead of one in turn.
         everywhere: bool,
     },
-    /// Say this on all connections, and first on new ones.
+    /// Send this statement on all connections, including future ones.
     Say(Arc<Statement>),
-    /// Keep a connection to each of these.
+    /// Keep a connection to each of these addresses.
     Dial(BTreeSet<HostPort>),
-    /// End the connections to somebody; the text is for its log.
+    /// Close the connections to a peer, with a reason for its log.
     Close(PublicKey, String),
-    /// Ask this group, there, to let us in.
+    /// Ask a peer for admission to the cluster with this ID.
     AskJoin(PublicKey, u64),
-    /// Answer somebody who asked.
+    /// Answer a peer's request to join.
     AnswerJoin(PublicKey, u64, JoinAnswer),
-    /// A new group of this node alone: new gid and rank (a random number), this state with this node as its member.
-    Found {
-        /// Why.
-        by: FoundedBy,
-        /// What it begins with; `gid` and `members` are to be filled in.
+    /// Start a cluster with a random ID and rank, and this node as its only member.
+    Bootstrap {
+        /// The cause.
+        by: BootstrapCause,
+        /// The first state, without `gid` and `members`.
         base: Box<State>,
         /// This node.
         member: Box<Member>,
     },
-    /// Join: durable before anything of that group is answered.
+    /// Join a cluster. The store records it before any of its messages is answered.
     Enter {
-        /// The group.
+        /// The cluster's ID.
         gid: u64,
-        /// Its rank.
+        /// The cluster's rank.
         rank: u64,
     },
-    /// Leave: lone again, under a new raft id.
+    /// Leave the cluster and take a new Raft ID.
     Leave {
-        /// Why.
+        /// The cause.
         why: LeftBecause,
-        /// Where the other members were.
+        /// The addresses of the other members.
         others: Vec<HostPort>,
     },
-    /// The group is made anew by this node alone: new gid and raft id, the same rank, all entries that it holds.
-    Refound {
+    /// Start a successor cluster from all of this node's entries, with a new cluster ID and Raft ID.
+    Rebuild {
         /// This node.
         member: Box<Member>,
-        /// Where the other members were.
+        /// The addresses of the other members.
         others: Vec<HostPort>,
         /// An operator asked for it, and the state may be out of date: see [`super::recovery::correct`].
         is_recovery: bool,
     },
-    /// Propose; answer with [`Input::Proposed`]. Several are proposed in order, none after one that failed.
+    /// Propose these commands in order until one fails, and answer with [`Input::Proposed`].
     Propose(Topic, Vec<Command>),
-    /// Change the membership, if it is still the one at that index; answer with [`Input::Changed`].
+    /// Change the configuration if it still has this index, and answer with [`Input::Changed`].
     Change(ConfigChange, u64),
-    /// The file's lines are in the log of this group: durable.
-    LinesApplied(u64),
-    /// For the log of the process.
+    /// Record on disk that the cluster with this ID has imported the file.
+    FileImported(u64),
+    /// Log a warning.
     Log(String),
-}
-
-/// How sure it is that a voter will never be back under its raft id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Gone {
-    /// Its own key says that it left, and why.
-    Left(LeftBecause),
-    /// Another key answers at its address, and its own was not heard for [`super::GONE_MS`].
-    Replaced,
 }

@@ -25,14 +25,11 @@
 //!
 //! Deviation from Sentinel: probes carry ROLE beside PING, so that a role change is seen at once, not by the next INFO.
 
-mod access;
-mod busy;
 mod core;
 mod greeting;
 mod judge;
 mod links;
 mod periods;
-mod process;
 mod reports;
 mod silence;
 mod spelling;

@@ -3,6 +3,7 @@
 use sentinel_proto::EvidenceClass;
 
 use super::core::{Link, MonitorCore};
+use super::types::MonitorEffect;
 use crate::time::MonoTime;
 
 /// Being woken this much later than asked means that this process did not run, or has more to do than it can.
@@ -97,5 +98,36 @@ impl MonitorCore {
         self.facts.silent_since = self
             .silence_start()
             .filter(|since| is_known || before == Some(*since) || now.ms_since(*since) >= suspicion);
+    }
+}
+
+/// Without a majority nothing is sent; it is tried again after this long.
+const DENIED_PAUSE_MS: u64 = 1_000;
+
+/// A server that answers `-BUSY` gets one `SCRIPT KILL` after `down-after-milliseconds`, as under Redis Sentinel. The verdict waits
+/// longer ([`super::judge`]), so a script that can be killed costs no failover.
+impl MonitorCore {
+    pub(super) fn kill_script(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+        if self.kill_script_at().is_some_and(|at| at <= now) {
+            self.facts.script_kill_sent = true;
+            effects.push(MonitorEffect::KillScript);
+        }
+    }
+
+    /// When it is to be sent; `None` = not as things are.
+    pub(super) fn kill_script_at(&self) -> Option<MonoTime> {
+        let is_busy = self.facts.class == EvidenceClass::Busy;
+        let may_be = is_busy && !self.facts.script_kill_sent && !self.conditions().in_tilt;
+        let since = self.facts.silent_since.filter(|_| may_be)?;
+        let at = since.plus(self.assignment.down_after_ms);
+        Some(at.max(self.kill_not_before))
+    }
+
+    /// The answer to [`MonitorEffect::KillScript`].
+    pub(super) fn script_kill(&mut self, sent: bool, now: MonoTime) {
+        if !sent {
+            self.facts.script_kill_sent = false;
+            self.kill_not_before = now.plus(DENIED_PAUSE_MS);
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle};
-use sentinel_core::membership::{Input, MembershipCore, Removal, Word};
+use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
 use sentinel_core::replicated::{Command, Signature, State};
 use sentinel_proto::SentinelId;
 use sentinel_proto::peer::SIGNATURES_SINCE;
@@ -33,7 +33,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) enum Ask {
     /// `SENTINEL RAFT FOUND` or `recover`.
-    Word(Word),
+    Operator(Request),
     /// The members that `SENTINEL RESET` forgets, and the index of the membership.
     Absent(oneshot::Sender<(BTreeSet<NodeId>, u64)>),
     /// Whether a pending change needs this voter.
@@ -48,7 +48,7 @@ impl Ask {
     /// Runs in the task. Returns what the core is to be told because of it.
     pub(super) fn put_to(self, core: &MembershipCore, view: &NodeView, now: MonoTime) -> Option<Input> {
         match self {
-            Self::Word(word) => Some(Input::Word(word)),
+            Self::Operator(word) => Some(Input::Operator(word)),
             Self::IsNeeded(answer) => {
                 let _ = answer.send(core.shown(now).is_needed);
                 None
@@ -151,7 +151,7 @@ impl MembersHandle {
         let forecast = retried(NOTICED_WITHIN, judge).await?;
         if !dry_run {
             let old = self.raft.gid();
-            self.inputs.tell(News::Ask(Ask::Word(Word::Recover)));
+            self.inputs.tell(News::Ask(Ask::Operator(Request::Recover)));
             let done = tokio::time::timeout(TASK, self.until(|| self.raft.gid() != old)).await;
             done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
             self.note_founder(by).await;
@@ -167,7 +167,7 @@ impl MembersHandle {
                     .to_owned(),
             ));
         }
-        self.inputs.tell(News::Ask(Ask::Word(Word::Found)));
+        self.inputs.tell(News::Ask(Ask::Operator(Request::Bootstrap)));
         let founded = self.until(|| self.raft.identity().gid != 0);
         let in_time = tokio::time::timeout(TASK, founded).await;
         in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;

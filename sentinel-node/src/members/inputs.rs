@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use sentinel_core::membership::{Input, LineIs, Met, Published};
+use sentinel_core::membership::{Dialled, Input, Met, Published};
 use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
@@ -151,12 +151,12 @@ impl PeerPorts for Listener {
         let is = match is {
             peers::LineIs::Myself => {
                 self.inputs.tell(News::Myself(address.clone()));
-                LineIs::Myself
+                Dialled::Myself
             }
-            peers::LineIs::Key(key) => LineIs::Key(key),
-            peers::LineIs::Failed(why) | peers::LineIs::Refused(why) => LineIs::Nobody(why),
+            peers::LineIs::Key(key) => Dialled::Key(key),
+            peers::LineIs::Failed(why) | peers::LineIs::Refused(why) => Dialled::Nobody(why),
         };
-        self.inputs.input(Input::Line(address, is));
+        self.inputs.input(Input::Dialled(address, is));
     }
 
     fn asked_join(&self, key: PublicKey, gid: u64) {

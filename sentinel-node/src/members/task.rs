@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
 use sentinel_core::membership::{
-    ConfigChange, Effect, FoundedBy, Input, MembershipCore, Own, TICK_MS, Topic, rest_after_look_ms,
+    BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, TICK_MS, Topic, rest_after_look_ms,
 };
 use sentinel_core::names::Names;
 use sentinel_core::replicated::founding::{founded, refounded};
@@ -45,7 +45,7 @@ const MAX_ADDRESSES: usize = 64;
 /// What the task is made of.
 pub struct MembersParts {
     /// Who this node is, and what its file says.
-    pub own: Own,
+    pub own: Local,
     /// The log.
     pub raft: RaftHandle,
     /// Connections.
@@ -362,21 +362,21 @@ impl Task {
             // What is lost on the way is asked again.
             Effect::AskJoin(key, gid) => peers.ask_join(key, gid),
             Effect::AnswerJoin(key, gid, answer) => peers.answer_join(key, gid, answer),
-            Effect::Found { by, base, member } => self.found(by, *member, base.understood),
+            Effect::Bootstrap { by, base, member } => self.found(by, *member, base.understood),
             Effect::Enter { gid, rank } => {
                 tracing::info!("joining cluster {gid:016x}");
                 let raft = self.parts.raft.clone();
                 self.exchange(async move { raft.enter(gid, rank).await });
             }
             Effect::Leave { why, others } => self.leave(why, others),
-            Effect::Refound {
+            Effect::Rebuild {
                 member,
                 others,
                 is_recovery,
             } => self.refound(*member, others, is_recovery),
             Effect::Propose(topic, commands) => self.propose(topic, commands),
             Effect::Change(change, index) => self.change(change, index),
-            Effect::LinesApplied(gid) => self.remember_lines(gid),
+            Effect::FileImported(gid) => self.remember_lines(gid),
             Effect::Log(text) => tracing::warn!("{text}"),
         }
     }
@@ -396,12 +396,12 @@ impl Task {
         });
     }
 
-    fn found(&self, by: FoundedBy, member: Member, understood: u32) {
+    fn found(&self, by: BootstrapCause, member: Member, understood: u32) {
         let gid = random_gid();
         let how = match by {
-            FoundedBy::Meeting | FoundedBy::Complete => "other sentinels were discovered",
-            FoundedBy::Silence => "there is no other sentinel, and the quorum is 1",
-            FoundedBy::Word => "requested by an operator",
+            BootstrapCause::Meeting | BootstrapCause::Complete => "other sentinels were discovered",
+            BootstrapCause::Silence => "there is no other sentinel, and the quorum is 1",
+            BootstrapCause::Operator => "requested by an operator",
         };
         tracing::info!("bootstrapping cluster {gid:016x}: {how}");
         let raft = self.parts.raft.clone();

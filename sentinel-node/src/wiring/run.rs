@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
 use raft_store::{Applied, DataDir, DirOptions, LocalFacts, RaftHandle, RaftSettings};
-use sentinel_core::membership::Own;
+use sentinel_core::membership::Local;
 use sentinel_core::replicated::{Author, Signature, State};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
@@ -148,7 +148,7 @@ fn watch_log(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [A
 
 fn members_parts(
     config: &Config,
-    (own, raft, peers): (Own, RaftHandle, Peers),
+    (own, raft, peers): (Local, RaftHandle, Peers),
     view: &Arc<NodeView>,
     clock: &SharedClock,
     actors: &Actors,
@@ -329,7 +329,7 @@ fn peer_settings(config: &Config, dir: &DataDir, outgoing: Outgoing) -> anyhow::
 }
 
 /// What the membership core is to know of this node before anything else.
-async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own> {
+async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Local> {
     let facts = dir.facts();
     let masters = config.masters.clone();
     let recall = move || {
@@ -343,7 +343,7 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own
         .masters
         .iter()
         .filter(|master| master.options.odown_quorum == 1);
-    Ok(Own {
+    Ok(Local {
         key: KeyPair::from_seed(dir.secret_key())?.public(),
         myid: dir.myid().clone(),
         watches: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
@@ -351,7 +351,7 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Own
         peers: config.sentinel.peers.clone(),
         alone: config.sentinel.alone,
         settings: Arc::new(dir.lone_settings(base)?),
-        lines_gid: lines,
+        imported_by: lines,
         file_options: Arc::new(file_options),
     })
 }

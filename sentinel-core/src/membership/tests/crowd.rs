@@ -11,7 +11,7 @@ fn numbered(number: usize) -> MasterName {
 
 /// The raft_leader of a group that has settled none of them.
 fn crowded() -> Node {
-    let mut raft = Node::leading(&[6]).core.raft;
+    let mut raft = Node::leading(&[6]).core.known.raft;
     let state = Arc::make_mut(&mut raft.state);
     for (index, number) in (10..).zip(0..NAMES) {
         let monitor = Command::Monitor {
@@ -88,7 +88,7 @@ fn however_many_names_wait_to_be_settled_their_quiet_adds_up() {
 #[test]
 fn ticks_are_far_apart_until_something_happens_to_the_members() {
     let mut node = crowded();
-    let state = Arc::make_mut(&mut node.core.raft.state);
+    let state = Arc::make_mut(&mut node.core.known.raft.state);
     for master in state.groups.keys().cloned().collect::<Vec<_>>() {
         Arc::make_mut(&mut state.membership).settled.insert(master);
     }
@@ -103,12 +103,12 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
     node.now = node.now.plus(HELLO_SETTLED_MS);
     node.tell(Input::Hellos);
     assert!(spoken_of(&mut node).len() > NAMES / 2);
-    let mut led_by_nobody = node.core.raft.clone();
+    let mut led_by_nobody = node.core.known.raft.clone();
     led_by_nobody.raft_leader = None;
     for (input, stirs) in [
         (Input::Heard(name(), hello(6, 50)), false),
         (Input::Published(name(), Published::Sent), false),
-        (Input::Raft(Box::new(node.core.raft.clone())), false),
+        (Input::Raft(Box::new(node.core.known.raft.clone())), false),
         (Input::Heard(name(), hello(7, 0)), true),
         (Input::Lost(key(6)), true),
         (Input::Raft(Box::new(led_by_nobody)), true),

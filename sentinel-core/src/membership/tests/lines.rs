@@ -14,8 +14,8 @@ fn proposed(replicas: &[u16]) -> Vec<Command> {
     let (mut state, mut lone) = (State::clone(&node.core.raft().state), settings(2));
     with(&mut state, &[6380]);
     with(&mut lone, replicas);
-    node.core.own.settings = Arc::new(lone);
-    node.core.own.lines_gid = 0;
+    node.core.known.local.settings = Arc::new(lone);
+    node.core.known.local.imported_by = 0;
     node.effects.clear();
     let raft = RaftFacts {
         state: Arc::new(state),
@@ -24,7 +24,7 @@ fn proposed(replicas: &[u16]) -> Vec<Command> {
     node.tell(Input::Raft(Box::new(raft)));
     node.wait(3_000, &[]);
     let commands = node.effects.into_iter().filter_map(|effect| match effect {
-        Effect::Propose(Topic::Lines, commands) => Some(commands),
+        Effect::Propose(Topic::File, commands) => Some(commands),
         _ => None,
     });
     commands.flatten().collect()

@@ -6,14 +6,14 @@ use crate::membership::GONE_MS;
 /// Number 3, the other voter, was not heard for long; number 8 answers where it was.
 fn after_silence(mut node: Node) -> Node {
     node.meet(8, true, said(8, 0));
-    node.tell(Input::Line(at(26_383), LineIs::Key(key(8))));
+    node.tell(Input::Dialled(at(26_383), Dialled::Key(key(8))));
     node.wait(GONE_MS + 5_000, &[8]);
     node
 }
 
 fn is_made_anew(node: &Node) -> bool {
     let mut effects = node.effects.iter();
-    effects.any(|effect| matches!(effect, Effect::Refound { .. }))
+    effects.any(|effect| matches!(effect, Effect::Rebuild { .. }))
 }
 
 /// A raft_leader that has lost its follower, of a group that acts: it is not left as half-made.
@@ -66,10 +66,10 @@ fn silence_where_the_other_one_does_not_speak_says_nothing() {
 #[test]
 fn silence_where_hellos_are_refused_says_nothing() {
     let mut node = deposed();
-    node.core.own.peers = vec![at(26_383)];
-    node.core.peer_lines = BTreeSet::from([at(26_383)]);
+    node.core.known.local.peers = vec![at(26_383)];
+    node.core.known.listed = BTreeSet::from([at(26_383)]);
     node.meet(8, true, said(8, 0));
-    node.tell(Input::Line(at(26_383), LineIs::Key(key(8))));
+    node.tell(Input::Dialled(at(26_383), Dialled::Key(key(8))));
     for _ in 0..(GONE_MS + 5_000) / TICK_MS {
         node.now = node.now.plus(TICK_MS);
         node.tell(Input::Published(name(), Published::Refused("NOPERM".to_owned())));
@@ -89,7 +89,7 @@ fn silence_where_hellos_are_refused_says_nothing() {
 fn silence_of_a_time_without_servers_says_nothing() {
     let mut node = deposed();
     node.meet(8, true, said(8, 0));
-    node.tell(Input::Line(at(26_383), LineIs::Key(key(8))));
+    node.tell(Input::Dialled(at(26_383), Dialled::Key(key(8))));
     for _ in 0..(GONE_MS + 5_000) / TICK_MS {
         node.now = node.now.plus(TICK_MS);
         node.tell(Input::Tick);

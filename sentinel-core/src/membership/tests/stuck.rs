@@ -1,7 +1,7 @@
 //! R7: a half-made group of four whose connected majority elects nobody, since the vote that is needed was lost with a disk.
 
 use super::*;
-use crate::membership::STUCK_MS;
+use crate::membership::departure::STALEMATE_MS;
 
 fn has_left(node: &Node) -> bool {
     let mut effects = node.effects.iter();
@@ -27,7 +27,7 @@ fn leaderless(change: impl Fn(&mut Statement)) -> Node {
 #[test]
 fn it_is_left_after_a_minute() {
     let mut node = leaderless(|_| {});
-    node.wait(STUCK_MS - 1_000, &[3, 4]);
+    node.wait(STALEMATE_MS - 1_000, &[3, 4]);
     assert!(!has_left(&node));
     node.wait(2_000, &[3, 4]);
     assert!(has_left(&node));
@@ -36,10 +36,10 @@ fn it_is_left_after_a_minute() {
 #[test]
 fn it_is_not_left_while_something_may_be_settled() {
     let mut in_log = leaderless(|said| said.group.as_mut().unwrap().settle_in_log = true);
-    in_log.wait(2 * STUCK_MS, &[3, 4]);
+    in_log.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&in_log));
     let mut acts = leaderless(|said| said.names.get_mut(&name()).unwrap().settled = true);
-    acts.wait(2 * STUCK_MS, &[3, 4]);
+    acts.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&acts));
 }
 
@@ -47,8 +47,8 @@ fn it_is_not_left_while_something_may_be_settled() {
 fn who_slept_for_a_minute_does_not_know_how_it_was() {
     let mut node = leaderless(|_| {});
     node.wait(1_000, &[3, 4]);
-    node.now = node.now.plus(2 * STUCK_MS);
-    node.wait(STUCK_MS / 2, &[3, 4]);
+    node.now = node.now.plus(2 * STALEMATE_MS);
+    node.wait(STALEMATE_MS / 2, &[3, 4]);
     assert!(!has_left(&node));
 }
 
@@ -56,6 +56,6 @@ fn who_slept_for_a_minute_does_not_know_how_it_was() {
 fn a_minority_waits_for_the_others() {
     let mut node = leaderless(|_| {});
     node.tell(Input::Lost(key(4)));
-    node.wait(2 * STUCK_MS, &[3]);
+    node.wait(2 * STALEMATE_MS, &[3]);
     assert!(!has_left(&node));
 }

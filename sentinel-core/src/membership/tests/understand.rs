@@ -54,7 +54,7 @@ fn a_new_group_begins_with_what_those_understand_who_have_met() {
         node.meet(7, true, of_version(version, said(7, 0)));
         node.wait(1_400, &[]);
         node.effects.iter().find_map(|effect| match effect {
-            Effect::Found { base, .. } => Some(base.understood),
+            Effect::Bootstrap { base, .. } => Some(base.understood),
             _ => None,
         })
     };

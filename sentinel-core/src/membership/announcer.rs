@@ -1,0 +1,174 @@
+//! When this node publishes its hellos.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::hello::GroupHello;
+use sentinel_proto::types::MasterName;
+
+use super::knowledge::Knowledge;
+use super::types::Effect;
+use super::{HELLO_MS, HELLO_SETTLED_MS, NO_LEADER_MS, TICK_MS};
+use crate::time::MonoTime;
+
+/// A starting node may have no connection to publish on, so it retries this often ...
+const STARTUP_HELLO_MS: u64 = 200;
+/// ... for this long.
+const STARTUP_MS: u64 = 3_000;
+/// Each master adds this much to a round of hellos. Receiving one costs as much as a probe, and at startup each is received six times.
+const MS_PER_MASTER: u64 = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Announcer {
+    sent_at: BTreeMap<MasterName, MonoTime>,
+    answered_at: BTreeMap<MasterName, MonoTime>,
+    /// When a round takes more than a second, the last master that had its turn.
+    turn: Option<(MasterName, MonoTime)>,
+}
+
+impl Announcer {
+    /// Publishes the hellos that are due.
+    pub(super) fn tick(&mut self, known: &Knowledge, now: MonoTime, effects: &mut Vec<Effect>) {
+        let watched = known.watched();
+        match round_ms(known) > HELLO_MS {
+            true => self.take_turns(known, &watched, now, effects),
+            false => effects.extend(
+                watched
+                    .iter()
+                    .filter_map(|name| self.publish(known, name, false, now)),
+            ),
+        }
+        self.sent_at.retain(|name, _| watched.contains(name));
+        self.answered_at.retain(|name, _| watched.contains(name));
+    }
+
+    /// Reacts to another sentinel's hello.
+    pub(super) fn answer(&mut self, known: &Knowledge, hello: &GroupHello, now: MonoTime) -> Option<Effect> {
+        let name = &hello.master_name;
+        let is_stranger = match known.raft.gid {
+            0 => known.peers.find(hello.key).is_none(),
+            gid => gid != hello.gid,
+        };
+        if !known.watches(name) {
+            return None;
+        }
+        if is_stranger {
+            return self.publish(known, name, true, now);
+        }
+        // `Settle` needs several members to hear themselves at the same time, so in long rounds they all follow the first.
+        let round_ms = round_ms(known);
+        let is_old = |at: &MonoTime| now.ms_since(*at) >= round_ms / 2;
+        if hello.gid != 0
+            && !hello.settled
+            && round_ms > HELLO_MS
+            && self.sent_at.get(name).is_none_or(is_old)
+        {
+            self.sent_at.remove(name);
+            return self.publish(known, name, false, now);
+        }
+        None
+    }
+
+    /// Publishes the share of a round that corresponds to the time since the last call.
+    fn take_turns(
+        &mut self,
+        known: &Knowledge,
+        watched: &BTreeSet<MasterName>,
+        now: MonoTime,
+        effects: &mut Vec<Effect>,
+    ) {
+        let turn = self.turn.clone();
+        let passed_ms = turn.as_ref().map_or(TICK_MS, |(_, at)| now.ms_since(*at));
+        let names = u64::try_from(watched.len()).unwrap_or(u64::MAX);
+        // Ticks are further apart once failover is enabled for all masters.
+        let longest_ms = match known.raft.state.membership.settled.len() >= watched.len() {
+            true => HELLO_SETTLED_MS / 2,
+            false => HELLO_MS,
+        };
+        let share = names
+            .saturating_mul(passed_ms.min(longest_ms))
+            .checked_div(round_ms(known));
+        let limit =
+            usize::try_from(share.unwrap_or(0)).map_or(usize::MAX, |n| n.saturating_add(effects.len()));
+        let had_turn = |name: &&MasterName| turn.as_ref().is_some_and(|(last, _)| *name <= last);
+        let next = watched.iter().skip_while(had_turn);
+        for name in next.chain(watched.iter().take_while(had_turn)) {
+            if effects.len() >= limit {
+                break;
+            }
+            effects.extend(self.publish(known, name, false, now));
+            self.turn = Some((name.clone(), now));
+        }
+    }
+
+    /// The hello about one master, if it is due or answers a stranger.
+    fn publish(
+        &mut self,
+        known: &Knowledge,
+        name: &MasterName,
+        answers: bool,
+        now: MonoTime,
+    ) -> Option<Effect> {
+        let is_older = |at: Option<&MonoTime>, ms| at.is_none_or(|at| now.ms_since(*at) >= ms);
+        let is_due = interval_ms(known, name, now).is_some_and(|ms| is_older(self.sent_at.get(name), ms));
+        let is_answer = answers && is_older(self.answered_at.get(name), HELLO_MS);
+        if is_answer {
+            self.answered_at.insert(name.clone(), now);
+        }
+        if is_due {
+            self.sent_at.insert(name.clone(), now);
+        }
+        (is_due || is_answer).then(|| Effect::Publish {
+            hello: hello(known, name),
+            allow_master: known
+                .raft
+                .state
+                .groups
+                .get(name)
+                .is_none_or(|group| group.plan.is_none()),
+            everywhere: is_answer || is_discovering(known, name, now),
+        })
+    }
+}
+
+/// The time in which every master gets one hello during discovery.
+pub(super) fn round_ms(known: &Knowledge) -> u64 {
+    let names = known.raft.state.groups.len().max(known.local.watches.len());
+    u64::try_from(names)
+        .unwrap_or(u64::MAX)
+        .saturating_mul(MS_PER_MASTER)
+        .max(HELLO_MS)
+}
+
+/// Whether this node may still have to find other sentinels of a master.
+fn is_discovering(known: &Knowledge, name: &MasterName, now: MonoTime) -> bool {
+    known.raft.gid == 0 || !known.is_settled(name) || known.leaderless_ms(now) >= NO_LEADER_MS
+}
+
+fn interval_ms(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<u64> {
+    if !is_discovering(known, name, now) {
+        return known.raft.leads.then_some(HELLO_SETTLED_MS);
+    }
+    if now.ms_since(known.started) >= STARTUP_MS || known.hellos.echoed_at(name).is_some() {
+        return Some(round_ms(known));
+    }
+    let names = u64::try_from(known.raft.state.groups.len()).unwrap_or(u64::MAX);
+    Some(
+        names
+            .saturating_mul(MS_PER_MASTER)
+            .clamp(STARTUP_HELLO_MS, HELLO_MS),
+    )
+}
+
+fn hello(known: &Knowledge, name: &MasterName) -> GroupHello {
+    let group = known.raft.state.groups.get(name);
+    GroupHello {
+        address: known.address.clone(),
+        id: known.local.myid.clone(),
+        key: known.local.key.fingerprint(),
+        gid: known.raft.gid,
+        rank: known.raft.rank,
+        master_name: name.clone(),
+        settled: known.is_settled(name),
+        odown_quorum: group.map_or(0, |group| group.options.odown_quorum),
+    }
+}

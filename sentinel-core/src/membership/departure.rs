@@ -1,0 +1,173 @@
+//! R7, R10 and R16: when a member gives up on its cluster.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::peer::{LeftBecause, Statement};
+use sentinel_proto::types::NodeId;
+
+use super::knowledge::Knowledge;
+use super::mutants::Mutant;
+use super::phase::Transition;
+use super::presence::Gone;
+use super::{GONE_MS, LOOKS_MS};
+use crate::time::MonoTime;
+
+/// A half-formed cluster is left when a connected majority elects nobody for this long.
+pub(super) const STALEMATE_MS: u64 = 60_000;
+
+/// Measures for how long a majority has been connected without a Raft leader. A lost disk can cause this, if it held a vote that
+/// another member's log makes necessary.
+#[derive(Debug, Default)]
+pub(super) struct Stalemate {
+    since: Option<MonoTime>,
+    checked_at: MonoTime,
+}
+
+impl Stalemate {
+    fn has_lasted(&mut self, known: &Knowledge, now: MonoTime) -> bool {
+        let holds =
+            known.raft.raft_leader.is_none() && known.raft.config.is_majority(&known.connected_members());
+        let unbroken = self.since.filter(|_| now.ms_since(self.checked_at) < LOOKS_MS);
+        (self.since, self.checked_at) = (holds.then(|| unbroken.unwrap_or(now)), now);
+        self.since
+            .is_some_and(|since| now.ms_since(since) >= STALEMATE_MS)
+            && !known.mutants.has(Mutant::NeverStuck)
+    }
+}
+
+/// Leaves if the cluster has ended, or this node has lost its place in it.
+pub(super) fn on_news(known: &Knowledge, now: MonoTime) -> Option<Transition> {
+    let raft = &known.raft;
+    // R16: a node whose log was rolled back may have forgotten a vote.
+    if raft.is_reverted || raft.state.membership.removed.contains(&known.local.key) {
+        return Some(Transition::Leave(LeftBecause::Removed));
+    }
+    // Knowing the password must not be enough to end a working cluster.
+    let believes_anybody = !raft.has_log || known.leaderless_ms(now) >= GONE_MS;
+    let believed = known
+        .trusted(now)
+        .filter(|(key, _)| believes_anybody || raft.state.members.values().any(|member| member.key == *key));
+    let news = believed.filter_map(|(_, peer)| {
+        let statement = &peer.statement;
+        let has_left = |why| {
+            statement
+                .left
+                .iter()
+                .any(|left| left.gid == raft.gid && left.why == why)
+        };
+        let is_successor = statement
+            .group
+            .as_ref()
+            .is_some_and(|cluster| cluster.predecessors.contains(&raft.gid));
+        if is_successor || has_left(LeftBecause::Refounded) {
+            return Some(LeftBecause::SuccessorMet);
+        }
+        (has_left(LeftBecause::Dissolved) && raft.state.membership.dissolved.is_none())
+            .then_some(LeftBecause::Dissolved)
+    });
+    news.last().map(Transition::Leave)
+}
+
+/// R10: rebuilds the cluster if the other of two voters is gone.
+pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Transition> {
+    let (raft, voters) = (&known.raft, known.raft.config.voters());
+    if known.mutants.has(Mutant::NoRefound) || !voters.contains(&raft.raft_id) || voters.len() != 2 {
+        return None;
+    }
+    let partner = *voters.iter().find(|node| **node != raft.raft_id)?;
+    // If the partner never voted beside a third node, every committed entry is in this log.
+    if !known
+        .voter_history()
+        .all(|set| !set.contains(&partner) || set.is_subset(&voters))
+    {
+        return None;
+    }
+    let address = &raft.state.members.get(&partner)?.address;
+    // A living partner must not be able to reach the same conclusion, as it could if the two had swapped addresses.
+    let is_certain =
+        |gone: &Gone| *gone != Gone::Replaced || (!known.is_own(address) && known.would_hear(partner, now));
+    let gone = known.gone(partner, now).filter(is_certain)?;
+    let never_acted = raft.dissolve_in_log && !raft.settle_in_log
+        || gone == Gone::Left(LeftBecause::HalfMade) && raft.state.membership.settled.is_empty();
+    Some(match never_acted {
+        true => Transition::Leave(LeftBecause::HalfMade),
+        false => Transition::Rebuild(address.clone()),
+    })
+}
+
+/// R7: leaves a cluster that never enabled failover and cannot continue.
+pub(super) fn if_half_formed(
+    known: &Knowledge,
+    stalemate: &mut Stalemate,
+    now: MonoTime,
+) -> Option<Transition> {
+    let (raft, is_stalemate) = (&known.raft, stalemate.has_lasted(known, now));
+    if known.leaderless_ms(now) < GONE_MS || known.mutants.has(Mutant::NeverLeave) {
+        return None;
+    }
+    let fellows = || {
+        known
+            .peers
+            .statements()
+            .filter(|statement| statement.gid == raft.gid)
+    };
+    let has_settled = |statement: &Statement| statement.names.values().any(|about| about.settled);
+    let has_settle_in_log = |statement: &Statement| {
+        statement
+            .group
+            .as_ref()
+            .is_some_and(|cluster| cluster.settle_in_log)
+    };
+    let is_settled = !raft.state.membership.settled.is_empty() || fellows().any(has_settled);
+    let may_be_settled = raft.settle_in_log
+        || fellows().any(|statement| has_settle_in_log(statement) || has_settled(statement));
+    let leaves = !may_be_settled
+        && (is_stalemate || never_had_three(known) || survivors_are_no_majority(known, now))
+        || !is_settled && is_abandoned(known, now)
+        || known.mutants.has(Mutant::LeaveAny);
+    leaves.then_some(Transition::Leave(LeftBecause::HalfMade))
+}
+
+/// Whether every configuration has at most two voters, counting this node.
+fn never_had_three(known: &Knowledge) -> bool {
+    known.voter_history().all(|mut voters| {
+        voters.insert(known.raft.raft_id);
+        voters.len() <= 2
+    })
+}
+
+/// Whether so many voters have left under R7 that no majority remains. None of them had a `Settle`, so none was committed.
+fn is_abandoned(known: &Knowledge, now: MonoTime) -> bool {
+    let voters = known.raft.config.voters();
+    let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeftBecause::HalfMade));
+    !voters.is_empty()
+        && !known
+            .raft
+            .config
+            .is_majority(&voters.iter().copied().filter(remains).collect())
+}
+
+/// Whether every voter is gone or connected, none has a newer log, and the connected ones are no majority.
+fn survivors_are_no_majority(known: &Knowledge, now: MonoTime) -> bool {
+    let raft = &known.raft;
+    let is_survivor = |node: &NodeId| *node == raft.raft_id || known.gone(*node, now).is_none();
+    let survivors: BTreeSet<NodeId> = raft.config.voters().into_iter().filter(is_survivor).collect();
+    let is_here = |node: &NodeId| {
+        let peer = raft
+            .state
+            .members
+            .get(node)
+            .and_then(|member| known.peers.get(&member.key));
+        peer.map(|peer| &peer.statement).is_some_and(|statement| {
+            let is_newer = statement
+                .group
+                .as_ref()
+                .is_some_and(|cluster| cluster.last > raft.last);
+            statement.gid == raft.gid && statement.raft_id == *node && !is_newer
+        })
+    };
+    survivors
+        .iter()
+        .all(|node| *node == raft.raft_id || is_here(node))
+        && !raft.config.is_majority(&survivors)
+}

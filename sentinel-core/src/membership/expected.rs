@@ -1,0 +1,79 @@
+//! The sentinels that `peer` and `known-sentinel` lines name, and whether they have arrived.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::types::{HostPort, KeyHash};
+
+use super::knowledge::Knowledge;
+use super::types::Dialled;
+use crate::replicated::Expected;
+use crate::time::MonoTime;
+
+impl Knowledge {
+    /// The addresses that a line stands for. The name of a headless service has several.
+    pub(super) fn resolved(&self, line: &HostPort) -> Vec<HostPort> {
+        let ips = self
+            .names
+            .ips(&line.host)
+            .filter(|ips| line.ip().is_none() && ips.len() > 1);
+        match ips {
+            Some(ips) => ips
+                .iter()
+                .map(|ip| HostPort::new(ip.to_string(), line.port))
+                .collect(),
+            None => vec![line.clone()],
+        }
+    }
+
+    /// The addresses of this file's `peer` lines, and of the sentinels that are still expected.
+    pub(super) fn expected_addresses(&self) -> impl Iterator<Item = HostPort> {
+        self.with_listed(&self.raft.state.membership.expected)
+    }
+
+    fn with_listed<'a>(&'a self, expected: &'a BTreeSet<Expected>) -> impl Iterator<Item = HostPort> + 'a {
+        // Every master expects the same few sentinels.
+        let distinct: BTreeSet<&HostPort> = expected.iter().map(|expected| &expected.address).collect();
+        let resolved = distinct.into_iter().flat_map(|address| self.resolved(address));
+        self.listed.iter().cloned().chain(resolved)
+    }
+
+    /// Our key and those of all sentinels in the file; `None` if the file names none, or one is not connected.
+    pub(super) fn expected_keys(&self) -> Option<BTreeSet<KeyHash>> {
+        let mut keys = BTreeSet::from([self.local.key.fingerprint()]);
+        for address in self.with_listed(&self.local.settings.membership.expected) {
+            match self.peers.dialled(&address) {
+                Some(Dialled::Key(key)) if self.peers.contains(key) => {
+                    keys.insert(key.fingerprint());
+                }
+                _ if self.is_own(&address) => {}
+                _ => return None,
+            }
+        }
+        (keys.len() > 1).then_some(keys)
+    }
+
+    /// R13: all expected sentinels are connected, trusted and in no other cluster, and expect the same set.
+    pub(super) fn is_complete(&self, now: MonoTime) -> bool {
+        let Some(expected) = self.expected_keys() else {
+            return false;
+        };
+        let own = self.local.key.fingerprint();
+        expected.iter().filter(|hash| **hash != own).all(|hash| {
+            self.peers.find(*hash).is_some_and(|(key, peer)| {
+                [0, self.raft.gid].contains(&peer.statement.gid)
+                    && peer.statement.expects.as_ref() == Some(&expected)
+                    && self.is_trusted(key, peer, now)
+            })
+        })
+    }
+
+    /// Whether an expected sentinel is a member or this node, possibly under another address.
+    pub(super) fn has_arrived(&self, expected: &Expected) -> bool {
+        let members = || self.raft.state.members.values();
+        let answers_as_member = |address: &HostPort| matches!(self.peers.dialled(address), Some(Dialled::Key(key)) if members().any(|member| member.key == *key));
+        expected.myid.as_ref() == Some(&self.local.myid)
+            || self.is_own(&expected.address)
+            || members().any(|member| expected.is_met_by(&member.myid, &member.address))
+            || self.resolved(&expected.address).iter().any(answers_as_member)
+    }
+}

@@ -1,0 +1,180 @@
+//! R14: finds the reasons why this node does not fail over.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::peer::JoinRefusal;
+use sentinel_proto::types::{HostPort, MasterName};
+
+use super::admission::Refusal;
+use super::announcer::round_ms;
+use super::knowledge::Knowledge;
+use super::output::Output;
+use super::phase::may_only_join;
+use super::reasons::Reason;
+use super::types::Dialled;
+use super::{GONE_MS, NO_LEADER_MS};
+use crate::infrastructure::{Infrastructure, Measurements, Trouble};
+use crate::time::MonoTime;
+
+/// A node reaches no server if its hellos do not return for this many rounds.
+const NO_SERVER_ROUNDS: u64 = 3;
+
+pub(super) fn unjoined(known: &Knowledge, out: &mut Output<'_>) {
+    let now = out.now;
+    if let Some(reason) = local_fault(known).or_else(|| why_unjoined(known, now)) {
+        out.reasons.insert(None, reason);
+    }
+    let patience_ms = round_ms(known).saturating_mul(NO_SERVER_ROUNDS);
+    for name in known.watched() {
+        let is_deaf = !known.hellos.echoed_within(&name, patience_ms, now)
+            && now.ms_since(known.started) >= patience_ms;
+        if let Some(reason) = hello_refused(known, &name).or(is_deaf.then_some(Reason::NoServer)) {
+            out.reasons.insert(Some(name), reason);
+        }
+    }
+}
+
+pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
+    let (state, now) = (&known.raft.state, out.now);
+    if let Some(reason) = local_fault(known).or_else(|| why_cluster_is_idle(known, now)) {
+        out.reasons.insert(None, reason);
+    }
+    // R10 needs hellos.
+    if known.raft.config.voters().len() == 2 && known.leaderless_ms(now) >= NO_LEADER_MS {
+        for name in known.watched() {
+            out.reasons
+                .extend(hello_refused(known, &name).map(|reason| (Some(name), reason)));
+        }
+    }
+    for (name, other) in &state.membership.suspended {
+        out.reasons
+            .insert(Some(name.clone()), Reason::Suspended { other: *other });
+    }
+    for name in state.groups.keys().filter(|name| !known.is_settled(name)) {
+        let key = Some(name.clone());
+        let refused = known
+            .refusals
+            .given
+            .values()
+            .next()
+            .filter(|_| out.reasons.get(&key) == Some(&Reason::LoneNode));
+        if let Some(Refusal { peer, why, .. }) = refused.cloned() {
+            out.reasons.insert(key, Reason::Refusing { whom: peer, why });
+        } else if let Some(reason) = hello_refused(known, name).filter(|_| !known.hears_itself(name, now)) {
+            out.reasons.insert(key, reason);
+        } else if let Some((address, _)) = known.raft_leader() {
+            out.reasons.entry(key).or_insert(Reason::AskRaftLeader(address));
+        }
+    }
+}
+
+/// A warning for each new kind of trouble. All members log it, because a stalled one's log may be on the same disk.
+pub(super) fn new_trouble(known: &Knowledge, measured: &Measurements) -> Option<String> {
+    let trouble = |measured| Infrastructure::of(measured).trouble(&known.raft.state);
+    let previous = trouble(&known.measured).as_ref().map(std::mem::discriminant);
+    let new = trouble(measured).filter(|new| previous != Some(std::mem::discriminant(new)))?;
+    Some(format!("{new}: {}", new.remedy()))
+}
+
+fn local_fault(known: &Knowledge) -> Option<Reason> {
+    let copied = known.copy_at.clone().map(Reason::Copied);
+    copied.or_else(|| known.store_error.clone().map(Reason::Exchange))
+}
+
+fn hello_refused(known: &Knowledge, name: &MasterName) -> Option<Reason> {
+    known
+        .hellos
+        .refusal(name)
+        .map(|why| Reason::HelloRefused(why.to_owned()))
+}
+
+fn refused(refusal: &Refusal) -> Reason {
+    Reason::Refused {
+        by: refusal.peer.clone(),
+        why: refusal.why.clone(),
+    }
+}
+
+fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
+    if let Some(refusal) = known
+        .refusals
+        .received
+        .as_ref()
+        .filter(|refusal| now.ms_since(refusal.at) < GONE_MS)
+    {
+        return Some(refused(refusal));
+    }
+    if let Some((_, key, sender)) = known.hellos.senders().find(|(_, _, sender)| sender.gid != 0) {
+        let why = match known.peers.dialled(&sender.address) {
+            Some(Dialled::Nobody(why)) => why.clone(),
+            _ if known.peers.find(*key).is_some() => "a request is pending".to_owned(),
+            _ => "connecting".to_owned(),
+        };
+        return Some(Reason::GroupNotReached {
+            at: sender.address.clone(),
+            gid: sender.gid,
+            why,
+        });
+    }
+    if may_only_join(&known.raft.left) {
+        return Some(Reason::Rejoining);
+    }
+    if let Some((_, first)) = known
+        .unjoined_peers(now)
+        .min_by_key(|(_, peer)| &peer.statement.myid)
+    {
+        return Some(match first.statement.myid < known.local.myid {
+            true => Reason::WaitsForFounder(first.address.clone()),
+            false => Reason::Founding,
+        });
+    }
+    let missing: BTreeSet<HostPort> = known
+        .expected_addresses()
+        .filter(|address| !known.is_own(address))
+        .collect();
+    if !missing.is_empty() {
+        return Some(Reason::WaitsForExpected(missing.into_iter().collect()));
+    }
+    let odown_quorum = known
+        .raft
+        .state
+        .groups
+        .values()
+        .map(|group| group.options.odown_quorum)
+        .max()?;
+    Some(Reason::Alone { odown_quorum })
+}
+
+fn why_cluster_is_idle(known: &Knowledge, now: MonoTime) -> Option<Reason> {
+    let (raft, refusal) = (&known.raft, known.refusals.received.as_ref());
+    if raft.dissolve_in_log {
+        Some(Reason::Dissolving)
+    } else if let Some(trouble) = blocking_trouble(known, now) {
+        Some(Reason::Infrastructure(trouble))
+    } else if !raft.has_log {
+        Some(refusal.map_or(Reason::NoLog, refused))
+    } else if is_leaderless(known, now) {
+        let away = known.addresses(raft.config.voters().difference(&known.connected_members()));
+        let banned = refusal.filter(|refusal| refusal.why == JoinRefusal::Removed);
+        Some(banned.map_or(Reason::NoRaftLeader(away), refused))
+    } else {
+        None
+    }
+}
+
+/// There is no Raft leader, or it reports that no majority confirms it.
+fn is_leaderless(known: &Knowledge, now: MonoTime) -> bool {
+    let raft_leader = known.raft_leader().and_then(|(_, key)| known.peers.get(&key));
+    let cluster = raft_leader.and_then(|peer| peer.statement.group.as_ref());
+    known.leaderless_ms(now) >= NO_LEADER_MS / 4 || cluster.is_some_and(|cluster| !cluster.leads)
+}
+
+/// The trouble, if it has stopped this sentinel or a connected majority.
+fn blocking_trouble(known: &Knowledge, now: MonoTime) -> Option<Trouble> {
+    let infrastructure = Infrastructure::of(&known.measured);
+    let trouble = infrastructure.trouble(&known.raft.state)?;
+    let (config, connected) = (&known.raft.config, known.connected_members());
+    let is_stuck = is_leaderless(known, now) || !config.is_majority(&(&connected - &infrastructure.stalled));
+    (infrastructure.stalled.contains(&known.raft.raft_id) || is_stuck && config.is_majority(&connected))
+        .then_some(trouble)
+}

@@ -1,0 +1,218 @@
+//! R12: a member proposes its own record, and its configuration file once per cluster.
+
+use sentinel_proto::peer::LeftBecause;
+
+use super::knowledge::Knowledge;
+use super::mutants::Mutant;
+use super::output::Output;
+use super::types::{Effect, Topic};
+use crate::replicated::apply_import::is_news;
+use crate::replicated::options::{GroupOptions, OPTIONS, OptionChange};
+use crate::replicated::{Command, Expected, Group};
+use crate::time::{MonoTime, WallTime};
+
+/// The shortest interval between two proposals of a member about itself.
+const INTERVAL_MS: u64 = 1_500;
+
+#[derive(Debug, Default)]
+pub(super) struct FileImport {
+    checked_at: Option<MonoTime>,
+    is_applied: bool,
+}
+
+impl FileImport {
+    /// The proposal was applied. `Settle` waits for the result, so the next step is due at once.
+    pub(super) fn applied(&mut self) {
+        (self.is_applied, self.checked_at) = (true, None);
+    }
+
+    pub(super) fn step(&mut self, known: &mut Knowledge, out: &mut Output<'_>) {
+        let (raft, node) = (&known.raft, known.raft.raft_id);
+        let is_member = raft.config.has(node) && raft.state.members.contains_key(&node);
+        let has_leader = raft.leads || raft.raft_leader.is_some_and(|raft_leader| raft_leader != node);
+        let is_due = self
+            .checked_at
+            .is_none_or(|at| out.now.ms_since(at) >= INTERVAL_MS);
+        if !is_member || !has_leader || !is_due || raft.dissolve_in_log {
+            return;
+        }
+        self.checked_at = Some(out.now);
+        let member = Box::new(known.member());
+        if raft.state.members.get(&node) != Some(&member) {
+            out.propose(Topic::Own, vec![Command::Admit { node, member }]);
+        }
+        let is_imported = match known.mutants.has(Mutant::LinesOnce) {
+            true => known.local.imported_by != 0,
+            false => known.is_file_imported(),
+        };
+        if is_imported {
+            // Expected sentinels may have joined under another address than the files say.
+            let expected = raft.state.membership.expected.iter();
+            let sentinels: Vec<Expected> = expected
+                .filter(|expected| known.has_arrived(expected))
+                .cloned()
+                .collect();
+            if !sentinels.is_empty() {
+                out.propose(Topic::File, vec![Command::Met { sentinels }]);
+            }
+        } else if !out.is_proposing(&Topic::File) {
+            self.import(known, out);
+        }
+    }
+
+    fn import(&self, known: &mut Knowledge, out: &mut Output<'_>) {
+        let commands = if self.is_applied {
+            Vec::new()
+        } else {
+            commands(known, out)
+        };
+        if commands.is_empty() {
+            warn_of_ignored_masters(known, out);
+            known.local.imported_by = known.raft.gid;
+            out.push(Effect::FileImported(known.raft.gid));
+        } else {
+            out.propose(Topic::File, commands);
+        }
+    }
+}
+
+/// A file never changes a settled master, however high its config epoch is.
+fn warn_of_ignored_masters(known: &Knowledge, out: &mut Output<'_>) {
+    for own in known.local.settings.groups.values() {
+        let Some(group) = known.raft.state.groups.get(&own.name) else {
+            continue;
+        };
+        if known.names.same(&group.address, &own.address) != Some(true)
+            && own.config_epoch > group.config_epoch
+        {
+            out.log(format!(
+                "{}: ignoring the master in this sentinel's file, {} with config epoch {}. The \
+                 cluster uses {} with config epoch {}, and its next failover will exceed both epochs",
+                own.name, own.address, own.config_epoch, group.address, group.config_epoch
+            ));
+        }
+    }
+}
+
+/// The masters, epochs, sentinels and options that the cluster lacks. Commands of one kind are proposed concurrently.
+fn commands(known: &Knowledge, out: &mut Output<'_>) -> Vec<Command> {
+    let settings = &known.local.settings;
+    let mut commands: Vec<Command> = settings
+        .groups
+        .values()
+        .filter_map(|own| import_master(known, own))
+        .collect();
+    let by_all = settings
+        .membership
+        .watched_by_all
+        .iter()
+        .filter(|master| settings.groups.contains_key(master));
+    commands.extend(by_all.map(|master| Command::WatchByAll {
+        master: master.clone(),
+    }));
+    let expected = settings.membership.expected.iter();
+    let sentinels: Vec<Expected> = expected
+        .filter(|expected| !known.has_arrived(expected))
+        .cloned()
+        .collect();
+    if !sentinels.is_empty() {
+        commands.push(Command::Expect { sentinels });
+    }
+    commands.extend(
+        settings
+            .groups
+            .values()
+            .filter_map(|own| merge_options(known, own, out)),
+    );
+    commands
+}
+
+fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
+    let (state, current_epoch) = (&known.raft.state, known.local.settings.current_epoch);
+    match state.groups.get(&own.name) {
+        Some(group)
+            if !is_news(
+                state,
+                group,
+                (&own.address, own.config_epoch),
+                own.replicas.keys(),
+                current_epoch,
+            ) =>
+        {
+            claim(known, group, own)
+        }
+        _ => Some(Command::Import {
+            master: own.name.clone(),
+            address: own.address.clone(),
+            options: Box::new(own.options.clone()),
+            config_epoch: own.config_epoch,
+            current_epoch,
+            replicas: own.replicas.keys().cloned().collect(),
+            at: WallTime::default(),
+        }),
+    }
+}
+
+/// If two files name different masters in the same config epoch, the one whose server reports the master role wins.
+fn claim(known: &Knowledge, group: &Group, own: &Group) -> Option<Command> {
+    let masters = known.masters.get(&group.name)?;
+    let wins = !known.is_settled(&group.name)
+        && group.config_epoch == own.config_epoch
+        && known.names.same(&group.address, &own.address) == Some(false)
+        && masters.contains(&own.address)
+        && !masters.contains(&group.address);
+    wins.then(|| Command::Claim {
+        master: group.name.clone(),
+        address: own.address.clone(),
+        expected: group.address.clone(),
+        config_epoch: group.config_epoch,
+    })
+}
+
+/// Brings along the options that were set before this sentinel first joined. If the cluster changed one too, its value wins.
+fn merge_options(known: &Knowledge, own: &Group, out: &mut Output<'_>) -> Option<Command> {
+    let is_first = known
+        .raft
+        .left
+        .iter()
+        .all(|left| matches!(left.why, LeftBecause::Dissolved | LeftBecause::HalfMade));
+    let group = known.raft.state.groups.get(&own.name).filter(|_| is_first)?;
+    // No cluster has quorum 0, so two MONITOR commands that differ in it are a conflict.
+    let defaults = GroupOptions::with_quorum(0);
+    let base = known.local.file_options.get(&own.name).unwrap_or(&defaults);
+    let mut changes = Vec::new();
+    for (option, [base, ours, theirs]) in three_ways([base, &own.options, &group.options]) {
+        if ours != base && theirs == base {
+            changes.push(ours);
+        } else if ours != base && ours != theirs {
+            out.log(format!("{}: {option} was set on this sentinel before it joined, but the cluster's value stays. Use SENTINEL SET to change it", own.name));
+        }
+    }
+    (!changes.is_empty()).then(|| Command::SetOptions {
+        master: own.name.clone(),
+        changes,
+    })
+}
+
+/// Each option by name, with its value in three versions.
+fn three_ways(versions: [&GroupOptions; 3]) -> Vec<(&'static str, [OptionChange; 3])> {
+    let mut all: Vec<_> = OPTIONS
+        .iter()
+        .map(|row| (row.name, versions.map(|options| row.of(options))))
+        .collect();
+    let renamed = |old: &String| {
+        versions.map(|options| {
+            OptionChange::RenameCommand(
+                old.clone(),
+                options.rename_commands.get(old).unwrap_or(old).clone(),
+            )
+        })
+    };
+    all.extend(
+        versions[1]
+            .rename_commands
+            .keys()
+            .map(|old| ("rename-command", renamed(old))),
+    );
+    all
+}

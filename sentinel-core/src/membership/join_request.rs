@@ -1,0 +1,159 @@
+//! R3, on the newcomer's side: whom to ask for admission, and what to do with the answer.
+
+use sentinel_proto::peer::{JoinAnswer, JoinRefusal, Statement};
+use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
+
+use super::HEARD_MS;
+use super::admission::{Refusal, is_worth_logging};
+use super::knowledge::Knowledge;
+use super::output::Output;
+use super::phase::Transition;
+use super::types::Effect;
+use crate::time::MonoTime;
+
+/// An unjoined node asks this often.
+const ASK_MS: u64 = 700;
+/// An admitted node asks this often until the log arrives, because the Raft leader may have changed.
+const ASK_AGAIN_MS: u64 = 1_500;
+
+/// A member's answer that another node is the Raft leader.
+#[derive(Debug)]
+struct Referral {
+    gid: u64,
+    address: HostPort,
+    key: KeyHash,
+    at: MonoTime,
+}
+
+/// The progress of this node's request to join. Each phase hands it to the next, until the node leaves the cluster.
+#[derive(Debug, Default)]
+pub(super) struct JoinRequest {
+    pub(super) asked_at: Option<MonoTime>,
+    referral: Option<Referral>,
+    pub(super) admitted_by: Option<(HostPort, MonoTime)>,
+}
+
+impl JoinRequest {
+    /// Asks the best cluster: a settled one first, then the smallest rank.
+    pub(super) fn ask(&mut self, known: &Knowledge, out: &mut Output<'_>) {
+        if !self.is_due(ASK_MS, out.now) {
+            return;
+        }
+        let members = known.trusted(out.now).filter(|(key, peer)| {
+            let is_dissolved = peer
+                .statement
+                .group
+                .as_ref()
+                .is_some_and(|cluster| cluster.dissolved);
+            peer.statement.gid != 0 && !is_dissolved && known.is_related(*key, peer)
+        });
+        let best = members.min_by_key(|(_, peer)| {
+            let statement = &peer.statement;
+            let is_settled = statement.names.values().any(|about| about.settled);
+            (!is_settled, statement.rank, statement.gid, !leads(statement))
+        });
+        if let Some((key, peer)) = best {
+            self.send(known, peer.statement.gid, Some(key), out);
+        }
+    }
+
+    /// Asks the cluster that this node has entered.
+    pub(super) fn ask_again(&mut self, known: &Knowledge, out: &mut Output<'_>) {
+        if self.is_due(ASK_AGAIN_MS, out.now) {
+            let members = known
+                .trusted(out.now)
+                .filter(|(_, peer)| peer.statement.gid == known.raft.gid);
+            let best = members.max_by_key(|(_, peer)| leads(&peer.statement));
+            self.send(known, known.raft.gid, best.map(|(key, _)| key), out);
+        }
+    }
+
+    fn is_due(&self, interval_ms: u64, now: MonoTime) -> bool {
+        self.asked_at.is_none_or(|at| now.ms_since(at) >= interval_ms)
+    }
+
+    /// Asks the node that we were referred to, or else `member`.
+    fn send(&mut self, known: &Knowledge, gid: u64, member: Option<PublicKey>, out: &mut Output<'_>) {
+        let referral = self.referral.take().filter(|referral| referral.gid == gid);
+        let referred = referral.and_then(|referral| known.peers.find(referral.key));
+        if let Some(key) = referred.map(|(key, _)| key).or(member) {
+            self.asked_at = Some(out.now);
+            out.push(Effect::AskJoin(key, gid));
+        }
+    }
+
+    pub(super) fn take_answer(
+        &mut self,
+        known: &mut Knowledge,
+        (key, gid): (PublicKey, u64),
+        answer: JoinAnswer,
+        out: &mut Output<'_>,
+    ) -> Option<Transition> {
+        let (now, raft) = (out.now, &known.raft);
+        let sender = known
+            .peers
+            .get(&key)
+            .filter(|peer| known.is_trusted(key, peer, now))?;
+        let peer = sender.address.clone();
+        // An operator removed this node while it was unreachable.
+        if answer == JoinAnswer::No(JoinRefusal::Removed) && gid == raft.gid && raft.raft_leader.is_none() {
+            known.refusals.received = Some(Refusal {
+                peer,
+                why: JoinRefusal::Removed,
+                at: now,
+            });
+            return None;
+        }
+        let is_unjoined = raft.gid == 0;
+        if gid == 0 || !(is_unjoined || gid == raft.gid && !raft.has_log) {
+            return None;
+        }
+        match answer {
+            JoinAnswer::Yes { rank } => {
+                known.refusals.admitted_to(gid);
+                self.admitted_by = Some((peer, now));
+                return is_unjoined.then_some(Transition::Enter { gid, rank });
+            }
+            JoinAnswer::See { address, key } => {
+                known.peers.refer_to(key, now);
+                self.referral = Some(Referral {
+                    gid,
+                    address,
+                    key,
+                    at: now,
+                });
+                self.asked_at = None;
+            }
+            JoinAnswer::No(why) => {
+                if is_worth_logging(&why, known.refusals.received.as_ref()) {
+                    out.log(format!(
+                        "the sentinel at {peer} refuses to let this one join: {why}"
+                    ));
+                }
+                // An election is probably under way.
+                self.asked_at.take_if(|_| why == JoinRefusal::NoRaftLeader);
+                known.refusals.record(gid, Refusal { peer, why, at: now });
+            }
+        }
+        None
+    }
+
+    /// The addresses that this request needs a connection to.
+    pub(super) fn contacts(&self, has_log: bool, now: MonoTime) -> impl Iterator<Item = &HostPort> {
+        let referred = self
+            .referral
+            .iter()
+            .filter(move |referral| now.ms_since(referral.at) < HEARD_MS);
+        let admitted = self
+            .admitted_by
+            .iter()
+            .filter(move |(_, at)| now.ms_since(*at) < HEARD_MS || !has_log);
+        referred
+            .map(|referral| &referral.address)
+            .chain(admitted.map(|(address, _)| address))
+    }
+}
+
+fn leads(statement: &Statement) -> bool {
+    statement.group.as_ref().is_some_and(|cluster| cluster.leads)
+}

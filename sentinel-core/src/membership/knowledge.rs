@@ -1,0 +1,221 @@
+//! What a node knows in every phase. It holds observations, and decides nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sentinel_proto::peer::{
+    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, SIGNATURES_SINCE,
+};
+use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
+
+use super::ECHO_GAP_MS;
+use super::admission::Refusals;
+use super::hellos::Hellos;
+use super::mutants::Mutants;
+use super::peers::Peers;
+use super::types::{Dialled, Local, RaftFacts};
+use crate::history::Lineage;
+use crate::infrastructure::{Measured, Measurements};
+use crate::names::Names;
+use crate::replicated::{Member, State};
+use crate::time::MonoTime;
+
+/// A node counts for a master once it has received its own hellos for this long.
+const ECHO_MS: u64 = 1_000;
+
+/// The versions that changed the log, newest first.
+const LOG_VERSIONS: [u32; 5] = [
+    NOWHERE_SINCE,
+    DURABILITY_SINCE,
+    PROTECTION_SINCE,
+    POSITIONS_SINCE,
+    SIGNATURES_SINCE,
+];
+
+#[derive(Debug)]
+pub(super) struct Knowledge {
+    pub(super) local: Local,
+    pub(super) started: MonoTime,
+    /// This node's address.
+    pub(super) address: HostPort,
+    pub(super) raft: RaftFacts,
+    /// When a Raft leader was last known, or the cluster was joined.
+    leader_seen_at: MonoTime,
+    /// Since when the current configuration has been in use, with its index.
+    config_since: (u64, MonoTime),
+    pub(super) names: Arc<Names>,
+    /// The addresses of the `sentinel peer` lines.
+    pub(super) listed: BTreeSet<HostPort>,
+    /// The servers that report the master role.
+    pub(super) masters: BTreeMap<MasterName, Vec<HostPort>>,
+    pub(super) peers: Peers,
+    pub(super) hellos: Hellos,
+    pub(super) refusals: Refusals,
+    pub(super) measured: Arc<Measurements>,
+    /// The address of another process with our key. This node then does nothing more.
+    pub(super) copy_at: Option<HostPort>,
+    /// Why the store could not change its cluster.
+    pub(super) store_error: Option<String>,
+    pub(super) mutants: Mutants,
+}
+
+impl Knowledge {
+    pub(super) fn new(mut local: Local, raft: RaftFacts, address: HostPort, now: MonoTime) -> Self {
+        local.settings = match raft.gid {
+            0 => Arc::clone(&raft.state),
+            _ => without_lineages(&local.settings),
+        };
+        Self {
+            listed: local.peers.iter().cloned().collect(),
+            local,
+            started: now,
+            address,
+            raft,
+            leader_seen_at: now,
+            config_since: (0, now),
+            names: Arc::default(),
+            masters: BTreeMap::new(),
+            peers: Peers::default(),
+            hellos: Hellos::default(),
+            refusals: Refusals::default(),
+            measured: Arc::default(),
+            copy_at: None,
+            store_error: None,
+            mutants: Mutants::default(),
+        }
+    }
+
+    /// Takes Raft's status, and returns whether the node has changed its cluster.
+    pub(super) fn set_raft(&mut self, raft: RaftFacts, now: MonoTime) -> bool {
+        let has_moved = (raft.raft_id, raft.gid) != (self.raft.raft_id, self.raft.gid);
+        // A status is sent only when it changes, so the previous leader was in office until now.
+        if has_moved || raft.raft_leader.is_some() || self.raft.raft_leader.is_some() {
+            self.leader_seen_at = now;
+        }
+        if has_moved || raft.config.index != self.config_since.0 {
+            self.config_since = (raft.config.index, now);
+        }
+        if has_moved {
+            self.store_error = None;
+        }
+        if raft.gid == 0 {
+            self.local.settings = Arc::clone(&raft.state);
+        } else if has_moved {
+            self.local.settings = without_lineages(&self.local.settings);
+        }
+        self.raft = raft;
+        has_moved
+    }
+
+    pub(super) fn set_names(&mut self, names: Arc<Names>) {
+        self.names = names;
+        self.listed = self
+            .local
+            .peers
+            .iter()
+            .flat_map(|line| self.resolved(line))
+            .collect();
+    }
+
+    pub(super) fn expire(&mut self, now: MonoTime) {
+        self.hellos.expire(now);
+        self.peers.expire(now);
+        self.refusals.expire(now);
+    }
+
+    /// This node's member record.
+    pub(super) fn member(&self) -> Member {
+        Member {
+            myid: self.local.myid.clone(),
+            address: self.address.clone(),
+            key: self.local.key,
+            watches: Arc::clone(&self.local.watches),
+            watches_all: !self.local.peers.is_empty(),
+        }
+    }
+
+    pub(super) fn is_own(&self, address: &HostPort) -> bool {
+        *address == self.address || self.peers.dialled(address) == Some(&Dialled::Myself)
+    }
+
+    /// Whether this node monitors a master.
+    pub(super) fn watches(&self, name: &MasterName) -> bool {
+        let state = &self.raft.state;
+        if !self.raft.has_log {
+            return self.local.settings.groups.contains_key(name);
+        }
+        self.local.watches.contains(name)
+            || state.groups.contains_key(name)
+                && (!self.local.peers.is_empty() || state.membership.watched_by_all.contains(name))
+    }
+
+    /// The masters that this node monitors.
+    pub(super) fn watched(&self) -> BTreeSet<MasterName> {
+        if !self.raft.has_log {
+            return self.local.settings.groups.keys().cloned().collect();
+        }
+        let known = self.raft.state.groups.keys().filter(|name| self.watches(name));
+        known.chain(&*self.local.watches).cloned().collect()
+    }
+
+    pub(super) fn is_settled(&self, name: &MasterName) -> bool {
+        self.raft.state.membership.settled.contains(name)
+    }
+
+    pub(super) fn is_file_imported(&self) -> bool {
+        self.local.imported_by == self.raft.gid
+    }
+
+    /// Whether this node receives its own hellos. Where the servers refuse them, complete `peer` lines count instead.
+    pub(super) fn hears_itself(&self, name: &MasterName, now: MonoTime) -> bool {
+        self.hellos.echoed_for(name, ECHO_MS, now)
+            || (self.local.alone && now.ms_since(self.started) >= ECHO_GAP_MS)
+            || (self.hellos.refusal(name).is_some() && self.expected_keys().is_some())
+    }
+
+    pub(super) fn leaderless_ms(&self, now: MonoTime) -> u64 {
+        match self.raft.raft_leader {
+            Some(_) => 0,
+            None => now.ms_since(self.leader_seen_at),
+        }
+    }
+
+    pub(super) fn config_age_ms(&self, now: MonoTime) -> u64 {
+        now.ms_since(self.config_since.1)
+    }
+
+    /// The Raft leader's address and key, unless it is this node.
+    pub(super) fn raft_leader(&self) -> Option<(HostPort, PublicKey)> {
+        let raft_leader = self.raft.raft_leader.filter(|node| *node != self.raft.raft_id)?;
+        let member = self.raft.state.members.get(&raft_leader)?;
+        let connected = self.peers.get(&member.key).map(|peer| &peer.address);
+        Some((connected.unwrap_or(&member.address).clone(), member.key))
+    }
+
+    pub(super) fn addresses<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) -> Vec<HostPort> {
+        let members = nodes.filter_map(|node| self.raft.state.members.get(node));
+        members.map(|member| member.address.clone()).collect()
+    }
+
+    pub(super) fn measured_of(&self, node: NodeId) -> Measured {
+        self.measured.get(&node).copied().unwrap_or_default()
+    }
+
+    /// The newest log version that all trusted peers understand. Unjoined ones count, because they may be about to join.
+    pub(super) fn understood_by_all(&self, now: MonoTime) -> u32 {
+        let is_understood = |version: &u32| {
+            self.trusted(now)
+                .all(|(_, peer)| peer.statement.version >= *version)
+        };
+        LOG_VERSIONS.into_iter().find(is_understood).unwrap_or(0)
+    }
+}
+
+/// Drops the replication histories, which a cluster does not import and which take most of the memory.
+fn without_lineages(settings: &State) -> Arc<State> {
+    let (mut settings, none) = (settings.clone(), Arc::<Lineage>::default());
+    for group in settings.groups.values_mut() {
+        Arc::make_mut(group).lineage = Arc::clone(&none);
+    }
+    Arc::new(settings)
+}

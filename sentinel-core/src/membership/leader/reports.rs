@@ -1,0 +1,96 @@
+//! What the connected members report about sentinels outside the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::peer::{MetGroup, Statement};
+use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
+
+use crate::membership::knowledge::Knowledge;
+use crate::membership::mutants::Mutant;
+use crate::settle::ABSENT_MS;
+use crate::time::MonoTime;
+
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// The connected members, including this node.
+    pub(super) connected: BTreeSet<NodeId>,
+    /// The other clusters that members are connected to.
+    pub(super) clusters: BTreeSet<MetGroup>,
+    /// The connected members whose file is not imported yet.
+    pub(super) not_imported: BTreeSet<NodeId>,
+    /// One report for each master that is not settled.
+    pub(super) masters: BTreeMap<MasterName, MasterReport>,
+    /// R13 holds.
+    pub(super) is_complete: bool,
+}
+
+#[derive(Debug, Default, Clone)]
+pub(super) struct MasterReport {
+    /// A trusted node that monitors the master is not a member yet.
+    pub(super) has_newcomer: bool,
+    /// A member receives another cluster's hellos.
+    pub(super) hears_other_cluster: bool,
+    /// This node receives any other sentinel's hellos.
+    pub(super) hears_anybody: bool,
+    /// The Redis Sentinels that any member hears.
+    pub(super) classic: BTreeMap<SentinelId, HostPort>,
+    /// The members that receive their own hellos.
+    pub(super) hear_themselves: BTreeSet<NodeId>,
+}
+
+impl Reports {
+    pub(super) fn collect(known: &Knowledge, own: &Statement, now: MonoTime) -> Self {
+        let raft = &known.raft;
+        let mut reports = Self {
+            connected: known.connected_members(),
+            is_complete: known.is_complete(now),
+            ..Self::default()
+        };
+        reports.add(known, own, true);
+        for statement in known.peers.statements() {
+            if statement.gid == raft.gid && reports.connected.contains(&statement.raft_id) {
+                reports.add(known, statement, false);
+            }
+        }
+        reports.add_admitted(known, now);
+        reports.clusters.retain(|other| {
+            other.gid != raft.gid && !raft.state.membership.predecessors.contains(&other.gid)
+        });
+        reports
+    }
+
+    /// Adds the nodes that have entered the cluster but are not in its configuration yet.
+    fn add_admitted(&mut self, known: &Knowledge, now: MonoTime) {
+        for (_, peer) in known.trusted(now) {
+            let statement = &peer.statement;
+            let is_new = statement.gid == known.raft.gid && !known.raft.config.has(statement.raft_id);
+            if is_new && now.ms_since(peer.since) < ABSENT_MS {
+                for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
+                    self.masters.entry(name.clone()).or_default().has_newcomer = true;
+                }
+            }
+        }
+    }
+
+    fn add(&mut self, known: &Knowledge, statement: &Statement, is_own: bool) {
+        if !statement.lines_applied {
+            self.not_imported.insert(statement.raft_id);
+        }
+        let counts = is_own || !known.mutants.has(Mutant::OwnReportsOnly);
+        if let Some(cluster) = statement.group.as_ref().filter(|_| counts) {
+            self.clusters.extend(cluster.met.iter().cloned());
+        }
+        for (name, about) in statement.names.iter().filter(|(name, _)| !known.is_settled(name)) {
+            let report = self.masters.entry(name.clone()).or_default();
+            if counts {
+                report.has_newcomer |= about.meets_lone;
+                report.hears_other_cluster |= about.hears_group;
+                report.classic.extend(about.classic.clone());
+            }
+            report.hears_anybody |= is_own && about.hears_anybody;
+            if about.hears_itself {
+                report.hear_themselves.insert(statement.raft_id);
+            }
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The connected sentinels, when each key was last heard, and who answers at each address.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sentinel_proto::peer::Statement;
+use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
+
+use super::types::{Dialled, Met};
+use super::{GONE_MS, HEARD_MS};
+use crate::time::MonoTime;
+
+/// The most keys, and the most addresses, that are remembered.
+const MAX_REMEMBERED: usize = 1024;
+
+/// A connected sentinel.
+#[derive(Debug, Clone)]
+pub(super) struct Peer {
+    boot: u64,
+    pub(super) address: HostPort,
+    pub(super) secret: bool,
+    /// Since when it has been connected with its current Raft ID and cluster.
+    pub(super) since: MonoTime,
+    pub(super) statement: Arc<Statement>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    connected: BTreeMap<PublicKey, Peer>,
+    /// When each key was last heard, in a hello or on a connection.
+    heard_at: BTreeMap<KeyHash, MonoTime>,
+    dialled: BTreeMap<HostPort, Dialled>,
+    /// The keys that a trusted member named as the Raft leader's, and when.
+    referred_at: BTreeMap<KeyHash, MonoTime>,
+}
+
+impl Peers {
+    pub(super) fn get(&self, key: &PublicKey) -> Option<&Peer> {
+        self.connected.get(key)
+    }
+
+    pub(super) fn contains(&self, key: &PublicKey) -> bool {
+        self.connected.contains_key(key)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (PublicKey, &Peer)> + Clone {
+        self.connected.iter().map(|(key, peer)| (*key, peer))
+    }
+
+    pub(super) fn statements(&self) -> impl Iterator<Item = &Statement> + Clone {
+        self.connected.values().map(|peer| &*peer.statement)
+    }
+
+    /// The connected peer whose key has this fingerprint.
+    pub(super) fn find(&self, hash: KeyHash) -> Option<(PublicKey, &Peer)> {
+        self.iter().find(|(key, _)| key.fingerprint() == hash)
+    }
+
+    pub(super) fn connect(&mut self, met: Met, now: MonoTime) {
+        self.hear(met.key.fingerprint(), now);
+        match self.connected.get_mut(&met.key) {
+            // A further connection to the same process.
+            Some(known) if known.boot == met.boot => {
+                known.address = met.address;
+                known.secret |= met.secret;
+                self.update(met.key, met.statement, now);
+            }
+            _ => {
+                let peer = Peer {
+                    boot: met.boot,
+                    address: met.address,
+                    secret: met.secret,
+                    since: now,
+                    statement: met.statement,
+                };
+                self.connected.insert(met.key, peer);
+            }
+        }
+    }
+
+    pub(super) fn disconnect(&mut self, key: &PublicKey) {
+        self.connected.remove(key);
+    }
+
+    pub(super) fn update(&mut self, key: PublicKey, statement: Arc<Statement>, now: MonoTime) {
+        self.hear(key.fingerprint(), now);
+        if let Some(peer) = self.connected.get_mut(&key) {
+            if (peer.statement.raft_id, peer.statement.gid) != (statement.raft_id, statement.gid) {
+                peer.since = now;
+            }
+            peer.statement = statement;
+        }
+    }
+
+    pub(super) fn hear(&mut self, key: KeyHash, now: MonoTime) {
+        if self.heard_at.len() < MAX_REMEMBERED || self.heard_at.contains_key(&key) {
+            self.heard_at.insert(key, now);
+        }
+    }
+
+    pub(super) fn heard_at(&self, key: KeyHash, now: MonoTime) -> Option<MonoTime> {
+        self.find(key)
+            .map(|_| now)
+            .or_else(|| self.heard_at.get(&key).copied())
+    }
+
+    pub(super) fn dialled(&self, address: &HostPort) -> Option<&Dialled> {
+        self.dialled.get(address)
+    }
+
+    pub(super) fn record_dial(&mut self, address: HostPort, result: Dialled) {
+        if self.dialled.len() < MAX_REMEMBERED || self.dialled.contains_key(&address) {
+            self.dialled.insert(address, result);
+        }
+    }
+
+    pub(super) fn refer_to(&mut self, key: KeyHash, now: MonoTime) {
+        self.referred_at.insert(key, now);
+    }
+
+    pub(super) fn was_referred_to(&self, key: KeyHash, now: MonoTime) -> bool {
+        self.referred_at
+            .get(&key)
+            .is_some_and(|at| now.ms_since(*at) < HEARD_MS)
+    }
+
+    pub(super) fn expire(&mut self, now: MonoTime) {
+        self.referred_at.retain(|_, at| now.ms_since(*at) < HEARD_MS);
+        self.heard_at.retain(|_, at| now.ms_since(*at) < 10 * GONE_MS);
+        let connected: Vec<KeyHash> = self.connected.keys().map(PublicKey::fingerprint).collect();
+        connected.into_iter().for_each(|key| self.hear(key, now));
+    }
+}
