@@ -83,8 +83,9 @@ upgrade-test: deps ## Build the released commits from git history, and upgrade r
 	@integration/build-releases
 	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build::
 
-sim: ## The simulator: 20,000 histories of data under each durability, 6,000 of members, every mutation, and slow links and disks
+sim: ## The simulator: 20,000 histories of data under each durability and of evictions, 6,000 of members, every mutation, and slow links and disks
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000
+	$(CARGO) run --profile soak --quiet -p simulator -- --from 500000000 --histories 20000
 	$(CARGO) run --profile soak --quiet -p simulator -- --known-mutants
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories 20000
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --sync --histories 20000

@@ -43,6 +43,13 @@ groups:
           summary: "The sentinel {{ $labels.instance }} does not reach a majority of the others"
           description: "Without a majority nothing is failed over. 'sentinel-node members' shows which are missing. If they are lost for good, run 'sentinel-node recover' on a survivor."
 
+      - alert: SentinelRecoveredAutomatically
+        expr: time() - sentinel_auto_recovered_timestamp_seconds < 3600 and sentinel_auto_recovered_timestamp_seconds > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} was recovered from one survivor"
+          description: "A majority of the sentinels lost their data directories. Check 'sentinel-node audit' for missing changes, and make sure that the old sentinels have stopped."
+
       - alert: SentinelAway
         expr: sentinel_usable_sentinels < sentinel_sentinels
         for: 5m

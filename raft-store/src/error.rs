@@ -82,8 +82,8 @@ pub enum OpenError {
     /// The directory was copied: two nodes with one identity could vote twice.
     #[error(
         "data directory {dir} is a copy ({reason}); a second node with the same identity could vote twice \
-         in one term. Remove this directory to join as a new node. If the directory was moved here and \
-         the original is gone, set 'sentinel accept-moved-data yes'"
+         in one term. If it was moved or restored here and the original is gone, set \
+         'sentinel accept-moved-data yes'. If the original still runs, remove this directory to join as a new node"
     )]
     Copied {
         /// The directory.

@@ -91,7 +91,25 @@ impl RaftHandle {
     where
         F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.refound(gid, others, base).await })
+        self.perform(move |shared| async move { shared.refound(gid, false, others, base).await })
+            .await
+    }
+
+    /// As [`RaftHandle::refound`], for an automatic recovery. The new cluster takes the next rank, and this node does not tell the
+    /// old one's members that it has ended.
+    ///
+    /// # Errors
+    /// [`ExchangeError`].
+    pub async fn succeed<F>(
+        &self,
+        gid: u64,
+        others: Vec<HostPort>,
+        base: F,
+    ) -> Result<Generation, ExchangeError>
+    where
+        F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
+    {
+        self.perform(move |shared| async move { shared.refound(gid, true, others, base).await })
             .await
     }
 
@@ -249,7 +267,13 @@ impl Shared {
         Ok(running.generation.clone())
     }
 
-    async fn refound<F>(&self, gid: u64, others: Vec<HostPort>, base: F) -> Result<Generation, ExchangeError>
+    async fn refound<F>(
+        &self,
+        gid: u64,
+        is_automatic: bool,
+        others: Vec<HostPort>,
+        base: F,
+    ) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, Held) -> Result<State, String>,
     {
@@ -261,8 +285,16 @@ impl Shared {
         if gid == 0 || gid == member.generation.gid {
             return Err(ExchangeError::Refused(format!("{gid} is not a new cluster")));
         }
-        let left = left(&member.generation, LeftBecause::Refounded, others);
-        let next = member.generation.followed(gid, member.generation.rank, left);
+        let (rank, why) = match is_automatic {
+            true => (
+                member.generation.rank.saturating_add(1),
+                LeftBecause::SuccessorMet,
+            ),
+            false => (member.generation.rank, LeftBecause::Refounded),
+        };
+        let next = member
+            .generation
+            .followed(gid, rank, left(&member.generation, why, others));
         engine.stop().await;
         let content = match held(engine).await {
             Err(e) => Err(e.to_string()),

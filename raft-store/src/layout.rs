@@ -35,6 +35,8 @@ const DOWNTIMES: u32 = 3;
 const PROTECTED: u32 = 4;
 /// [`Group::ledger`] of all groups.
 const LEDGERS: u32 = 5;
+/// [`State::recovery`].
+const RECOVERY: u32 = 6;
 
 type Ledgers = BTreeMap<MasterName, Box<sentinel_core::durability::Ledger>>;
 
@@ -69,6 +71,7 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         membership,
         understood,
         audit,
+        recovery,
         unknown,
     } = state;
     let mut bytes = codec::encode(&First {
@@ -110,6 +113,9 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         .collect();
     if !ledgers.is_empty() {
         parts.insert(LEDGERS, codec::encode(&ledgers)?);
+    }
+    if *recovery != sentinel_core::replicated::Recovery::default() {
+        parts.insert(RECOVERY, codec::encode(recovery)?);
     }
     for (number, part) in parts {
         let too_large = |_| CodecError::TooLarge { bytes: part.len() };
@@ -166,6 +172,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
         membership: first.membership,
         understood,
         audit: Arc::new(audit),
+        recovery: take(&mut unknown, RECOVERY)?,
         unknown: Arc::new(unknown),
     })
 }

@@ -113,6 +113,7 @@ impl Observer {
                 || tail.after(applied).any(|n| *n == Notable::Settle),
             dissolve_in_log: (ours && membership.dissolved.is_some())
                 || tail.after(applied).any(|n| *n == Notable::Dissolve),
+            has_unapplied_sync: tail.after(applied).any(|n| *n == Notable::Sync),
             unapplied_voters: tail.after(applied).filter_map(Notable::voters).collect(),
             failed,
             fsync_us: u64::try_from(self.disk.fsync_time().as_micros()).unwrap_or(u64::MAX),

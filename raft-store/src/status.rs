@@ -115,6 +115,8 @@ pub struct RaftStatus {
     pub leader_heard_ms: Option<u64>,
     /// A name is settled here, or a `Settle` is in the log behind what is applied, committed or not.
     pub settle_in_log: bool,
+    /// An entry that is not applied yet asks for `durability sync`.
+    pub has_unapplied_sync: bool,
     /// The same for `Dissolve`.
     pub dissolve_in_log: bool,
     /// Voters of each membership in the log behind what is applied, of both halves of a joint one.
@@ -176,6 +178,7 @@ impl RaftStatus {
             quorum_ack_age_ms: None,
             leader_heard_ms: None,
             settle_in_log: false,
+            has_unapplied_sync: false,
             dissolve_in_log: false,
             unapplied_voters: Vec::new(),
             failed,

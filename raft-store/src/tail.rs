@@ -17,6 +17,8 @@ pub(crate) enum Notable {
     Settle,
     /// `Dissolve`.
     Dissolve,
+    /// A command that asks for `durability sync`.
+    Sync,
     /// A membership; its voters, of both halves of a joint configuration.
     Voters(BTreeSet<NodeId>),
 }
@@ -26,7 +28,7 @@ impl Notable {
     pub(crate) fn voters(&self) -> Option<BTreeSet<NodeId>> {
         match self {
             Self::Voters(voters) => Some(voters.clone()),
-            Self::Settle | Self::Dissolve => None,
+            Self::Settle | Self::Dissolve | Self::Sync => None,
         }
     }
 }
@@ -54,6 +56,7 @@ impl Tail {
             EntryPayload::Normal(logged) => match &logged.0 {
                 Command::Settle { .. } => Notable::Settle,
                 Command::Dissolve { .. } => Notable::Dissolve,
+                command if command.enables_sync() => Notable::Sync,
                 _ => return,
             },
             EntryPayload::Membership(membership) => Notable::Voters(nodes(membership.voter_ids())),

@@ -12,7 +12,8 @@
 //! | ... and nobody is there | to be the master if it has data, else to wait for somebody who has |
 //! | a replica, and the master that is up is known to have all that it held | to follow that master |
 //! | any other replica | to follow its own address |
-//! | one that is not known yet | to follow the master, once there is one |
+//! | one that is not known yet, and has data | to follow its own address |
+//! | one that is not known yet, and is empty | to follow the master, once there is one |
 //!
 //! Who follows its own address serves reads, takes no writes, and copies nobody. The sentinels compare what it shows with what the others
 //! show, and tell it whom to follow, or to be the master ([`crate::data`]). So nobody waits for a server that waits, and whoever comes
@@ -141,6 +142,7 @@ pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> Bo
     }
     if !group.replicas.contains_key(server) {
         return match master {
+            _ if has_data => BootRole::ReplicaOf(server.clone()),
             Some(_) => BootRole::ReplicaOf(group.address.clone()),
             None => BootRole::Wait(BootWait::NoMaster(group.address.clone())),
         };

@@ -84,7 +84,8 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
         log::flush();
         return ExitCode::FAILURE;
     }
-    if config.sentinel.rewrite_config {
+    config.sentinel.is_drop_in = title::is_drop_in();
+    if config.sentinel.rewrite_config == Some(true) {
         if let Err(reason) = file::check_writable(&config.path) {
             let path = config.path.display();
             tracing::warn!("Sentinel config file {path} is not writable: {reason}. Exiting...");

@@ -48,6 +48,26 @@ impl fmt::Display for Hello {
     }
 }
 
+impl Hello {
+    /// The text with which our sentinels announce a switch to Redis Sentinels. Those read the epoch despite its plus sign.
+    /// Ours drop the message because of it, and so never mistake each other for Redis Sentinels.
+    #[must_use]
+    pub fn announcement(&self) -> String {
+        let Self {
+            address,
+            id,
+            current_epoch,
+            master_name,
+            master,
+            config_epoch,
+        } = self;
+        format!(
+            "{},{},{id},+{current_epoch},{master_name},{},{},{config_epoch}",
+            address.host, address.port, master.host, master.port
+        )
+    }
+}
+
 impl FromStr for Hello {
     type Err = HelloError;
 
@@ -56,6 +76,9 @@ impl FromStr for Hello {
         let [ip, port, id, current, name, master_ip, master_port, config] = fields.as_slice() else {
             return Err(HelloError);
         };
+        if current.starts_with('+') {
+            return Err(HelloError);
+        }
         Ok(Self {
             address: address(ip, port)?,
             id: SentinelId::new(*id).map_err(|_| HelloError)?,

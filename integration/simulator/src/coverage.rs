@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::membership::{BootstrapCause, ConfigChange, Effect, Reason};
+use sentinel_core::membership::{BootstrapCause, ConfigChange, Effect, Reason, RebuildCause};
 use sentinel_proto::peer::{JoinAnswer, JoinRefusal, LeftBecause};
 
 /// Counts by kind.
@@ -24,6 +24,15 @@ impl Coverage {
     /// Everything that occurred, and how often.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.0.iter().map(|(what, count)| (*what, *count))
+    }
+
+    /// What must occur in a long run of [`crate::evictions`] and did not.
+    #[must_use]
+    pub fn missing_in_evictions(&self, histories: u64) -> Vec<&'static str> {
+        let missing = EVICTIONS
+            .into_iter()
+            .filter(|what| histories >= 1_000 && !self.0.contains_key(what));
+        missing.collect()
     }
 
     /// What must occur in a run of so many histories and did not.
@@ -51,7 +60,14 @@ impl Coverage {
             },
             Effect::Enter { .. } => "effect enter",
             Effect::Leave { why, .. } => left(*why),
+            Effect::Rebuild {
+                cause: RebuildCause::Automatic,
+                ..
+            } => "automatic recovery",
             Effect::Rebuild { .. } => "effect refound",
+            Effect::AnnounceSwitch(_) => "effect announce-switch",
+            Effect::Back(_, backing) if backing.objects => "effect object",
+            Effect::Back(..) => "effect back",
             Effect::Propose(..) => "effect propose",
             Effect::Change(change, _) => match change {
                 ConfigChange::AddLearner(_) => "change add-learner",
@@ -197,6 +213,16 @@ const MUST: [&str; 67] = [
     "crash after lines",
     "end: one acts",
     "end: a reason",
+];
+
+const EVICTIONS: [&str; 7] = [
+    "automatic recovery",
+    "effect object",
+    "change replace",
+    "suspend applied",
+    "left successor-met",
+    "end: one acts",
+    "end: sync forbids a recovery",
 ];
 
 /// What every long run must have in it.

@@ -16,6 +16,7 @@ mod chaos;
 mod coverage;
 pub mod data;
 mod disk;
+pub mod evictions;
 mod invariants;
 mod liveness;
 mod mutants;

@@ -140,6 +140,9 @@ impl World {
         if good && one_group && stable && elapsed >= SHORTEST_MS {
             self.coverage.note("end: one acts");
             self.end();
+        } else if elapsed >= BOUND_MS && self.schedule.is_evicting {
+            self.judge_evictions(actors.len());
+            self.end();
         } else if elapsed >= BOUND_MS {
             self.judge_end(actors);
             self.end();

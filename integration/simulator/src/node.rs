@@ -113,6 +113,7 @@ pub(crate) enum Item {
     Raft(Envelope),
     Ask(u64),
     Answer(u64, JoinAnswer),
+    Back(sentinel_proto::peer::Backing),
     Statement(u64, Arc<Statement>),
 }
 
@@ -137,6 +138,9 @@ pub(crate) enum Note {
         new: u64,
         kept: Vec<u64>,
     },
+    Succeeds(crate::invariants::succession::Succeeds),
+    /// A member of this cluster leaves for a successor, although the cluster has a Raft leader and is not suspended.
+    Deserts(u64),
     /// Files were waited for.
     Settles(Settles),
     Broken(String),
@@ -232,6 +236,8 @@ impl Node {
                 .map(|place| cx.directory.places[*place].clone())
                 .collect(),
             alone: self.file.alone,
+            auto_recover: true,
+            has_sync: false,
             settings: Arc::clone(&disk.settings),
             imported_by: disk.lines_gid,
         };

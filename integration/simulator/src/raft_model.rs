@@ -554,6 +554,7 @@ impl Raft {
                 || in_tail(|c| matches!(c, Command::Settle { .. })),
             dissolve_in_log: membership.dissolved.is_some()
                 || in_tail(|c| matches!(c, Command::Dissolve { .. })),
+            has_unapplied_sync: in_tail(Command::enables_sync),
             leads: self.leads(storage, t),
             raft_leader: self.known_leader(storage, t),
             matched: self.progress.iter().map(|(node, p)| (*node, p.matched)).collect(),

@@ -35,7 +35,7 @@ pub struct History {
 /// Runs the history of a seed, without some of its events.
 #[must_use]
 pub fn run(seed: u64, without: &[usize], mutant: Option<AnyMutant>, trace: bool) -> History {
-    let mut schedule = Schedule::draw(seed);
+    let mut schedule = Schedule::of(seed);
     if trace {
         println!("{schedule:?}");
     }
@@ -182,7 +182,7 @@ pub fn first_caught(seeds: std::ops::Range<u64>, mutant: AnyMutant) -> Option<Fa
 pub fn shrink(seed: u64, mutant: Option<AnyMutant>) -> Option<(Vec<usize>, usize)> {
     let failure = run(seed, &[], mutant, false).failure?;
     let kind = kind_of(&failure.what);
-    let count = Schedule::draw(seed).events.len();
+    let count = Schedule::of(seed).events.len();
     let mut without = Vec::new();
     for event in (0..count).rev() {
         without.push(event);

@@ -167,9 +167,17 @@ pub(crate) struct Schedule {
     pub(crate) rivals: Bits,
     pub(crate) events: Vec<(u64, Chaos)>,
     pub(crate) heals_at: u64,
+    /// The history is judged by [`crate::evictions`].
+    pub(crate) is_evicting: bool,
 }
 
 impl Schedule {
+    pub(crate) fn of(seed: u64) -> Self {
+        match seed {
+            crate::evictions::EVICTION_SEEDS..crate::SLOW_SEEDS => crate::evictions::draw(seed),
+            _ => Self::draw(seed),
+        }
+    }
     pub(crate) fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let count = rng.pick(&[1_usize, 2, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7]);
@@ -226,6 +234,7 @@ impl Schedule {
             rivals: 0,
             events: Vec::new(),
             heals_at: 0,
+            is_evicting: false,
         };
         schedule.draw_nodes(count, &mut rng);
         schedule.draw_surroundings(&mut rng);

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::{ConfigChange, Effect, Input, Published, Topic};
+use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
 use sentinel_core::replicated::founding::{founded, refounded};
 use sentinel_core::replicated::{Command, Member, Outcome, State};
 use sentinel_proto::hello::GroupHello;
@@ -72,6 +72,25 @@ impl Node {
             | Effect::Enter { .. }
             | Effect::Leave { .. }
             | Effect::Rebuild { .. } => {
+                let raft = memory.core.raft();
+                let is_working = memory
+                    .core
+                    .statement(self.mono(cx.now))
+                    .group
+                    .is_some_and(|cluster| cluster.raft_leader.is_some())
+                    && raft.has_log
+                    && raft.state.membership.suspended.is_empty();
+                if is_working
+                    && matches!(
+                        effect,
+                        Effect::Leave {
+                            why: LeftBecause::SuccessorMet,
+                            ..
+                        }
+                    )
+                {
+                    cx.notes.push(Note::Deserts(raft.gid));
+                }
                 memory.exchange = Some(effect);
                 self.emit(Out::Exchange, cx);
             }
@@ -100,7 +119,8 @@ impl Node {
                 self.storage.disk.lines_gid = gid;
                 self.storage.wrote(Write::Lines);
             }
-            Effect::Log(_) => {}
+            Effect::Back(key, backing) => self.send(memory, key, Item::Back(backing), cx),
+            Effect::AnnounceSwitch(_) | Effect::Log(_) => {}
         }
     }
 
@@ -377,8 +397,8 @@ impl Node {
             Effect::Rebuild {
                 member,
                 others,
-                is_recovery,
-            } => self.refound(&member, others, is_recovery, applied, cx),
+                cause,
+            } => self.refound(&member, others, cause, applied, cx),
             _ => {}
         }
     }
@@ -387,7 +407,7 @@ impl Node {
         &mut self,
         member: &Member,
         others: Vec<HostPort>,
-        is_recovery: bool,
+        cause: RebuildCause,
         applied: &Arc<State>,
         cx: &mut Context<'_>,
     ) {
@@ -404,24 +424,40 @@ impl Node {
                 kept.push(entry.id);
             }
         }
-        let old = self.storage.disk.gid;
-        let (gid, rank) = (self.rng.next() | 1, self.storage.disk.rank);
-        self.note_left(LeftBecause::Refounded, others, cx);
+        let (old, survivor, gid) = (
+            self.storage.disk.gid,
+            self.storage.disk.raft_id,
+            self.rng.next() | 1,
+        );
+        let (rank, why) = match cause {
+            RebuildCause::Automatic => (self.storage.disk.rank + 1, LeftBecause::SuccessorMet),
+            RebuildCause::Operator | RebuildCause::PartnerGone => {
+                (self.storage.disk.rank, LeftBecause::Refounded)
+            }
+        };
+        self.note_left(why, others, cx);
         let raft_id = self.fresh_raft_id(cx);
         let mut state = refounded(&held, gid, raft_id, member);
-        if is_recovery {
-            let roles = held
-                .groups
-                .values()
-                .map(|group| (group.name.clone(), [(group.address.clone(), None)].into()));
-            sentinel_core::membership::recovery::correct(
-                &mut state,
-                &roles.collect(),
-                sentinel_proto::WallTime(cx.now),
-            );
-        } else {
-            cx.notes.push(Note::Refounds { old, new: gid, kept });
+        let roles = held
+            .groups
+            .values()
+            .map(|group| (group.name.clone(), [(group.address.clone(), None)].into()));
+        let at = sentinel_proto::WallTime(cx.now);
+        match cause {
+            RebuildCause::Operator => recovery::correct(&mut state, &roles.collect(), at),
+            RebuildCause::Automatic => {
+                recovery::resume(&mut state, &roles.collect(), &recovery::Reports::new(), at)
+            }
+            RebuildCause::PartnerGone => cx.notes.push(Note::Refounds { old, new: gid, kept }),
         }
+        cx.notes
+            .push(Note::Succeeds(crate::invariants::succession::Succeeds {
+                old,
+                new: gid,
+                survivor,
+                cause,
+                has_sync: held.has_sync(),
+            }));
         self.begin(gid, rank, raft_id, Some(state), cx);
     }
 

@@ -18,6 +18,10 @@ pub(crate) enum Step {
     Damage(u8),
     RollBack(u8),
     Recover,
+    Wait,
+    EnableSync,
+    /// Cuts off the nodes with these numbers, and with `true` also their servers.
+    Isolate(crate::schedule::Bits, bool),
     /// The running nodes are the voters, and there are at most so many learners.
     Verify(usize),
 }
@@ -84,6 +88,13 @@ pub fn run(seed: u64) -> Option<String> {
         events.push((at + 20_000, Chaos::Upkeep(Step::Verify(PLACES))));
         at += 21_000;
     }
+    let mut world = World::new(plain(seed, 3, events, at), None, false);
+    world.run();
+    world.broken
+}
+
+/// `count` sentinels with identical files, on a network that has no faults but these events.
+pub(crate) fn plain(seed: u64, count: u64, events: Vec<(u64, Chaos)>, heals_at: u64) -> Schedule {
     let file = File {
         watch: 1,
         replicas: true,
@@ -95,13 +106,13 @@ pub fn run(seed: u64) -> Option<String> {
         id,
         file: file.clone(),
     };
-    let schedule = Schedule {
+    Schedule {
         kind: Kind::Chaos,
         names: 1,
         odown_quorum: [2; NAMES],
         domains: false,
         files: Files::None,
-        nodes: (1..=3).map(plan).collect(),
+        nodes: (1..=count).map(plan).collect(),
         loss: 0,
         slow: 0,
         crash: 0,
@@ -112,12 +123,9 @@ pub fn run(seed: u64) -> Option<String> {
         sluggish: false,
         rivals: 0,
         events,
-        heals_at: at,
+        heals_at,
         ..Schedule::draw(seed)
-    };
-    let mut world = World::new(schedule, None, false);
-    world.run();
-    world.broken
+    }
 }
 
 impl World {
@@ -150,6 +158,9 @@ impl World {
                 self.push(self.now + 500, Event::Start(i));
             }
             Step::Recover => self.with(i, |node, cx| node.step([Input::Operator(Request::Recover)], cx)),
+            Step::Wait => {}
+            Step::EnableSync => (0..self.nodes.len()).for_each(|i| self.with(i, Node::enable_sync)),
+            Step::Isolate(nodes, split) => self.isolate(nodes, split),
             Step::Verify(learners) => self.verify(learners),
         }
     }

@@ -330,7 +330,8 @@ impl World {
             Note::Applied(applied) => applied.gid == disk.gid && applied.index <= disk.committed,
             Note::Enters { gid, .. } | Note::Refounds { new: gid, .. } => *gid == disk.gid,
             Note::Leaves { raft_id, .. } => disk.left.iter().any(|left| left.raft_id == *raft_id),
-            Note::Settles(_) | Note::Broken(_) => true,
+            Note::Succeeds(event) => event.new == disk.gid,
+            Note::Settles(_) | Note::Deserts(_) | Note::Broken(_) => true,
         });
         self.kill(i);
         let at = self.now + self.rng.range(200, 15_000);
@@ -521,6 +522,7 @@ impl World {
         }
         match item {
             Item::Statement(number, said) => self.stated(from, to, number, said),
+            Item::Back(backing) => self.told(from, to, |key| Input::Backed(key, backing)),
             Item::Ask(gid) => self.told(from, to, |key| Input::AskedJoin(key, gid)),
             Item::Answer(gid, answer) => self.told(from, to, |key| Input::JoinAnswer(key, gid, answer)),
             Item::Raft(envelope) => self.with(to, |node, cx| {

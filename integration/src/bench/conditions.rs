@@ -34,6 +34,7 @@ pub fn measure(
         has_names: false,
         down_after_ms: Some(down_after_ms),
         conditions: Conditions::NONE,
+        chart: None,
     };
     let row = |(name, _): &(&str, _)| Row {
         conditions: conditions.to_string(),

@@ -8,7 +8,8 @@ use clap::Parser;
 use integration::harness::conditions::Conditions;
 use integration::harness::sentinel::Program;
 use integration::parity::{
-    JOB_SCENARIOS, JobScenario, Outcome, Persistence, SCENARIOS, Setup, run, run_jobs, run_random,
+    Chart, JOB_SCENARIOS, JobScenario, Outcome, Persistence, SCENARIOS, Scripts, Setup, run, run_jobs,
+    run_random,
 };
 
 /// Compares sentinel-node with redis-sentinel on real servers
@@ -19,6 +20,9 @@ struct Arguments {
     /// Chain this many random operations instead, divided among four deployments
     #[arg(long)]
     random: Option<usize>,
+    /// Run this many random sequences of evictions, crashes, rolling updates and scaling under each chart instead
+    #[arg(long, conflicts_with = "random")]
+    sidecars: Option<u64>,
     /// Seed of the random operations
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -43,10 +47,51 @@ struct Row {
     setup: Setup,
     rule: Option<u8>,
     is_planned: bool,
+    /// Only the end state and the loss are compared. A longer outage is shown in the verdict.
+    may_take_longer: bool,
     run: Run,
 }
 
+/// The steps of one sequence under a chart.
+const SIDECAR_STEPS: usize = 3;
+
+fn sidecar_row(scripts: Scripts, seed: u64, conditions: Conditions) -> Row {
+    let (persistence, has_sentinel_volume) = match seed % 3 {
+        0 => (Persistence::None, false),
+        1 => (Persistence::Aof, false),
+        _ => (Persistence::Aof, true),
+    };
+    let setup = Setup {
+        server: Some("redis-8"),
+        persistence,
+        has_names: scripts == Scripts::Bitnami,
+        down_after_ms: Some(2_000),
+        conditions: Conditions::NONE,
+        chart: Some(Chart {
+            scripts,
+            has_sentinel_volume,
+        }),
+    }
+    .under(conditions);
+    Row {
+        name: format!("{SIDECAR_STEPS} random operations, seed {seed}"),
+        setup,
+        rule: None,
+        is_planned: false,
+        may_take_longer: true,
+        run: Box::new(move |program| run_random(setup, program, seed, SIDECAR_STEPS)),
+    }
+}
+
 fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
+    if let Some(count) = arguments.sidecars {
+        let seeds = arguments.seed..arguments.seed + count;
+        return seeds
+            .flat_map(|seed| {
+                [Scripts::Bitnami, Scripts::RedisHa].map(|scripts| sidecar_row(scripts, seed, conditions))
+            })
+            .collect();
+    }
     let Some(count) = arguments.random else {
         let wanted = SCENARIOS.iter().filter(|s| arguments.wants(s.name));
         let row = |s: &'static integration::parity::Scenario| Row {
@@ -54,6 +99,7 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
             setup: s.setup.under(conditions),
             rule: s.rule,
             is_planned: s.is_planned,
+            may_take_longer: s.awaits_recovery,
             run: Box::new(move |program| {
                 let mut scenario = *s;
                 scenario.setup = s.setup.under(conditions);
@@ -76,6 +122,7 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
             has_names: false,
             down_after_ms: Some(2_000),
             conditions: Conditions::NONE,
+            chart: None,
         }
         .under(conditions);
         Row {
@@ -83,6 +130,7 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
             setup,
             rule: None,
             is_planned: false,
+            may_take_longer: false,
             run: Box::new(move |program| run_random(setup, program, seed, count)),
         }
     };
@@ -106,6 +154,9 @@ fn compare(row: &Row, program: &Program) -> bool {
         (Ok(ours), Ok(stock), _) if row.is_planned && ours.only_pauses_more_than(stock) => {
             (true, "write pause".to_owned())
         }
+        (Ok(ours), Ok(stock), _) if row.may_take_longer && !ours.ends_worse_than(stock) => {
+            (true, "same end".to_owned())
+        }
         (Ok(_), Ok(_), _) => (false, "WORSE".to_owned()),
         _ => (false, "ERROR".to_owned()),
     };
@@ -120,7 +171,18 @@ fn compare(row: &Row, program: &Program) -> bool {
     } else {
         ""
     };
-    let server = setup.server.unwrap_or("system");
+    let chart = setup.chart.map_or_else(String::new, |chart| {
+        format!(
+            "{:?}{}, ",
+            chart.scripts,
+            if chart.has_sentinel_volume {
+                " with a sentinel volume"
+            } else {
+                ""
+            }
+        )
+    });
+    let server = chart + setup.server.unwrap_or("system");
     let conditions = match setup.conditions {
         Conditions::NONE => String::new(),
         conditions => format!(", {conditions}"),
@@ -145,6 +207,7 @@ fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
             has_names: false,
             down_after_ms: Some(2_000),
             conditions: Conditions::NONE,
+            chart: None,
         }
         .under(*conditions);
         let mut stock = Err(anyhow::anyhow!("it did not run"));
@@ -178,9 +241,9 @@ fn main() -> Result<ExitCode> {
         .iter()
         .flat_map(|conditions| rows(&arguments, *conditions))
         .collect();
-    let jobs = JOB_SCENARIOS
-        .into_iter()
-        .filter(|scenario| arguments.random.is_none() && arguments.wants(scenario.name));
+    let jobs = JOB_SCENARIOS.into_iter().filter(|scenario| {
+        arguments.random.is_none() && arguments.sidecars.is_none() && arguments.wants(scenario.name)
+    });
     let jobs: Vec<_> = jobs
         .flat_map(|scenario| {
             arguments

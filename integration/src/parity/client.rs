@@ -1,6 +1,6 @@
 //! A client that finds the master through the sentinels and writes numbered values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -22,19 +22,28 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// What the client saw.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    acknowledged: Vec<u64>,
+    /// Each write's step and number.
+    acknowledged: Vec<(u64, u64)>,
     pub(super) outage_ms: f64,
 }
 
 impl Ledger {
     pub(super) fn missing_on(&self, server: &mut Client) -> Result<usize> {
+        Ok(self.missing_by_step(server)?.values().sum())
+    }
+
+    pub(super) fn missing_by_step(&self, server: &mut Client) -> Result<BTreeMap<u64, usize>> {
         let members = server.command(&["SMEMBERS", KEY])?;
         let present: BTreeSet<String> = members.array()?.iter().map(Value::text).collect::<Result<_>>()?;
-        Ok(self
+        let mut missing = BTreeMap::new();
+        for (step, _) in self
             .acknowledged
             .iter()
-            .filter(|n| !present.contains(&n.to_string()))
-            .count())
+            .filter(|(_, number)| !present.contains(&number.to_string()))
+        {
+            *missing.entry(*step).or_default() += 1;
+        }
+        Ok(missing)
     }
 }
 
@@ -43,6 +52,7 @@ struct Shared {
     is_stopped: AtomicBool,
     is_wiped: AtomicBool,
     count: AtomicU64,
+    step: AtomicU64,
 }
 
 /// The writing thread.
@@ -65,6 +75,11 @@ impl Writer {
     /// The number of acknowledged writes.
     pub(super) fn count(&self) -> u64 {
         self.shared.count.load(Ordering::SeqCst)
+    }
+
+    /// Attributes further writes to the next step of a sequence.
+    pub(super) fn next_step(&self) {
+        self.shared.step.fetch_add(1, Ordering::SeqCst);
     }
 
     /// The operator is discarding all data on purpose, so earlier writes do not count as lost.
@@ -105,7 +120,9 @@ fn write(network: &Network, shared: &Shared) -> Ledger {
             ledger.outage_ms += if gap_ms > GAP_MS { gap_ms } else { 0.0 };
         }
         if connection.is_some() {
-            ledger.acknowledged.push(number);
+            ledger
+                .acknowledged
+                .push((shared.step.load(Ordering::SeqCst), number));
             shared.count.fetch_add(1, Ordering::SeqCst);
         }
         if is_stopped {

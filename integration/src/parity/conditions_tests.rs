@@ -20,6 +20,7 @@ pub(super) fn setup(conditions: &str) -> Result<Setup> {
         has_names: false,
         down_after_ms: Some(5_000),
         conditions: conditions.parse::<Conditions>()?,
+        chart: None,
     })
 }
 

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::client::Writer;
+use super::sidecars::{Chart, Scripts};
 use super::stalls;
 use crate::harness::conditions::{Conditions, SlowDisks, SlowNetwork, tls_files};
 use crate::harness::located::PrivateNames;
@@ -26,6 +27,8 @@ pub(super) const ALL: [usize; 3] = [0, 1, 2];
 pub(super) const OUTSIDER: usize = 3;
 /// The most sentinels that run at once.
 pub(super) const SLOTS: usize = 5;
+/// For servers and sentinels, under a chart that sets one.
+pub(super) const PASSWORD: &str = "chart-secret";
 /// Longer than a stall.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -53,6 +56,8 @@ pub struct Setup {
     pub down_after_ms: Option<u64>,
     /// The network and disks.
     pub conditions: Conditions,
+    /// The chart whose scripts start and stop the processes.
+    pub chart: Option<Chart>,
 }
 
 impl Setup {
@@ -78,17 +83,30 @@ pub(super) struct Network {
     /// The TLS ports of servers and sentinels. The test itself uses the plain ones.
     tls_ports: Option<[Port; 2]>,
     rotation: AtomicUsize,
+    /// How often each server has moved to a new IP.
+    moves: [AtomicUsize; 4],
     has_names: bool,
+    has_password: bool,
 }
 
 impl Network {
+    fn log_in(&self, mut client: Client) -> Result<Client> {
+        if self.has_password {
+            client.command(&["AUTH", PASSWORD])?;
+        }
+        Ok(client)
+    }
     fn ip(&self, server: usize) -> String {
         let place = if server == OUTSIDER {
             server
         } else {
             (server + self.rotation.load(Ordering::SeqCst)) % ALL.len()
         };
-        format!("127.0.0.{}", 11 + place)
+        format!(
+            "127.{}.0.{}",
+            self.moves[server].load(Ordering::SeqCst),
+            11 + place
+        )
     }
 
     pub(super) fn host(&self, server: usize) -> String {
@@ -118,7 +136,7 @@ impl Network {
     }
 
     pub(super) fn connect(&self, server: usize, timeout: Duration) -> Result<Client> {
-        Client::connect_to(&self.ip(server), self.port.number(), timeout)
+        self.log_in(Client::connect_to(&self.ip(server), self.port.number(), timeout)?)
     }
 
     pub(super) fn sentinel_ip(&self, sentinel: usize) -> String {
@@ -126,11 +144,11 @@ impl Network {
     }
 
     pub(super) fn sentinel(&self, sentinel: usize) -> Result<Client> {
-        Client::connect_to(
+        self.log_in(Client::connect_to(
             &self.sentinel_ip(sentinel),
             self.sentinel_port.number(),
             Duration::from_secs(10),
-        )
+        )?)
     }
 
     /// Sends `SENTINEL <verb> <master> <rest>`.
@@ -167,19 +185,33 @@ pub(super) struct Deployment {
     pub(super) hung: Option<usize>,
     pub(super) disks: Option<SlowDisks>,
     stalls: Option<Sender<()>>,
-    names: Option<PrivateNames>,
+    pub(super) names: Option<PrivateNames>,
+    /// Our sentinels start with an admin token.
+    pub(super) has_token: bool,
     _slow_network: Option<SlowNetwork>,
     folder: TempDir,
 }
 
 impl Deployment {
     pub(super) fn start(setup: Setup, program: &Program) -> Result<Self> {
-        let mut this = Self::without_sentinels(setup, program)?;
+        let mut this = match setup.chart {
+            Some(_) => Self::without_processes(setup, program)?,
+            None => Self::without_sentinels(setup, program)?,
+        };
         this.start_sentinels()?;
         Ok(this)
     }
 
     pub(super) fn without_sentinels(setup: Setup, program: &Program) -> Result<Self> {
+        let mut this = Self::without_processes(setup, program)?;
+        for server in ALL {
+            this.start_from_template(server, (server > 0).then_some(0))?;
+        }
+        this.wait("the replicas are attached", || this.all_follow(0))?;
+        Ok(this)
+    }
+
+    fn without_processes(setup: Setup, program: &Program) -> Result<Self> {
         let is_kept = std::env::var_os("SENTINEL_TEST_KEEP").is_some();
         let folder = tempfile::Builder::new()
             .prefix("sentinel-parity-")
@@ -196,9 +228,12 @@ impl Deployment {
             sentinels: std::array::from_fn(|slot| AtomicUsize::new(slot + 1)),
             port: Port::reserve()?,
             rotation: AtomicUsize::new(0),
+            moves: Default::default(),
             has_names: setup.has_names,
+            has_password: setup.chart.is_some_and(|chart| chart.scripts == Scripts::Bitnami),
         });
-        let mut this = Self {
+        let this = Self {
+            has_token: true,
             client: Writer::default(),
             network,
             setup,
@@ -219,15 +254,15 @@ impl Deployment {
             folder,
         };
         this.rotate_ips()?;
-        for server in ALL {
-            this.start_from_template(server, (server > 0).then_some(0))?;
-        }
-        this.wait("the replicas are attached", || this.all_follow(0))?;
         Ok(this)
     }
 
     pub(super) fn start_sentinels(&mut self) -> Result<()> {
         for sentinel in ALL {
+            if self.setup.chart.is_some() {
+                self.start_pod(sentinel)?;
+                continue;
+            }
             self.write_sentinel_file(sentinel, 0)?;
             self.start_sentinel(sentinel)?;
         }
@@ -265,10 +300,32 @@ impl Deployment {
     /// Gives each server the IP of the next.
     pub(super) fn rotate_ips(&self) -> Result<()> {
         self.network.rotation.fetch_add(1, Ordering::SeqCst);
-        let lines = ALL.map(|server| format!("{} {}\n", self.network.ip(server), self.network.host(server)));
         self.names
             .iter()
-            .try_for_each(|names| names.set_hosts(&lines.concat()))
+            .try_for_each(|names| names.set_hosts(&self.hosts()))
+    }
+
+    /// Gives a server and its sentinel new IPs under their old names.
+    pub(super) fn move_pod(&self, pod: usize) -> Result<()> {
+        self.network.moves[pod].fetch_add(1, Ordering::SeqCst);
+        self.give_new_ip(pod);
+        self.names
+            .iter()
+            .try_for_each(|names| names.set_hosts(&self.hosts()))
+    }
+
+    /// The content of `/etc/hosts`.
+    pub(super) fn hosts(&self) -> String {
+        let network = &self.network;
+        let lines = ALL.map(|pod| {
+            format!(
+                "{} {}\n{} sentinel-{pod}.test\n",
+                network.ip(pod),
+                network.host(pod),
+                network.sentinel_ip(pod)
+            )
+        });
+        lines.concat()
     }
 
     pub(super) fn dir(&self, server: usize) -> PathBuf {
@@ -306,6 +363,11 @@ impl Deployment {
 
     /// Starts a server from a newly written file, as configuration management does.
     pub(super) fn start_from_template(&mut self, server: usize, replica_of: Option<usize>) -> Result<()> {
+        self.write_server_file(server, replica_of)?;
+        self.start_server(server)
+    }
+
+    pub(super) fn write_server_file(&self, server: usize, replica_of: Option<usize>) -> Result<()> {
         let persistence = match self.setup.persistence {
             Persistence::None => "save \"\"",
             Persistence::Rdb => "save 3600 1",
@@ -318,12 +380,10 @@ impl Deployment {
             self.dir(server).display()
         );
         text.extend(replica_of.map(|master| format!("replicaof {} {port}\n", self.network.host(master))));
-        std::fs::write(self.file("redis", server, "conf"), text)?;
-        self.start_server(server)
+        Ok(std::fs::write(self.file("redis", server, "conf"), text)?)
     }
 
     /// Starts a server with a line added to its file.
-    #[cfg(test)]
     pub(super) fn start_with_line(&mut self, server: usize, line: &str) -> Result<()> {
         let file = self.file("redis", server, "conf");
         std::fs::write(&file, std::fs::read_to_string(&file)? + line)?;
@@ -377,11 +437,10 @@ impl Deployment {
             network.sentinel_port.number()
         );
         if matches!(self.program, Program::Ours(_)) {
-            options += &format!(
-                " --admin-bind {ip} --admin-port {} --admin-token {}",
-                network.admin_port.number(),
-                crate::harness::cli::TOKEN
-            );
+            options += &format!(" --admin-bind {ip} --admin-port {}", network.admin_port.number());
+            if self.has_token {
+                options += &format!(" --admin-token {}", crate::harness::cli::TOKEN);
+            }
         }
         let options: Vec<String> = options
             .split(' ')

@@ -7,6 +7,9 @@ mod deployment;
 mod jobs;
 mod operations;
 mod scenarios;
+#[cfg(test)]
+mod sidecar_tests;
+mod sidecars;
 mod stalls;
 #[cfg(test)]
 mod surroundings_tests;
@@ -29,6 +32,7 @@ use deployment::Deployment;
 pub use deployment::{Persistence, Setup};
 pub use jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, run_jobs};
 pub use scenarios::{SCENARIOS, Scenario};
+pub use sidecars::{Chart, Scripts};
 pub use timing::{Timing, time_failovers};
 
 /// Asynchronous replication can lose this many writes in flight under either sentinel.
@@ -46,6 +50,8 @@ pub struct Outcome {
     pub masters: usize,
     /// Acknowledged writes that the final master lacks.
     pub lost: usize,
+    /// The steps of a sequence that lost more than the writes in flight.
+    pub lossy_steps: usize,
     /// Seconds in which the client could not write.
     pub outage_s: f64,
     /// The group did not return to one master with all replicas attached.
@@ -65,6 +71,16 @@ impl Outcome {
     #[must_use]
     pub fn only_pauses_more_than(&self, other: &Self) -> bool {
         self.is_healthy() && self.lost == 0 && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + PAUSE_S
+    }
+
+    /// Whether a sequence ends worse than `other`. A pod without a volume can lose everything under either sentinel, and the
+    /// longer run then loses more writes, so the steps that lost writes are compared.
+    #[must_use]
+    pub fn ends_worse_than(&self, other: &Self) -> bool {
+        self.masters.abs_diff(1) > other.masters.abs_diff(1)
+            || self.lossy_steps > other.lossy_steps
+            || self.needs_operator && !other.needs_operator
+            || !self.fails_over && other.fails_over
     }
 
     /// Whether any column is worse than in `other`.
@@ -101,12 +117,17 @@ pub fn run(scenario: &Scenario, program: &Program) -> Result<Outcome> {
 /// Runs `count` random ordinary operations, each after the group has recovered from the last.
 pub fn run_random(setup: Setup, program: &Program, seed: u64, count: usize) -> Result<Outcome> {
     let mut rng = StdRng::seed_from_u64(seed);
+    let choices: &[_] = match setup.chart {
+        Some(_) => &sidecars::ROUTINE,
+        None => &operations::ORDINARY,
+    };
     measure(setup, program, |deployment| {
         for step in 1..=count {
-            let (name, operation) = operations::ORDINARY.choose(&mut rng).context("no operations")?;
+            let (name, operation) = choices.choose(&mut rng).context("no operations")?;
             eprintln!("seed {seed}, step {step}: {name}");
             operation(deployment).context(*name)?;
             deployment.settle();
+            deployment.client.next_step();
             if deployment.is_stuck {
                 break;
             }
@@ -128,12 +149,13 @@ fn measure(
     // Sentinels that still disagree are a result, which `needs_operator` records.
     let master = deployment.master().or_else(|_| deployment.network.master_at(0))?;
     let masters = deployment.writable_masters();
-    let lost = ledger.missing_on(&mut deployment.connect(master)?)?;
+    let missing = ledger.missing_by_step(&mut deployment.connect(master)?)?;
     deployment.kill(master)?;
     let fails_over = deployment.await_failover(master);
     Ok(Outcome {
         masters,
-        lost,
+        lost: missing.values().sum(),
+        lossy_steps: missing.values().filter(|lost| **lost > IN_FLIGHT).count(),
         outage_s: ledger.outage_ms / 1_000.0,
         needs_operator,
         fails_over,

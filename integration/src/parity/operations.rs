@@ -51,6 +51,16 @@ pub(super) fn hang_master(d: &mut Deployment) -> Result<()> {
     d.process(master)?.thaw()
 }
 
+/// A script that has written cannot be killed.
+pub(super) fn run_endless_script(d: &mut Deployment) -> Result<()> {
+    let master = d.master()?;
+    let mut client = d.connect(master)?;
+    client.send(&["EVAL", "redis.call('set', 'x', 1) while true do end", "0"])?;
+    d.await_failover(master);
+    d.kill(master)?;
+    d.start_server(master)
+}
+
 pub(super) fn restart_master_stale(d: &mut Deployment) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["SAVE"])?;

@@ -6,6 +6,8 @@ use super::upkeep;
 
 use crate::harness::conditions::Conditions;
 
+use super::sidecars::{self, Chart, Scripts};
+
 /// One row of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
@@ -17,6 +19,8 @@ pub struct Scenario {
     pub rule: Option<u8>,
     /// A planned failover, which pauses writes where Redis Sentinel would risk them.
     pub is_planned: bool,
+    /// The master dies with the majority, so writes wait until the majority returns or is recovered.
+    pub awaits_recovery: bool,
     pub(super) operation: Operation,
 }
 
@@ -27,12 +31,14 @@ const fn row(name: &'static str, operation: Operation, server: &'static str, per
         has_names: false,
         down_after_ms: Some(2_000),
         conditions: Conditions::NONE,
+        chart: None,
     };
     Scenario {
         name,
         setup,
         rule: None,
         is_planned: false,
+        awaits_recovery: false,
         operation,
     }
 }
@@ -45,6 +51,25 @@ impl Scenario {
 
     const fn defaults(mut self) -> Self {
         self.setup.down_after_ms = None;
+        self
+    }
+
+    const fn chart(mut self, scripts: Scripts, has_sentinel_volume: bool) -> Self {
+        self.setup.chart = Some(Chart {
+            scripts,
+            has_sentinel_volume,
+        });
+        self.setup.has_names = matches!(scripts, Scripts::Bitnami);
+        self
+    }
+
+    const fn down_after(mut self, ms: u64) -> Self {
+        self.setup.down_after_ms = Some(ms);
+        self
+    }
+
+    const fn recovers(mut self) -> Self {
+        self.awaits_recovery = true;
         self
     }
 
@@ -117,4 +142,14 @@ pub const SCENARIOS: &[Scenario] = &[
     row("two sentinels are lost for good", upkeep::lose_majority, "redis-8", P::Rdb),
     row("sentinels are provisioned by a script", upkeep::provision, "redis-7.0", P::Rdb),
     row("replicas are at maxclients", op::crash_at_maxclients, "redis-7.0", P::None),
+    row("endless script that has written", op::run_endless_script, "redis-8", P::Rdb).down_after(10_000),
+    row("sidecars: two pods crash", sidecars::crash_master_and_replica, "redis-8", P::None).chart(Scripts::RedisHa, false).recovers(),
+    row("sidecars: two pods crash, stale-reads yes", sidecars::crash_with_stale_reads, "redis-7.0", P::None).chart(Scripts::RedisHa, false).recovers(),
+    row("sidecars: two pods restart with their files", sidecars::crash_master_and_replica, "redis-8", P::Aof).chart(Scripts::Bitnami, true),
+    row("sidecars: both replicas are evicted", sidecars::evict_replicas, "valkey-9", P::Aof).chart(Scripts::Bitnami, false),
+    row("sidecars: rolling update, 5 s per pod", sidecars::rolling_update::<5>, "redis-8", P::Aof).chart(Scripts::Bitnami, false),
+    row("sidecars: rolling update, 15 s per pod", sidecars::rolling_update::<15>, "redis-8", P::Aof).chart(Scripts::Bitnami, false),
+    row("sidecars: rolling update, 25 s per pod", sidecars::rolling_update::<25>, "redis-8", P::Aof).chart(Scripts::Bitnami, false),
+    row("sidecars: rolling update", sidecars::rolling_update::<5>, "redis-7.0", P::None).chart(Scripts::RedisHa, false),
+    row("sidecars: all restart after a failover", sidecars::restart_all_after_failover, "redis-8", P::Aof).chart(Scripts::Bitnami, true),
 ];

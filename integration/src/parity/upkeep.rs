@@ -12,7 +12,7 @@ use crate::harness::sentinel::GROUP;
 use crate::harness::sentinel::Program;
 
 impl Deployment {
-    fn give_new_ip(&self, sentinel: usize) {
+    pub(super) fn give_new_ip(&self, sentinel: usize) {
         let places = &self.network.sentinels;
         let highest = places.iter().map(|place| place.load(Ordering::SeqCst)).max();
         places[sentinel].store(highest.unwrap_or(0) + 1, Ordering::SeqCst);
@@ -104,6 +104,7 @@ impl Deployment {
     }
 
     /// Runs a subcommand against a sentinel, checks its exit status, and returns what it printed.
+    #[cfg(test)]
     pub(super) fn cli(&self, sentinel: usize, args: &[&str], status: i32) -> Result<String> {
         let admin = format!(
             "{}:{}",
@@ -272,15 +273,11 @@ pub(super) fn damage_volume(d: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
-/// Two sentinels are lost for good, and replaced. Each program gets its own remedy: `recover`, or `RESET`.
+/// Two sentinels are lost for good, and replaced under new IDs and addresses.
 pub(super) fn lose_majority(d: &mut Deployment) -> Result<()> {
     (d.sentinels[1], d.sentinels[2]) = (None, None);
     d.start_fresh(1, 0)?;
     d.start_fresh(2, 0)?;
-    match d.program {
-        Program::Ours(_) => drop(d.cli(0, &["recover", "--yes"], 0)?),
-        Program::Stock => d.order(0, "RESET", &[])?,
-    }
     d.await_voters()
 }
 

@@ -18,6 +18,7 @@ pub(super) fn with_servers(steps: impl FnOnce(&mut Deployment) -> Result<()>) ->
         has_names: false,
         down_after_ms: Some(2_000),
         conditions: crate::harness::conditions::Conditions::NONE,
+        chart: None,
     };
     let mut d = Deployment::without_sentinels(setup, &Program::from_environment()?)?;
     steps(&mut d).with_context(|| d.logs())

@@ -82,7 +82,8 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
         Overwrite::Protect(Protection::ManualWrites)
     } else if !view.has_data(server) {
         Overwrite::Allowed
-    } else if view.line.ends().any(|end| has_lost_part(view, server, end)) {
+    } else if is_parked_newcomer(view, server) || view.line.ends().any(|end| has_lost_part(view, server, end))
+    {
         Overwrite::Protect(if view.has_data(master) {
             Protection::MasterOlder
         } else {
@@ -95,6 +96,11 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     } else {
         Overwrite::Allowed
     }
+}
+
+/// Whether a server started parked and has never been seen in sync. New sentinels cannot tell it from the last good copy.
+fn is_parked_newcomer(view: &GroupView<'_>, server: &HostPort) -> bool {
+    view.is_fenced(server) && view.record(server).is_none()
 }
 
 /// Whether somebody other than the sentinels turned a running replica into a master.

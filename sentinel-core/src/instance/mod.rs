@@ -120,6 +120,8 @@ pub struct InstanceFacts {
     pub rebooting_since: Option<MonoTime>,
     /// Was told to kill its script, and has not answered properly since (flag `script_kill_sent`).
     pub script_kill_sent: bool,
+    /// It refused to kill its script, and has not answered properly since.
+    pub is_unkillable: bool,
     /// What it last showed of its data, maybe as an earlier process.
     pub shown: Option<Arc<Shown>>,
     /// ... and it did so on the present connection.
@@ -156,6 +158,7 @@ impl InstanceFacts {
             run_id: SmolStr::default(),
             rebooting_since: None,
             script_kill_sent: false,
+            is_unkillable: false,
             shown: None,
             is_shown: false,
             round_trip_ms: 0,

@@ -9,7 +9,7 @@ use super::knowledge::Knowledge;
 use super::output::Output;
 use super::peers::Peer;
 use super::types::{Effect, RaftFacts};
-use super::{GONE_MS, HEARD_MS};
+use super::{HEARD_MS, REPLACE_MS};
 use crate::replicated::Group;
 use crate::time::MonoTime;
 
@@ -140,7 +140,8 @@ pub(super) fn objection(
 ) -> Option<JoinRefusal> {
     let (raft, statement) = (&known.raft, &peer.statement);
     let duplicate = raft.state.members.values().find(|member| {
-        member.myid == statement.myid && member.key != key && known.silent_ms(member.key, now) < GONE_MS
+        let answers = || member.key == known.local.key || known.silent_ms(member.key, now) < REPLACE_MS;
+        member.myid == statement.myid && member.key != key && answers()
     });
     if raft.state.membership.removed.contains(&key) {
         Some(JoinRefusal::Removed)

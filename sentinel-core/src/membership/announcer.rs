@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::hello::GroupHello;
+use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::types::MasterName;
 
 use super::knowledge::Knowledge;
@@ -21,6 +21,8 @@ const MS_PER_MASTER: u64 = 2;
 pub(super) struct Announcer {
     sent_at: BTreeMap<MasterName, MonoTime>,
     answered_at: BTreeMap<MasterName, MonoTime>,
+    /// The config epoch that was last announced to Redis Sentinels, and when.
+    switches: BTreeMap<MasterName, (u64, MonoTime)>,
     /// When a round takes more than a second, the last master that had its turn.
     turn: Option<(MasterName, MonoTime)>,
 }
@@ -39,6 +41,37 @@ impl Announcer {
         }
         self.sent_at.retain(|name, _| watched.contains(name));
         self.answered_at.retain(|name, _| watched.contains(name));
+        self.announce_switches(known, now, effects);
+    }
+
+    /// Redis Sentinels that remain during a migration learn of a switch only from a hello with a higher config epoch.
+    fn announce_switches(&mut self, known: &Knowledge, now: MonoTime, effects: &mut Vec<Effect>) {
+        let state = &known.raft.state;
+        self.switches.retain(|_, (_, at)| now.ms_since(*at) < HELLO_MS);
+        for (name, theirs) in known
+            .hellos
+            .classic_epochs()
+            .filter(|(name, _)| state.may_act(name))
+        {
+            let Some(group) = state.groups.get(name).filter(|group| group.config_epoch > theirs) else {
+                continue;
+            };
+            if self
+                .switches
+                .get(name)
+                .is_none_or(|(announced, _)| *announced != group.config_epoch)
+            {
+                self.switches.insert(name.clone(), (group.config_epoch, now));
+                effects.push(Effect::AnnounceSwitch(Hello {
+                    address: known.address.clone(),
+                    id: known.local.myid.clone(),
+                    current_epoch: state.current_epoch,
+                    master_name: name.clone(),
+                    master: group.address.clone(),
+                    config_epoch: group.config_epoch,
+                }));
+            }
+        }
     }
 
     /// Reacts to another sentinel's hello.

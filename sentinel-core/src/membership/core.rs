@@ -18,6 +18,7 @@ use super::reasons::Reason;
 use super::recovery::{self, RecoverRefusal};
 use super::removal::{self, Removal, RemoveRefusal};
 use super::shown::{self, MembersShown};
+use super::succession::Backer;
 use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
 use super::{admission, explain, follow, statement};
 use crate::replicated::Member;
@@ -29,6 +30,7 @@ pub struct MembershipCore {
     pub(super) known: Knowledge,
     phase: Phase,
     announcer: Announcer,
+    backer: Backer,
     connections: Connections,
     pending: Pending,
     /// An operator's request that the phase has not seen yet.
@@ -45,6 +47,7 @@ impl MembershipCore {
             phase: Phase::new(&raft, super::join_request::JoinRequest::default()),
             known: Knowledge::new(local, raft, address, now),
             announcer: Announcer::default(),
+            backer: Backer::default(),
             connections: Connections::default(),
             pending: Pending::default(),
             operator: None,
@@ -71,6 +74,7 @@ impl MembershipCore {
     fn decide(&mut self, statement: &Statement, now: MonoTime, effects: &mut Vec<Effect>) {
         if !self.phase.is_leaving() {
             self.reasons.clear();
+            effects.extend(self.backer.step(&self.known, now));
         }
         let out = &mut Output {
             now,
@@ -160,6 +164,7 @@ impl MembershipCore {
                 known.hellos.record_classic(name, hello, now);
             }
             Input::Published(name, result) => known.hellos.record_publish(name, result, now),
+            Input::Backed(key, backing) => known.peers.record_backing(&key, backing, now),
             Input::AskedJoin(key, gid) => admission::answer(known, key, gid, out),
             Input::JoinAnswer(key, gid, answer) if !is_leaving && known.copy_at.is_none() => {
                 let transition = self.phase.request().take_answer(known, (key, gid), answer, out);
@@ -240,6 +245,7 @@ impl MembershipCore {
         let has_timers = raft.raft_leader.is_none()
             || !raft.config.learners.is_empty()
             || self.phase.has_surplus_voter(raft)
+            || raft.state.recovery.unstored_sync.is_some()
             || !self.reasons.is_empty();
         self.pace.rest(raft, has_timers, took_ms)
     }

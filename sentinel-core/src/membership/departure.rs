@@ -9,6 +9,7 @@ use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::phase::Transition;
 use super::presence::Gone;
+use super::succession::fellow_has_leader;
 use super::{GONE_MS, LOOKS_MS};
 use crate::time::MonoTime;
 
@@ -55,10 +56,9 @@ pub(super) fn on_news(known: &Knowledge, now: MonoTime) -> Option<Transition> {
                 .iter()
                 .any(|left| left.gid == raft.gid && left.why == why)
         };
-        let is_successor = statement
-            .group
-            .as_ref()
-            .is_some_and(|cluster| cluster.predecessors.contains(&raft.gid));
+        // An automatic successor has a larger rank, and R19 decides between the two.
+        let is_successor = succeeds(statement, raft.gid)
+            && (statement.rank <= raft.rank || !raft.has_log && !fellow_has_leader(known, now));
         if is_successor || has_left(LeftBecause::Refounded) {
             return Some(LeftBecause::SuccessorMet);
         }
@@ -68,10 +68,23 @@ pub(super) fn on_news(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     news.last().map(Transition::Leave)
 }
 
+fn succeeds(statement: &Statement, gid: u64) -> bool {
+    statement
+        .group
+        .as_ref()
+        .is_some_and(|cluster| cluster.predecessors.contains(&gid))
+}
+
 /// R10: rebuilds the cluster if the other of two voters is gone.
 pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     let (raft, voters) = (&known.raft, known.raft.config.voters());
     if known.mutants.has(Mutant::NoRefound) || !voters.contains(&raft.raft_id) || voters.len() != 2 {
+        return None;
+    }
+    if known
+        .trusted(now)
+        .any(|(_, peer)| succeeds(&peer.statement, raft.gid))
+    {
         return None;
     }
     let partner = *voters.iter().find(|node| **node != raft.raft_id)?;

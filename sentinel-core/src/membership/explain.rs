@@ -164,9 +164,7 @@ fn why_cluster_is_idle(known: &Knowledge, now: MonoTime) -> Option<Reason> {
 
 /// There is no Raft leader, or it reports that no majority confirms it.
 fn is_leaderless(known: &Knowledge, now: MonoTime) -> bool {
-    let raft_leader = known.raft_leader().and_then(|(_, key)| known.peers.get(&key));
-    let cluster = raft_leader.and_then(|peer| peer.statement.group.as_ref());
-    known.leaderless_ms(now) >= NO_LEADER_MS / 4 || cluster.is_some_and(|cluster| !cluster.leads)
+    known.leaderless_ms(now) >= NO_LEADER_MS / 4 || known.has_idle_leader()
 }
 
 /// The trouble, if it has stopped this sentinel or a connected majority.

@@ -33,7 +33,7 @@ struct Echo {
 #[derive(Debug, Default)]
 pub(super) struct Hellos {
     senders: BTreeMap<MasterName, LiteMap<KeyHash, Sender>>,
-    classic: BTreeMap<MasterName, LiteMap<SentinelId, (HostPort, MonoTime)>>,
+    classic: BTreeMap<MasterName, LiteMap<SentinelId, (Hello, MonoTime)>>,
     echoes: BTreeMap<MasterName, Echo>,
     refused: BTreeMap<MasterName, (MonoTime, String)>,
 }
@@ -48,7 +48,7 @@ impl Hellos {
     pub(super) fn record_classic(&mut self, name: MasterName, hello: Hello, now: MonoTime) {
         let senders = self.classic.entry(name).or_default();
         make_room(senders, &hello.id, |(_, at)| *at);
-        senders.insert(hello.id, (hello.address, now));
+        senders.insert(hello.id.clone(), (hello, now));
     }
 
     pub(super) fn record_echo(&mut self, name: &MasterName, now: MonoTime) {
@@ -99,8 +99,15 @@ impl Hellos {
     pub(super) fn classics(&self, name: &MasterName) -> BTreeMap<SentinelId, HostPort> {
         let senders = self.classic.get(name).into_iter().flatten();
         senders
-            .map(|(id, (address, _))| (id.clone(), address.clone()))
+            .map(|(id, (hello, _))| (id.clone(), hello.address.clone()))
             .collect()
+    }
+
+    /// For each master that Redis Sentinels monitor, the lowest config epoch that one of them has.
+    pub(super) fn classic_epochs(&self) -> impl Iterator<Item = (&MasterName, u64)> {
+        self.classic.iter().filter_map(|(name, senders)| {
+            Some((name, senders.values().map(|(hello, _)| hello.config_epoch).min()?))
+        })
     }
 
     /// The error with which the group's servers refuse hellos.

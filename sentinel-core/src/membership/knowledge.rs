@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::peer::{
-    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, SIGNATURES_SINCE,
+    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, RECOVERY_SINCE, SIGNATURES_SINCE,
 };
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
@@ -24,7 +24,8 @@ use crate::time::MonoTime;
 const ECHO_MS: u64 = 1_000;
 
 /// The versions that changed the log, newest first.
-const LOG_VERSIONS: [u32; 5] = [
+const LOG_VERSIONS: [u32; 6] = [
+    RECOVERY_SINCE,
     NOWHERE_SINCE,
     DURABILITY_SINCE,
     PROTECTION_SINCE,
@@ -178,6 +179,24 @@ impl Knowledge {
             Some(_) => 0,
             None => now.ms_since(self.leader_seen_at),
         }
+    }
+
+    /// A Raft leader that has lost its majority still sends heartbeats from time to time, but its statement tells the truth.
+    /// It may also have left for another cluster.
+    pub(super) fn has_idle_leader(&self) -> bool {
+        let raft_leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
+        raft_leader.is_some_and(|peer| {
+            peer.statement.gid != self.raft.gid
+                || peer
+                    .statement
+                    .group
+                    .as_ref()
+                    .is_some_and(|cluster| !cluster.leads)
+        })
+    }
+
+    pub(super) fn has_working_leader(&self) -> bool {
+        self.raft.raft_leader.is_some() && !self.has_idle_leader()
     }
 
     pub(super) fn config_age_ms(&self, now: MonoTime) -> u64 {

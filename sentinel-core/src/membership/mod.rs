@@ -36,6 +36,7 @@ mod leader;
 pub mod liveness;
 mod mutants;
 mod output;
+mod overlap;
 mod pace;
 mod peers;
 mod phase;
@@ -45,6 +46,7 @@ pub mod recovery;
 mod removal;
 mod shown;
 mod statement;
+mod succession;
 mod trust;
 mod types;
 
@@ -56,8 +58,8 @@ pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
 pub use shown::{MemberShown, MembersShown, NameShown, Role};
 pub use types::{
-    BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, Met, Published, RaftFacts, Request,
-    Topic,
+    BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, Met, Published, RaftFacts,
+    RebuildCause, Request, Topic,
 };
 
 /// The interval of [`Input::Tick`].
@@ -78,6 +80,8 @@ pub const GONE_MS: u64 = 30_000;
 pub const LOOKS_MS: u64 = 1_000;
 /// After this long without a Raft leader, every member publishes hellos.
 const NO_LEADER_MS: u64 = 4_000;
+/// A member that has been silent for this long loses its place to a newcomer with its `myid` or address.
+const REPLACE_MS: u64 = 2_000;
 /// A log that lacks at most this many entries is caught up. With hundreds of masters, some are always in flight.
 const IN_FLIGHT_ENTRIES: u64 = 64;
 /// The most voters. Further members stay learners.

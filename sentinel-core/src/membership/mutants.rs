@@ -37,6 +37,16 @@ pub enum Mutant {
     YieldsInVain,
     /// The Raft leader ignores what other members report.
     OwnReportsOnly,
+    /// Automatic recovery runs under `durability sync`.
+    RecoverUnderSync,
+    /// Automatic recovery ignores the hellos of unreachable members.
+    RecoverDeaf,
+    /// Automatic recovery needs no backers.
+    RecoverAlone,
+    /// Members leave a working cluster for its automatic successor.
+    SuccessorDisplaces,
+    /// Branches of a cluster never merge.
+    BranchesStay,
 }
 
 /// The active mutation.

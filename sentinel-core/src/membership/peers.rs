@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sentinel_proto::peer::Statement;
+use sentinel_proto::peer::{Backing, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 
 use super::types::{Dialled, Met};
@@ -22,6 +22,8 @@ pub(super) struct Peer {
     /// Since when it has been connected with its current Raft ID and cluster.
     pub(super) since: MonoTime,
     pub(super) statement: Arc<Statement>,
+    /// Its last backing of this node, and when it arrived.
+    pub(super) backing: Option<(Backing, MonoTime)>,
 }
 
 #[derive(Debug, Default)]
@@ -72,9 +74,16 @@ impl Peers {
                     secret: met.secret,
                     since: now,
                     statement: met.statement,
+                    backing: None,
                 };
                 self.connected.insert(met.key, peer);
             }
+        }
+    }
+
+    pub(super) fn record_backing(&mut self, key: &PublicKey, backing: Backing, now: MonoTime) {
+        if let Some(peer) = self.connected.get_mut(key) {
+            peer.backing = Some((backing, now));
         }
     }
 

@@ -1,13 +1,15 @@
-//! R17: `recover` starts a new cluster from one survivor's state.
+//! R17 and R18: the state with which a survivor starts a new cluster, and when an operator may ask for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use super::knowledge::Knowledge;
-use crate::history::Lineage;
-use crate::replicated::{BY_OPERATOR, Group, KnownReplica, State};
+use crate::history::{Branch, Lineage, Position};
+use crate::replicated::audit::Entry;
+use crate::replicated::{Author, BY_OPERATOR, Group, KnownReplica, Signature, State};
 use crate::time::MonoTime;
 
 /// The remedy that every message about a missing majority gives.
@@ -20,6 +22,9 @@ const CONNECT_MS: u64 = 2_000;
 
 /// The reachable servers of a group, each with the server that it replicates from.
 pub type Roles = BTreeMap<HostPort, Option<HostPort>>;
+
+/// The last `INFO` of each server that reports the master role, by group.
+pub type Reports = BTreeMap<(MasterName, HostPort), InstanceReport>;
 
 /// Why `recover` is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,7 +54,7 @@ pub(super) fn check(known: &Knowledge, now: MonoTime) -> Result<(), RecoverRefus
         .filter(|peer| peer.statement.gid == raft.gid);
     if !raft.has_log {
         Err(RecoverRefusal::NoState)
-    } else if raft.raft_leader.is_some() || raft.config.is_majority(&known.connected_members()) {
+    } else if known.has_working_leader() || raft.config.is_majority(&known.connected_members()) {
         Err(RecoverRefusal::HasMajority)
     } else if now.ms_since(known.started) < CONNECT_MS {
         Err(RecoverRefusal::TooEarly)
@@ -105,6 +110,7 @@ pub fn forecast(state: &State, roles: &BTreeMap<MasterName, Roles>) -> String {
 /// Corrects a survivor's state, which may have missed failovers. A master that the servers do not confirm is paused.
 pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallTime) {
     state.current_epoch = state.current_epoch.saturating_add(EPOCH_JUMP);
+    state.recovery.recovered_at = None;
     let membership = Arc::make_mut(&mut state.membership);
     membership.expected = Arc::default();
     for group in state.groups.values_mut().map(Arc::make_mut) {
@@ -135,6 +141,82 @@ pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallT
             Some(_) => {}
         }
     }
+}
+
+/// Prepares a survivor's state for an automatic recovery. Nothing is paused, and the recorded masters and histories stay, unless a
+/// master was replaced by a server that continues its history. The data safety rules decide everything else.
+pub fn resume(state: &mut State, roles: &BTreeMap<MasterName, Roles>, reports: &Reports, at: WallTime) {
+    state.current_epoch = state.current_epoch.saturating_add(EPOCH_JUMP);
+    state.recovery.recovered_at = Some(at);
+    // The audit entry needs an index of its own.
+    state.last_applied = state.last_applied.saturating_add(1);
+    Arc::make_mut(&mut state.membership).expected = Arc::default();
+    for group in state.groups.values_mut() {
+        let Some((master, branch)) = roles
+            .get(&group.name)
+            .and_then(|roles| successor(group, roles, reports))
+        else {
+            continue;
+        };
+        let group = Arc::make_mut(group);
+        let old = std::mem::replace(&mut group.address, master.clone());
+        (group.plan, group.config_epoch) = (None, state.current_epoch);
+        let lineage = Arc::make_mut(&mut group.lineage);
+        lineage.line.enter(branch);
+        lineage.depose(&old);
+        lineage.may_be_master(&master);
+        lineage.protected.remove(&master);
+        group.replicas.remove(&master);
+        group.replicas.insert(old, KnownReplica { since: at });
+    }
+    if let Some(survivor) = state.members.values().next() {
+        let author = Author {
+            name: "auto-recover".to_owned(),
+            request: "automatic recovery".to_owned(),
+            ..Author::default()
+        };
+        let entry = Entry {
+            index: state.last_applied,
+            by: Signature {
+                author,
+                sentinel: survivor.myid.clone(),
+                at,
+            },
+            master: None,
+            what: format!(
+                "automatic recovery of the cluster from the sentinel at {}",
+                survivor.address
+            ),
+            options: Vec::new(),
+        };
+        Arc::make_mut(&mut state.audit).push(entry);
+    }
+}
+
+/// The master of a failover that the survivor missed, with its replication ID.
+fn successor(group: &Group, roles: &Roles, reports: &Reports) -> Option<(HostPort, Branch)> {
+    let is_deposed = roles.get(&group.address) != Some(&None);
+    let master =
+        real_master(group, roles).filter(|master| is_deposed && group.replicas.contains_key(*master))?;
+    let (report, lineage) = (
+        reports.get(&(group.name.clone(), master.clone()))?,
+        &group.lineage,
+    );
+    let fork = Position::before(report).filter(|fork| lineage.line.knows(&fork.id))?;
+    let was_promoted = lineage
+        .servers
+        .get(master)
+        .is_some_and(|record| report.run_id.as_ref() == Some(&record.run_id));
+    // A server that restarted from an old snapshot also reports a fork of this history.
+    let recorded = lineage
+        .servers
+        .get(&group.address)
+        .and_then(|record| record.position.as_ref());
+    let has_everything = recorded
+        .and_then(|position| lineage.line.excess(position, &fork, false))
+        .is_some_and(|excess| excess.bytes == 0);
+    let branch = Branch::forked(report.replid.as_ref()?, &fork);
+    (was_promoted || has_everything).then(|| (master.clone(), branch))
 }
 
 #[cfg(test)]

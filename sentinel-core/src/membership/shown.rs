@@ -99,6 +99,8 @@ pub struct MembersShown {
     pub is_forming: bool,
     /// This voter should finish a pending membership change before it stops.
     pub is_needed: bool,
+    /// Limits of the way in which masters share sentinels. Each is about one master.
+    pub warnings: Vec<crate::preflight::Finding>,
     /// Why failover is not enabled for any master.
     pub reason: Option<String>,
 }
@@ -144,6 +146,7 @@ pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now
             .trusted(now)
             .any(|(_, peer)| now.ms_since(peer.since) < HEARD_MS),
         is_needed,
+        warnings: super::overlap::findings(known, now),
         reason,
     }
 }

@@ -73,12 +73,12 @@ fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
     let raft = &known.raft;
     let raft_leader = match raft.leads {
         true => Some((known.address.clone(), known.local.key)),
-        false => known.raft_leader(),
+        false => known.raft_leader().filter(|_| !known.has_idle_leader()),
     };
     // The log's position changes with every entry, and matters only without a Raft leader.
-    let (term, last) = match raft.raft_leader {
-        Some(_) => (0, (0, 0)),
-        None => (raft.term, raft.last),
+    let (term, last) = match known.has_working_leader() {
+        true => (0, (0, 0)),
+        false => (raft.term, raft.last),
     };
     GroupStatement {
         term,
@@ -99,7 +99,8 @@ fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
 fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
     let members = known.trusted(now).filter(|(key, peer)| {
         let statement = &peer.statement;
-        let is_alive = statement.group.as_ref().is_some_and(|cluster| !cluster.dissolved);
+        let is_alive = statement.group.as_ref().is_some_and(|cluster| !cluster.dissolved)
+            && !super::succession::is_remnant(known, statement);
         ![0, known.raft.gid].contains(&statement.gid) && is_alive && known.is_related(*key, peer)
     });
     let clusters = members.map(|(key, peer)| MetGroup {

@@ -58,6 +58,8 @@ impl Node {
             enough: enough.then(name).into_iter().collect(),
             peers: Vec::new(),
             alone: false,
+            auto_recover: true,
+            has_sync: false,
             settings: Arc::clone(&raft.state),
             imported_by: raft.gid,
         };

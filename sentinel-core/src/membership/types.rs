@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::hello::{GroupHello, Hello};
-use sentinel_proto::peer::{JoinAnswer, Left, LeftBecause, Statement};
+use sentinel_proto::peer::{Backing, JoinAnswer, Left, LeftBecause, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use crate::names::Names;
@@ -25,6 +25,10 @@ pub struct Local {
     pub peers: Vec<HostPort>,
     /// `sentinel alone yes`.
     pub alone: bool,
+    /// `sentinel auto-recover`.
+    pub auto_recover: bool,
+    /// The file has `durability sync` for a master.
+    pub has_sync: bool,
     /// The file's masters, with the changes that were made before joining.
     pub settings: Arc<State>,
     /// The cluster that last imported the file, or 0.
@@ -111,6 +115,8 @@ pub struct RaftFacts {
     pub settle_in_log: bool,
     /// The log has a `Dissolve`, applied or not.
     pub dissolve_in_log: bool,
+    /// An entry that is not applied yet asks for `durability sync`.
+    pub has_unapplied_sync: bool,
     /// This node is the Raft leader, was confirmed recently, and has applied an entry of its term.
     pub leads: bool,
     /// The Raft leader, if it was heard recently or is this node.
@@ -200,6 +206,8 @@ pub enum Input {
     AskedJoin(PublicKey, u64),
     /// A peer answers our request to join the cluster with this ID.
     JoinAnswer(PublicKey, u64, JoinAnswer),
+    /// A peer backs this node as the survivor of its cluster, or objects.
+    Backed(PublicKey, Backing),
     /// A proposal has ended, and was applied or not.
     Proposed(Topic, bool),
     /// A configuration change has ended, and was committed or not.
@@ -233,6 +241,19 @@ pub enum Topic {
     Follow(MasterName),
     /// The log version that all members understand.
     Understand,
+    /// All voters have stored `durability sync`.
+    SyncStored,
+}
+
+/// Why a successor cluster is started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RebuildCause {
+    /// R10: the other of two voters is gone, so this node has every committed entry.
+    PartnerGone,
+    /// R17: an operator ran `recover`. See [`super::recovery::correct`].
+    Operator,
+    /// R18: the successor takes the next rank. See [`super::recovery::resume`].
+    Automatic,
 }
 
 /// Why a cluster is bootstrapped.
@@ -275,6 +296,10 @@ pub enum Effect {
         /// Use all replicas instead of one in turn.
         everywhere: bool,
     },
+    /// Tell the Redis Sentinels of a group about its new master.
+    AnnounceSwitch(Hello),
+    /// Back a peer as the survivor of its cluster, or object.
+    Back(PublicKey, Backing),
     /// Send this statement on all connections, including future ones.
     Say(Arc<Statement>),
     /// Keep a connection to each of these addresses.
@@ -314,8 +339,8 @@ pub enum Effect {
         member: Box<Member>,
         /// The addresses of the other members.
         others: Vec<HostPort>,
-        /// An operator asked for it, and the state may be out of date: see [`super::recovery::correct`].
-        is_recovery: bool,
+        /// The cause.
+        cause: RebuildCause,
     },
     /// Propose these commands in order until one fails, and answer with [`Input::Proposed`].
     Propose(Topic, Vec<Command>),

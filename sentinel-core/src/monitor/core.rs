@@ -201,6 +201,7 @@ impl MonitorCore {
             MonitorInput::Moved => self.forget_server(now),
             MonitorInput::RoleSeen(role) => self.role_seen(role, now, effects),
             MonitorInput::ScriptKill { sent } => self.script_kill(sent, now),
+            MonitorInput::ScriptSurvived => self.facts.is_unkillable = self.facts.script_kill_sent,
             MonitorInput::Names(names) => self.take_names(names, effects),
             MonitorInput::LinkUp { .. }
             | MonitorInput::LinkFailed { .. }
@@ -285,7 +286,7 @@ impl MonitorCore {
             self.facts.class_since = now;
             self.facts.refused_count = 0;
             self.facts.rebooting_since = None;
-            self.facts.script_kill_sent = false;
+            (self.facts.script_kill_sent, self.facts.is_unkillable) = (false, false);
             self.pending_since = self.pending_since.map(|_| now);
             self.unanswered.begin_again(now);
             self.last_reply = now;
@@ -328,7 +329,7 @@ impl MonitorCore {
                 self.facts.last_ok = now;
                 self.answered_probe = sent;
                 self.pending_since = None;
-                self.facts.script_kill_sent = false;
+                (self.facts.script_kill_sent, self.facts.is_unkillable) = (false, false);
             }
             EvidenceClass::Auth => self.pending_since = None,
             _ => {}

@@ -52,7 +52,7 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
     let [mut silence, mut crash, mut reboot, mut wrong_role] = [None; 4];
     if let Some(since) = facts.silent_since.filter(|_| facts.class != EvidenceClass::Auth) {
         let patience = match facts.class {
-            EvidenceClass::Busy => assignment.down_after_ms.max(BUSY_PATIENCE_MS),
+            EvidenceClass::Busy if !facts.is_unkillable => assignment.down_after_ms.max(BUSY_PATIENCE_MS),
             _ if assignment.role == ReportedRole::Master => {
                 let down_after_ms = assignment.down_after_ms;
                 let half = probe_period_ms(down_after_ms) / 2;

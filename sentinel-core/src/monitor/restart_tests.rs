@@ -76,6 +76,20 @@ fn a_busy_server_is_told_once_to_kill_its_script_and_is_down_only_much_later() {
 }
 
 #[test]
+fn a_server_whose_script_cannot_be_killed_is_down_at_once() {
+    let mut world = World::new(assignment(1_000));
+    world.run(3_000);
+    world.mode = Mode::Says("BUSY Redis is busy running a script.");
+    world.run(1_200);
+    assert_eq!((world.kills, world.sdown_after(0)), (1, None));
+    world.give(MonitorInput::ScriptSurvived);
+    assert!(world.sdown_after(0).is_some());
+    world.mode = Mode::Fine;
+    world.run(200);
+    assert!(!world.core.facts().is_unkillable);
+}
+
+#[test]
 fn without_a_majority_the_script_goes_on_and_is_killed_as_soon_as_there_is_one() {
     let mut world = World::new(assignment(1_000));
     world.mode = Mode::Says("BUSY Redis is busy running a script.");

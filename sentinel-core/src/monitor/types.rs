@@ -190,6 +190,8 @@ pub enum MonitorInput {
         /// Sent, whatever came of it.
         sent: bool,
     },
+    /// The server refused `KillScript`, usually because the script has written.
+    ScriptSurvived,
     /// The deadline asked for with [`super::MonitorCore::poll_timeout`] passed.
     Timer,
 }

@@ -21,6 +21,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use crate::replicated::{Group, State};
 
 pub use sentinels::Observer;
+pub use whole::no_recovery_token;
 
 /// How a server answered.
 #[derive(Debug, Clone, PartialEq, Eq)]

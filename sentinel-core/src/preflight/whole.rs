@@ -97,6 +97,20 @@ fn no_failure_tolerated(state: &State, group: &Group) -> Option<Finding> {
     })
 }
 
+/// The finding for a sentinel without an admin token, if losing one of two sites would need `recover`.
+#[must_use]
+pub fn no_recovery_token(state: &State, group: &Group) -> Option<Finding> {
+    (state.members.len() == 2 || majority_on_one_host(state, group).is_some()).then(|| {
+        Finding::new(
+            "no-admin-token",
+            &group.name,
+            "this sentinel has no admin token",
+            "after losing one host there is no majority, and 'sentinel-node recover' needs a token",
+            "run 'sentinel-node token admin NAME', add its line to each sentinel's file, and restart them one at a time",
+        )
+    })
+}
+
 /// The hosts, without those that are this machine: there everything is for a trial.
 fn by_host<'a>(addresses: impl Iterator<Item = &'a HostPort>) -> BTreeMap<&'a str, usize> {
     let mut hosts: BTreeMap<&str, usize> = BTreeMap::new();

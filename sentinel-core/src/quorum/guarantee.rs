@@ -98,7 +98,13 @@ pub struct Guarantee {
 }
 
 /// `None` for an `async` group.
-pub(super) fn guarantee(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Guarantee> {
+pub(super) fn guarantee(
+    state: &crate::replicated::State,
+    group: &Group,
+    soft: &GroupSoft,
+    now: MonoTime,
+    wall: WallTime,
+) -> Option<Guarantee> {
     let (was_in_force, surveyed) = group.options.is_sync.then_some(&soft.surveyed)?;
     let mut findings = if *was_in_force == group.ledger.is_some() {
         surveyed.clone()
@@ -117,6 +123,15 @@ pub(super) fn guarantee(group: &Group, soft: &GroupSoft, now: MonoTime, wall: Wa
         format!("start every server through boot-role and check your data, then clear this alarm with SENTINEL SET {} durability sync", group.name))));
     let (view, is_void) = (soft.view(group, now, wall), !findings.is_empty());
     findings.extend(weaknesses(&view, group, ledger));
+    findings.extend(state.recovery.unstored_sync.map(|_| {
+        Finding::new(
+            "sync-degraded",
+            &group.name,
+            "a sentinel has not stored durability sync yet",
+            "that sentinel could recover the cluster automatically, without the guarantee",
+            "start or remove the sentinel that 'sentinel-node members' shows as missing",
+        )
+    }));
     let level = if is_void {
         Level::Void
     } else if soft.odown_since.is_some() && sync::forecast(&view, ledger).is_err() {

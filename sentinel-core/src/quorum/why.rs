@@ -159,7 +159,7 @@ impl GroupsCore {
             forecast: forecast(group, subject, now, wall),
             obstacle: rules,
             until_ms,
-            guarantee: super::guarantee::guarantee(group, soft, now, wall)
+            guarantee: super::guarantee::guarantee(&self.state, group, soft, now, wall)
                 .filter(|_| watches_here(&self.state, self.me, name)),
             remarks: remarks(group, soft, now, wall),
         })

@@ -18,7 +18,14 @@ use crate::history::Record;
 /// `last_applied`. Changes are in the order in which they are to be published.
 pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<Change>) {
     state.last_applied = index;
-    match apply_command(state, index, command) {
+    let may_enable_sync = command.enables_sync()
+        && state.understood >= sentinel_proto::peer::RECOVERY_SINCE
+        && !state.has_sync();
+    let applied = apply_command(state, index, command);
+    if may_enable_sync && state.has_sync() {
+        state.recovery.unstored_sync = Some(index);
+    }
+    match applied {
         Ok(changes) => (Outcome::Done, changes),
         Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),
     }
@@ -44,6 +51,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         | Command::Bar { .. }
         | Command::Unexpect { .. }
         | Command::Understand { .. }
+        | Command::SyncStored(_)
         | Command::WatchByAll { .. } => apply_members::apply_members(state, command),
         Command::Monitor { .. }
         | Command::Remove { .. }

@@ -34,6 +34,10 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
             Ok(Vec::new())
         }
         Command::WatchByAll { master } => watch_by_all(state, master),
+        Command::SyncStored(index) => {
+            state.recovery.unstored_sync.take_if(|since| since == index);
+            Ok(Vec::new())
+        }
         _ => Err(Rejection::WrongPhase),
     }
 }
@@ -92,8 +96,10 @@ fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Cha
     if !state.membership.settled.contains(master) {
         return Err(Rejection::NotSettled);
     }
-    // A group that this one was made anew from acts on nothing.
-    if other == state.membership.gid || state.membership.predecessors.contains(&other) {
+    // Only an automatic recovery can leave a predecessor running.
+    let is_ended = state.understood < sentinel_proto::peer::RECOVERY_SINCE
+        && state.membership.predecessors.contains(&other);
+    if other == state.membership.gid || is_ended {
         return Err(Rejection::Stale(format!(
             "cluster {other:016x} is this cluster or its predecessor"
         )));

@@ -89,7 +89,7 @@ impl Audit {
         self.entries.iter()
     }
 
-    pub(super) fn push(&mut self, mut entry: Entry) {
+    pub(crate) fn push(&mut self, mut entry: Entry) {
         entry.trim();
         self.entries.push_back(Arc::new(entry));
         let mut bytes: usize = self.entries.iter().map(|entry| entry.bytes()).sum();

@@ -354,6 +354,23 @@ pub enum Command {
     },
     /// Changes the ledger of `durability sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
     Ledger(MasterName, Box<super::LedgerChange>),
+    /// Every voter has stored the entry with this index, which enabled `durability sync`. Needs
+    /// [`sentinel_proto::peer::RECOVERY_SINCE`].
+    SyncStored(u64),
+}
+
+impl Command {
+    /// Whether it asks for `durability sync`.
+    #[must_use]
+    pub fn enables_sync(&self) -> bool {
+        match self {
+            Self::Monitor { options, .. } => options.is_sync,
+            Self::Import { options, .. } => options.is_sync,
+            Self::SetOptions { changes, .. } => changes.contains(&OptionChange::Durability(true)),
+            Self::Signed { command, .. } => command.enables_sync(),
+            _ => false,
+        }
+    }
 }
 
 /// How an executor ends a phase of its plan.

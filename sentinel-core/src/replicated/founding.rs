@@ -32,6 +32,7 @@ pub fn founded(settings: &State, gid: u64, node: NodeId, member: &Member) -> Sta
 pub fn refounded(held: &State, gid: u64, node: NodeId, member: &Member) -> State {
     let mut state = held.clone();
     state.members.clear();
+    state.recovery.unstored_sync = None;
     let membership = Arc::make_mut(&mut state.membership);
     membership.predecessors.push(membership.gid);
     if membership.predecessors.len() > PREDECESSORS_KEPT {

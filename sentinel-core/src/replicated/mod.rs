@@ -51,4 +51,6 @@ pub use downtime::Downtime;
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{Advance, MAX_POSITIONS, Positions};
-pub use state::{BY_OPERATOR, Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, State};
+pub use state::{
+    BY_OPERATOR, Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery, State,
+};

@@ -38,8 +38,20 @@ pub struct State {
     pub understood: u32,
     /// Who changed what.
     pub audit: Arc<Audit>,
+    /// What automatic recovery depends on, and when it ran.
+    pub recovery: Recovery,
     /// What later builds keep here, by number, as they wrote it.
     pub unknown: Arc<BTreeMap<u32, Vec<u8>>>,
+}
+
+/// The state of automatic recovery.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    /// When an automatic recovery started this cluster.
+    pub recovered_at: Option<WallTime>,
+    /// The index of the entry that enabled `durability sync`, until every voter has stored it. A voter without that entry could
+    /// still recover automatically.
+    pub unstored_sync: Option<u64>,
 }
 
 /// What is agreed on about the group of sentinels itself. See [`crate::membership`].
@@ -129,6 +141,14 @@ impl State {
     #[must_use]
     pub fn takes_durability(&self) -> bool {
         self.is_lone() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
+    }
+
+    /// Whether any master uses `durability sync`, or is about to.
+    #[must_use]
+    pub fn has_sync(&self) -> bool {
+        self.groups
+            .values()
+            .any(|group| group.options.is_sync || group.ledger.is_some())
     }
 
     /// The master to give a server in order to park it. Earlier releases recognise only the server's own address, although under

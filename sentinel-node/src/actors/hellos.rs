@@ -15,7 +15,7 @@ pub(super) struct Place {
     pub(super) says_replica: bool,
     /// A master: its replicas had the time to be found and connected, or it has none.
     pub(super) is_known: bool,
-    /// It is a master without replicas, so a sentinel whose file names it hears hellos nowhere else.
+    /// It is a master without replicas or a replica without a master, so a sentinel whose file names it hears hellos nowhere else.
     pub(super) is_isolated: bool,
     pub(super) hearing: Hearing,
 }

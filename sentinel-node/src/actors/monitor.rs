@@ -45,7 +45,8 @@ pub struct MonitorPorts {
 
 /// Sends SCRIPT KILL to a server of that master, as long as a majority stands behind this node and the master may be acted on;
 /// `false` = it was not sent.
-pub type KillScriptPort = Arc<dyn Fn(MasterName, LinkHandle) -> BoxFuture<'static, bool> + Send + Sync>;
+pub type KillScriptPort =
+    Arc<dyn Fn(MasterName, LinkHandle) -> BoxFuture<'static, MonitorInput> + Send + Sync>;
 
 /// The actor. What it seldom has is boxed: there are thousands, and they take more memory than anything else.
 pub struct Monitor {
@@ -202,7 +203,7 @@ impl Monitor {
                 let master = self.core.assignment().master.clone();
                 let sent = (self.ports.kill_script)(master, self.link.clone()).into_actor(self);
                 ctx.spawn(sent.map(|sent, actor: &mut Self, ctx: &mut Context<Self>| {
-                    actor.input_after(MonitorInput::ScriptKill { sent }, ctx);
+                    actor.input_after(sent, ctx);
                 }));
             }
             MonitorEffect::Event(event) => (self.ports.events)(event),

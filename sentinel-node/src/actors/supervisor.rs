@@ -327,8 +327,12 @@ impl Supervisor {
                 is_known: view.info_text.as_ref().is_some_and(|info| {
                     now.ms_since(view.role_since) >= patience_ms || info.has_no_replicas()
                 }),
-                is_isolated: view.role == ReportedRole::Master
-                    && view.info_text.as_ref().is_some_and(|info| info.has_no_replicas()),
+                is_isolated: match view.role {
+                    ReportedRole::Master => {
+                        view.info_text.as_ref().is_some_and(|info| info.has_no_replicas())
+                    }
+                    ReportedRole::Replica => !view.master_link_up,
+                },
                 hearing: child.link.hearing(),
             })
         };

@@ -39,7 +39,9 @@ fn supervisor() -> Supervisor {
         ports: Arc::new(MonitorPorts {
             quorum_actor: sink.clone().recipient(),
             events,
-            kill_script: Arc::new(|_, _| std::future::ready(false).boxed()),
+            kill_script: Arc::new(|_, _| {
+                std::future::ready(sentinel_core::monitor::MonitorInput::ScriptKill { sent: false }).boxed()
+            }),
             names: view.names.clone(),
         }),
         links: sink.recipient(),

@@ -52,6 +52,11 @@ impl Access {
         }
     }
 
+    /// Whether any token may run `recover`.
+    pub(super) fn has_admin_token(&self) -> bool {
+        self.tokens.iter().any(|token| token.role == Role::Admin)
+    }
+
     /// Whose token was sent.
     pub(super) fn who(&self, headers: &HeaderMap) -> Option<&AdminToken> {
         let given = headers.get(header::AUTHORIZATION)?.to_str().ok()?;

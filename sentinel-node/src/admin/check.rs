@@ -145,6 +145,18 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
                 .filter_map(|explained| explained.guarantee)
                 .flat_map(|guarantee| guarantee.findings),
         );
+        let members = context.view.members.load();
+        found.extend(
+            members
+                .warnings
+                .iter()
+                .filter(|warning| warning.about == group.name.as_str())
+                .cloned(),
+        );
+        found.extend(
+            sentinel_core::preflight::no_recovery_token(&state, group)
+                .filter(|_| !admin.access.has_admin_token()),
+        );
         findings.extend(found.into_iter().map(|finding| Finding {
             master: group.name.to_string(),
             code: finding.code.to_owned(),

@@ -43,6 +43,7 @@ fn acting() -> MembersShown {
     MembersShown {
         is_forming: false,
         is_needed: false,
+        warnings: Vec::new(),
         gid: 255,
         members: vec![this(Role::Voter)],
         names: vec![of_name("m"), of_name("n")],
@@ -164,6 +165,7 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
     let mut lone = MembersShown {
         is_forming: false,
         is_needed: false,
+        warnings: Vec::new(),
         gid: 0,
         members: vec![this(Role::Lone)],
         names: vec![of_name("m")],

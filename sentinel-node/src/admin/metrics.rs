@@ -85,6 +85,12 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
         "In touch with a Raft majority.",
         flag(reader.has_majority()),
     );
+    page.single(
+        "auto_recovered_timestamp_seconds",
+        "gauge",
+        "When an automatic recovery started this cluster, or 0.",
+        reader.state.recovery.recovered_at.map_or(0, |at| at.0 / 1_000),
+    );
     page.single("tilt", "gauge", "In TILT mode.", flag(tilt));
     page.single(
         "overloaded",

@@ -39,3 +39,6 @@ pub use listen::{bind, serve, serve_when_free};
 pub use openapi::document;
 pub use routes::Admin;
 pub(crate) use routes::MAX_BODY_BYTES;
+
+/// Marks the answer to a read on a sentinel without a majority, so that the CLI can ask another one.
+pub(crate) const NO_MAJORITY_HEADER: &str = "sentinel-no-majority";

@@ -100,7 +100,7 @@ fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known>
     let offsets = master.as_ref().zip(view.as_ref());
     Some(Known {
         is_master,
-        is_current: reader.may_name(group),
+        is_current: reader.may_route(group),
         is_odown: reader
             .group_view(group)
             .is_some_and(|soft| soft.odown_since.is_some()),

@@ -134,7 +134,14 @@ async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> 
         if !is_open && let Err(failure) = admin.access.may_read(request.headers()) {
             return failure.into_response();
         }
-        return next.run(request).await;
+        let mut response = next.run(request).await;
+        if !admin.context.view.has_majority() {
+            response.headers_mut().insert(
+                super::NO_MAJORITY_HEADER,
+                axum::http::HeaderValue::from_static("1"),
+            );
+        }
+        return response;
     }
     let author = author(&admin, &request);
     let what = format!("{} {}", request.method(), told(request.uri()));

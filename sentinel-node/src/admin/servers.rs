@@ -33,7 +33,7 @@ pub struct Boot {
     pub line: Option<String>,
     /// For what it waits.
     pub reason: Option<String>,
-    /// The server is new to a master with durability sync, and needs `add-replica`.
+    /// The server is new and starts parked, so it needs `add-replica`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_adding: bool,
 }

@@ -61,7 +61,7 @@ pub struct Durability {
 /// A parked master, or a server that is left alone until somebody decides.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Remark {
-    /// `data-parked`, `data-held`, `foreign-instance`, `sync-degraded`, `sync-unsuitable` or `sync-void`.
+    /// `data-parked`, `data-held`, `foreign-instance`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `divided-sentinels` or `dependent-sentinels`.
     pub reason: String,
     /// Its address.
     pub server: String,
@@ -192,6 +192,16 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
         if reader.view.is_overloaded.load(Ordering::Relaxed) {
             why.summary.push_str(OVERLOADED);
         }
+        let name = explained.master.as_str();
+        if members.names.iter().any(|shown| shown.name.as_str() == name && !shown.settled && shown.classic > 0) {
+            why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
+        }
+        why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
+            reason: warning.code.to_owned(),
+            server: why.address.clone(),
+            text: format!("{}; {}", warning.what, warning.why),
+            remedy: warning.remedy.clone(),
+        }));
         let obstacle = why
             .obstacle
             .as_mut()

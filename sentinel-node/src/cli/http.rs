@@ -1,5 +1,6 @@
 //! The global options, and requests to the admin port that they describe.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
@@ -7,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::sleep;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -19,7 +20,7 @@ use super::target::Target;
 use crate::admin::model::Problem;
 use crate::deadlines::REQUEST;
 use crate::file::os_text;
-use crate::net::dial::connect;
+use crate::net::dial::connect_any;
 use crate::net::stream::Stream;
 use crate::tls;
 
@@ -94,12 +95,6 @@ impl Client {
         limit: Duration,
     ) -> Result<T, String> {
         let (target, ca) = self.target()?;
-        let address = &target.address;
-        let doubt = if method == Method::POST {
-            " The change may have been applied: check with 'sentinel-node audit'."
-        } else {
-            ""
-        };
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", target.prefix))
@@ -118,24 +113,11 @@ impl Client {
             .enable_all()
             .build()
             .map_err(|error| os_text(&error))?;
-        let answer = runtime.block_on(async {
-            let mut late = pin!(sleep(limit));
-            let connected = tokio::select! {
-                connected = connect(address) => connected,
-                () = &mut late => Err(std::io::ErrorKind::TimedOut.into()),
-            };
-            let stream = connected.map_err(|error| {
-                format!("cannot connect to the sentinel at {address}: {}. Check that it is running, and pass its admin port (port + 1000 by default) with --admin HOST:PORT", os_text(&error))
-            })?;
-            let reply = tokio::select! {
-                reply = exchange(stream, &target.host, ca, request) => reply,
-                () = late => Err("timed out".into()),
-            };
-            reply.map_err(|error| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{doubt}"))
-        });
+        let answer = runtime.block_on(ask(&target, ca, &request, limit));
         // A name lookup cannot be cancelled, and must not outlast the limit.
         runtime.shutdown_background();
-        let (status, body) = answer?;
+        let (head, body) = answer?.into_parts();
+        let status = head.status;
         if status != StatusCode::OK {
             return Err(match serde_json::from_slice::<Problem>(&body) {
                 Ok(problem) => format!("{} ({})", problem.error, problem.remedy),
@@ -146,12 +128,69 @@ impl Client {
     }
 }
 
+/// Asks the addresses of the target's name in turn, until a sentinel has a majority. If none has, the first answer counts.
+async fn ask(
+    target: &Target,
+    ca: Option<PathBuf>,
+    request: &Request<Full<Bytes>>,
+    limit: Duration,
+) -> Result<Response<Bytes>, String> {
+    let (address, mut late) = (&target.address, pin!(sleep(limit)));
+    let is_change = request.method() == Method::POST;
+    let doubt = if is_change {
+        " The change may have been applied: check with 'sentinel-node audit'."
+    } else {
+        ""
+    };
+    let unreachable = |error: std::io::Error| {
+        format!(
+            "cannot connect to the sentinel at {address}: {}. Check that it is running, and pass its admin port (port + 1000 by default) with --admin HOST:PORT",
+            os_text(&error)
+        )
+    };
+    let mut untried: Vec<SocketAddr> = tokio::select! {
+        found = lookup_host(address) => found.map_err(unreachable)?.collect(),
+        () = &mut late => return Err(unreachable(std::io::ErrorKind::TimedOut.into())),
+    };
+    let mut first = None;
+    loop {
+        let connected = tokio::select! {
+            connected = connect_any(&untried) => connected.and_then(|stream| Ok((stream.peer_addr()?, stream))),
+            () = &mut late => Err(std::io::ErrorKind::TimedOut.into()),
+        };
+        let (peer, stream) = match connected {
+            Ok(connected) => connected,
+            Err(error) => return first.ok_or_else(|| unreachable(error)),
+        };
+        untried.retain(|other| *other != peer);
+        let reply = tokio::select! {
+            reply = exchange(stream, &target.host, ca.clone(), request.clone()) => reply,
+            () = &mut late => Err("timed out".into()),
+        };
+        let reply = match reply {
+            Ok(reply) => reply,
+            Err(error) => return first.filter(|_| !is_change).ok_or_else(|| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{doubt}")),
+        };
+        // A change that was answered with 503 was not applied.
+        if reply.status() != StatusCode::SERVICE_UNAVAILABLE
+            && !reply.headers().contains_key(crate::admin::NO_MAJORITY_HEADER)
+        {
+            return Ok(reply);
+        }
+        let earliest = first.take().unwrap_or(reply);
+        if untried.is_empty() {
+            return Ok(earliest);
+        }
+        first = Some(earliest);
+    }
+}
+
 async fn exchange(
     stream: TcpStream,
     host: &str,
     ca: Option<PathBuf>,
     request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Bytes), axum::BoxError> {
+) -> Result<Response<Bytes>, axum::BoxError> {
     let stream = match ca {
         None => Stream::Tcp(stream),
         Some(ca) => {
@@ -164,8 +203,8 @@ async fn exchange(
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     let (head, body) = sender.send_request(request).await?.into_parts();
-    Ok((
-        head.status,
+    Ok(Response::from_parts(
+        head,
         Limited::new(body, MAX_REPLY_BYTES).collect().await?.to_bytes(),
     ))
 }

@@ -57,14 +57,14 @@ pub(crate) async fn run(
         server: &server,
         ..starting
     };
+    let role = boot_role(group, starting, &running);
+    let is_parked = role == BootRole::ReplicaOf(server.clone());
     Ok(Told {
         master: group.name.clone(),
-        needs_adding: group.ledger.is_some() && !group.has_server(&server),
-        role: match boot_role(group, starting, &running) {
-            BootRole::ReplicaOf(of) if of == server => {
-                BootRole::ReplicaOf(reader.state.parking_address(&server))
-            }
-            role => role,
+        needs_adding: is_parked && !group.has_server(&server),
+        role: match is_parked {
+            true => BootRole::ReplicaOf(reader.state.parking_address(&server)),
+            false => role,
         },
     })
 }

@@ -1,5 +1,5 @@
 //! A planned failover closes the old master's clients just before the switch is committed. They ask for the address at once, and would
-//! reconnect to a read-only server. So those queries wait for the switch.
+//! reconnect to a read-only server. So those queries wait for the switch. They also wait for a sentinel that has just started or resumed.
 
 use std::time::Duration;
 
@@ -29,6 +29,13 @@ pub(super) fn is_pending(view: &NodeView, master: Option<&str>) -> bool {
     }
 }
 
+/// Whether `stale-reads known` should wait for a majority before it names the last committed master.
+pub(super) fn is_catching_up(context: &Context) -> bool {
+    context.settings.stale_reads == sentinel_core::stale::StaleReads::Known
+        && context.view.freshness.is_catching_up()
+        && !context.view.state.load().is_lone()
+}
+
 /// Whether the master may have closed its clients before `asked`: only a later probe shows that it has not.
 fn may_be_fenced(view: &NodeView, master: Option<&str>, asked: MonoTime) -> bool {
     let state = view.state.load();
@@ -50,6 +57,12 @@ fn may_be_fenced(view: &NodeView, master: Option<&str>, asked: MonoTime) -> bool
 /// Waits, for a bounded time, until the switch is committed or the old master is seen to serve.
 pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
     let (view, asked) = (&*context.view, context.clock.mono());
+    let caught_up = async {
+        while is_catching_up(context) {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    let _ = tokio::time::timeout(2 * CONTACT, caught_up).await;
     let least = Moment::now().plus(LEAST_WAIT);
     let switched = async {
         while is_pending(view, master)

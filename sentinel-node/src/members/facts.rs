@@ -48,6 +48,7 @@ pub(super) fn raft_facts(
         unapplied_voters: status.unapplied_voters.clone(),
         settle_in_log: status.settle_in_log,
         dissolve_in_log: status.dissolve_in_log,
+        has_unapplied_sync: status.has_unapplied_sync,
         leads,
         raft_leader: match status.role {
             RaftRole::Lone => None,
@@ -94,6 +95,20 @@ pub(super) fn roles(view: &NodeView) -> BTreeMap<MasterName, Roles> {
         }
     }
     roles
+}
+
+/// The last `INFO` of the reachable servers that report the master role.
+pub(super) fn reports(view: &NodeView) -> sentinel_core::membership::recovery::Reports {
+    let instances = view.instances.load();
+    let masters = instances.iter().filter_map(|(key, cell)| {
+        let instance = cell.load();
+        let info = instance
+            .info_text
+            .as_ref()
+            .filter(|_| instance.connected && instance.role == ReportedRole::Master)?;
+        Some((key.clone(), info.report()))
+    });
+    masters.collect()
 }
 
 /// Supposed masters that stream from another server, while failover is not enabled for them.

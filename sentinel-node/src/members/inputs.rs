@@ -167,6 +167,10 @@ impl PeerPorts for Listener {
         self.inputs.input(Input::JoinAnswer(key, gid, answer));
     }
 
+    fn backed(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {
+        self.inputs.input(Input::Backed(key, backing));
+    }
+
     fn copied(&self, address: HostPort) {
         self.inputs.input(Input::Copied(address));
     }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
 use sentinel_core::membership::{
-    BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, TICK_MS, Topic, rest_after_look_ms,
+    BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
+    recovery, rest_after_look_ms,
 };
 use sentinel_core::names::Names;
 use sentinel_core::replicated::founding::{founded, refounded};
@@ -345,17 +346,12 @@ impl Task {
                 hello,
                 allow_master,
                 everywhere,
-            } => {
-                let message = ToSupervisor::Publish {
-                    everywhere,
-                    master: hello.master_name.clone(),
-                    payload: hello.to_string().into(),
-                    allow_master,
-                };
-                if self.parts.supervisor.try_send(message).is_err() {
-                    Mailbox::Supervisor.was_full();
-                }
+            } => self.publish(&hello.master_name, hello.to_string(), allow_master, everywhere),
+            Effect::AnnounceSwitch(mut hello) => {
+                hello.master = self.parts.view.names.shown(&hello.master);
+                self.publish(&hello.master_name, hello.announcement(), true, true);
             }
+            Effect::Back(key, backing) => peers.back(key, backing),
             Effect::Say(statement) => self.say(statement),
             Effect::Dial(targets) => peers.dial(targets),
             Effect::Close(key, why) => peers.close(key, &why),
@@ -372,12 +368,24 @@ impl Task {
             Effect::Rebuild {
                 member,
                 others,
-                is_recovery,
-            } => self.refound(*member, others, is_recovery),
+                cause,
+            } => self.rebuild(*member, others, cause),
             Effect::Propose(topic, commands) => self.propose(topic, commands),
             Effect::Change(change, index) => self.change(change, index),
             Effect::FileImported(gid) => self.remember_lines(gid),
             Effect::Log(text) => tracing::warn!("{text}"),
+        }
+    }
+
+    fn publish(&self, master: &MasterName, payload: String, allow_master: bool, everywhere: bool) {
+        let message = ToSupervisor::Publish {
+            everywhere,
+            master: master.clone(),
+            payload: payload.into(),
+            allow_master,
+        };
+        if self.parts.supervisor.try_send(message).is_err() {
+            Mailbox::Supervisor.was_full();
         }
     }
 
@@ -420,7 +428,7 @@ impl Task {
         let text = match why {
             LeftBecause::Dissolved => "it merged into another cluster",
             LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
-            LeftBecause::Refounded | LeftBecause::SuccessorMet => "it was rebuilt without this node",
+            LeftBecause::Refounded | LeftBecause::SuccessorMet => "another cluster has taken its place",
             LeftBecause::Removed if self.core.raft().is_reverted => {
                 "this sentinel's log went backwards, so it keeps the old files and rejoins"
             }
@@ -432,33 +440,37 @@ impl Task {
         self.exchange(async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await });
     }
 
-    fn refound(&self, member: Member, others: Vec<HostPort>, is_recovery: bool) {
-        let old = self.core.raft().gid;
-        // The smaller ID goes first, should the old cluster ever act beside the new one.
+    fn rebuild(&self, member: Member, others: Vec<HostPort>, cause: RebuildCause) {
+        let (old, view) = (self.core.raft().gid, &self.parts.view);
+        // At equal rank, the smaller ID has precedence.
         let gid = old.saturating_sub(u64::from(rand::random::<u32>()) + 1).max(1);
-        let (roles, at) = (
-            is_recovery.then(|| facts::roles(&self.parts.view)),
-            self.parts.clock.wall(),
-        );
+        let (roles, reports, at) = (facts::roles(view), facts::reports(view), self.parts.clock.wall());
         let lost: Vec<String> = others.iter().map(ToString::to_string).collect();
+        let is_automatic = cause == RebuildCause::Automatic;
         tracing::warn!(
-            "rebuilding cluster {old:016x} as {gid:016x}, without the sentinels at {}",
+            "{}rebuilding cluster {old:016x} as {gid:016x}, without the sentinels at {}",
+            if is_automatic { "automatic recovery: " } else { "" },
             lost.join(", ")
         );
         let (raft, voters) = (self.parts.raft.clone(), self.core.raft().config.voters());
+        let begin = move |raft_id: NodeId, held: Held| {
+            // Entries may have arrived since the decision.
+            if held.config.voters() != voters || is_automatic && held.state.has_sync() {
+                return Err("the cluster's log has changed".to_owned());
+            }
+            let mut state = refounded(&held.state, gid, raft_id, &member);
+            match cause {
+                RebuildCause::PartnerGone => {}
+                RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
+                RebuildCause::Automatic => recovery::resume(&mut state, &roles, &reports, at),
+            }
+            Ok(state)
+        };
         self.exchange(async move {
-            let begin = move |raft_id: NodeId, held: Held| {
-                if held.config.voters() == voters {
-                    let mut state = refounded(&held.state, gid, raft_id, &member);
-                    if let Some(roles) = &roles {
-                        sentinel_core::membership::recovery::correct(&mut state, roles, at);
-                    }
-                    Ok(state)
-                } else {
-                    Err("the membership has changed".to_owned())
-                }
-            };
-            raft.refound(gid, others, begin).await
+            match is_automatic {
+                true => raft.succeed(gid, others, begin).await,
+                false => raft.refound(gid, others, begin).await,
+            }
         });
     }
 
@@ -525,11 +537,19 @@ impl Task {
     /// Reasons that last are logged: when they change, then every minute.
     fn say_reasons(&mut self) {
         let now = self.parts.clock.mono().0;
-        let reasons: BTreeMap<Option<MasterName>, String> = self
+        let mut reasons: BTreeMap<Option<MasterName>, String> = self
             .core
             .reasons()
             .map(|(name, reason)| (name.cloned(), reason.to_string()))
             .collect();
+        // All these warnings have the same remedy, so one is enough.
+        if let Some(warning) = self.parts.view.members.load().warnings.first() {
+            let text = format!(
+                "{}: {}; {}. To fix it, {}",
+                warning.about, warning.what, warning.why, warning.remedy
+            );
+            reasons.entry(None).or_insert(text);
+        }
         self.said.retain(|name, _| reasons.contains_key(name));
         for (name, text) in reasons {
             let (said, at, logged) = self

@@ -13,6 +13,11 @@ use crate::deadlines::CONNECT;
 /// Connects to the address of the host that answers first.
 pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
     let found: Vec<SocketAddr> = lookup_host(address).await?.collect();
+    connect_any(&found).await
+}
+
+/// Connects to the address that answers first.
+pub(crate) async fn connect_any(found: &[SocketAddr]) -> io::Result<TcpStream> {
     let attempt = |ip: IpAddr| {
         let address = found.iter().copied().find(|address| address.ip() == ip);
         async move {

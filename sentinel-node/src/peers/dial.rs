@@ -274,7 +274,7 @@ fn explain(reply: &str) -> String {
     let reply = reply.trim_start_matches('-');
     let lower = reply.to_ascii_lowercase();
     if lower.contains("unknown") {
-        format!("{reply} (it is a classic Sentinel, or another server: correct the 'sentinel peer' line)")
+        format!("{reply} (it is a Redis Sentinel that is not migrated yet, or no sentinel at all)")
     } else if lower.starts_with("noauth") || lower.starts_with("wrongpass") {
         format!("{reply} (set the same requirepass, or sentinel-user and sentinel-pass, on all sentinels)")
     } else {

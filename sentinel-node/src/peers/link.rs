@@ -585,6 +585,7 @@ impl Core {
                 return self.pass_on().await;
             }
             PeerBody::Join { gid } => Note::AskedJoin { connection, gid },
+            PeerBody::Back(backing) => Note::Backed { connection, backing },
             PeerBody::JoinAnswer { gid, answer } => Note::JoinAnswer {
                 connection,
                 gid,

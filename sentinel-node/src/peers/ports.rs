@@ -58,6 +58,8 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     fn asked_join(&self, key: PublicKey, gid: u64);
     /// It answers such a question.
     fn join_answer(&self, key: PublicKey, gid: u64, answer: JoinAnswer);
+    /// It backs this node as the survivor of a cluster, or objects. Only membership listens to this.
+    fn backed(&self, _key: PublicKey, _backing: sentinel_proto::peer::Backing) {}
     /// Another process proved to have our own key: its data directory is a copy of ours, or ours of its. Told at each meeting.
     fn copied(&self, address: HostPort);
     /// Opinions pushed by somebody on the roll.

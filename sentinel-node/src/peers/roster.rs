@@ -61,6 +61,10 @@ pub(super) enum Note {
     /// It asks to be let in.
     AskedJoin { connection: u64, gid: u64 },
     /// It answers that.
+    Backed {
+        connection: u64,
+        backing: sentinel_proto::peer::Backing,
+    },
     JoinAnswer {
         connection: u64,
         gid: u64,
@@ -176,6 +180,11 @@ impl Roster {
                 connection,
                 statement,
             } => self.stated(connection, statement),
+            Note::Backed { connection, backing } => {
+                if let Some(key) = self.key(connection) {
+                    self.shared.ports.backed(key, backing);
+                }
+            }
             Note::AskedJoin { connection, gid } => {
                 if let Some(key) = self.key(connection) {
                     self.shared.ports.asked_join(key, gid);

@@ -224,6 +224,11 @@ impl Peers {
         self.tell(&key, PeerBody::JoinAnswer { gid, answer });
     }
 
+    /// Backs a survivor, if it is connected.
+    pub fn back(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {
+        self.tell(&key, PeerBody::Back(backing));
+    }
+
     fn tell(&self, key: &PublicKey, body: PeerBody) {
         if let Some(link) = self.shared.route(key) {
             link.tell(body);

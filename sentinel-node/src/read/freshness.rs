@@ -32,11 +32,26 @@ const PAUSE: Duration = Duration::from_millis(40);
 /// Between two looks whether an entry is shown.
 const LOOK: Duration = Duration::from_millis(2);
 
+/// After a start or a suspension, address queries wait at most this long for a majority.
+const CATCH_UP: Duration = Duration::from_secs(2);
+/// The process notes this often that it runs ...
+const PULSE: Duration = Duration::from_millis(200);
+/// ... so a longer gap is a suspension.
+const SUSPENSION: Duration = Duration::from_millis(700);
+
 /// See the module's description.
 #[derive(Debug, Default)]
 pub struct Freshness {
     confirmed: ArcSwapOption<Confirmed>,
     renewed: Notify,
+    awake: ArcSwapOption<Awake>,
+}
+
+/// An unbroken time in which this process has run.
+#[derive(Debug)]
+struct Awake {
+    since: Moment,
+    seen: Moment,
 }
 
 #[derive(Debug)]
@@ -95,6 +110,25 @@ impl Freshness {
         self.renewed.notify_waiters();
     }
 
+    /// Notes that this process runs.
+    pub fn pulse(&self) {
+        let (now, awake) = (Moment::now(), self.awake.load());
+        let unbroken = awake
+            .as_ref()
+            .filter(|awake| awake.seen.plus(SUSPENSION).is_to_come());
+        let since = unbroken.map_or(now, |awake| awake.since);
+        self.awake.store(Some(Arc::new(Awake { since, seen: now })));
+    }
+
+    /// Whether this process has just started or resumed, and no majority has confirmed it since.
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        let is_early = |awake: &Arc<Awake>| {
+            awake.since.plus(CATCH_UP).is_to_come() || !awake.seen.plus(SUSPENSION).is_to_come()
+        };
+        !self.is_fresh() && self.awake.load().as_ref().is_some_and(is_early)
+    }
+
     /// It is not, until it is extended.
     pub fn end(&self) {
         self.confirmed.store(None);
@@ -103,6 +137,16 @@ impl Freshness {
 
 /// Keeps the freshness of `view`, for ever.
 pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
+    let pulse = async {
+        loop {
+            view.freshness.pulse();
+            tokio::time::sleep(PULSE).await;
+        }
+    };
+    tokio::join!(pulse, confirm(&raft, &view, &clock));
+}
+
+async fn confirm(raft: &RaftHandle, view: &NodeView, clock: &SharedClock) {
     let (lease, mut usual_ms) = (raft.lease(), RoundTrip::default());
     // A first measurement counts alone, and might include an election.
     usual_ms.measured(0);
@@ -110,7 +154,7 @@ pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
         let began = clock.mono();
         let (asked, pause) = (Moment::now(), tokio::time::sleep(PAUSE));
         if let Ok(index) = raft.confirm_reads(lease).await {
-            if tokio::time::timeout(lease, shown(&raft, &view, index))
+            if tokio::time::timeout(lease, shown(raft, view, index))
                 .await
                 .is_ok()
             {

@@ -55,25 +55,33 @@ pub(crate) fn master_address(
 }
 
 fn may_name(view: &NodeView, state: &State, group: &Group, stale_reads: StaleReads, now: MonoTime) -> bool {
-    let seen = || {
-        view.instance(&group.name, &group.address)
-            .as_deref()
-            .map(sighting)
-    };
+    let is_settled = state.membership.settled.contains(&group.name);
+    if is_settled && view.freshness.is_fresh() {
+        return true;
+    }
+    let instances: BTreeMap<&HostPort, Arc<InstanceView>> = group
+        .servers()
+        .filter_map(|server| Some((server, view.instance(&group.name, server)?)))
+        .collect();
+    let see = |server: &HostPort| instances.get(server).map(|instance| sighting(instance));
     // Until failover is enabled, the address comes from a file that may be out of date.
-    let is_outdated = !state.membership.settled.contains(&group.name)
-        && seen().is_some_and(|seen| seen.role == Some(ReportedRole::Replica));
-    !is_outdated
-        && (view.freshness.is_fresh()
-            || state.is_lone()
-            || stale_reads.may_name(seen(), group.options.down_after_ms, now))
+    let is_outdated =
+        !is_settled && see(&group.address).is_some_and(|master| master.follows_another(&group.address));
+    // What the monitors last saw may predate a suspension.
+    let rule = match stale_reads {
+        StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
+        other => other,
+    };
+    !is_outdated && (view.freshness.is_fresh() || state.is_lone() || rule.may_name(group, see, now))
 }
 
-fn sighting(view: &InstanceView) -> Sighting {
+fn sighting(view: &InstanceView) -> Sighting<'_> {
     Sighting {
         answered_probe: view.answered_probe(),
         is_up: view.connected && view.sdown_since.is_none(),
         role: view.is_shown.then_some(view.role),
+        follows: view.follows.as_ref(),
+        run_id: &view.run_id,
     }
 }
 
@@ -137,6 +145,13 @@ impl<'a> Reader<'a> {
     /// Whether this node may name the group's master, see [`StaleReads::may_name`].
     pub(crate) fn may_name(&self, group: &Group) -> bool {
         may_name(self.view, &self.state, group, self.stale_reads, self.now)
+    }
+
+    /// Whether a load balancer may send clients to the master. Unlike a client library, it does not check the server's role.
+    pub(crate) fn may_route(&self, group: &Group) -> bool {
+        self.may_name(group)
+            && (self.stale_reads != StaleReads::Known
+                || may_name(self.view, &self.state, group, StaleReads::Auto, self.now))
     }
 
     /// An address as clients are told it.

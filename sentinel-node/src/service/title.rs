@@ -44,6 +44,22 @@ pub(crate) fn program() -> std::io::Result<std::path::PathBuf> {
     Ok(resolved)
 }
 
+/// Whether the program was started the way Redis Sentinel is. Its first argument may be a title by now.
+#[must_use]
+pub fn is_drop_in() -> bool {
+    let is_sentinel = |path: &std::path::Path| {
+        path.file_name()
+            .is_some_and(|name| name == "redis-sentinel" || name == "valkey-sentinel")
+    };
+    let first = std::env::args().next().unwrap_or_default();
+    program().is_ok_and(|path| is_sentinel(&path))
+        || first
+            .split(' ')
+            .next()
+            .is_some_and(|word| is_sentinel(word.as_ref()))
+        || std::env::args().any(|argument| argument == "--sentinel")
+}
+
 /// Lets a new process have the title; false when there is none.
 pub(crate) fn give(config: &Config, command: &mut Command) -> bool {
     if !config.proc_title.set || std::env::var_os(MARK).is_some() {

@@ -30,6 +30,7 @@ use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::write::backing::Backing;
 use crate::write::durability::SurveyPort;
 use crate::write::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
+use sentinel_core::monitor::MonitorInput;
 
 /// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
 #[must_use]
@@ -125,9 +126,15 @@ pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
                 }
                 OperationResult::Denied(why) => tracing::debug!("{address} is busy: {why}"),
             }
-            !matches!(result, OperationResult::Denied(_))
+            match result {
+                OperationResult::Refused(_) => MonitorInput::ScriptSurvived,
+                other => MonitorInput::ScriptKill {
+                    sent: !matches!(other, OperationResult::Denied(_)),
+                },
+            }
         });
-        work.map(|sent| sent.unwrap_or(false)).boxed()
+        work.map(|input| input.unwrap_or(MonitorInput::ScriptKill { sent: false }))
+            .boxed()
     })
 }
 

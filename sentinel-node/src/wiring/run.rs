@@ -79,7 +79,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
     tracing::info!("Sentinel ID is {}", dir.myid());
 
-    let facts = dir.facts();
+    let (facts, rewrites) = (dir.facts(), rewrites(&config, &dir).await?);
     let view = start_view(&config, &dir, &clock).await?;
     let names = view.names.clone();
     let hub = Hub::start(Arc::clone(&clock));
@@ -125,7 +125,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let say_ready = watch_over(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);
     let shown = (Arc::clone(&view), hub);
-    let (context, requests) = context(settings, &config, shown, control, &peers, shared, clients);
+    let (context, requests) = context(settings, rewrites, shown, control, &peers, shared, clients);
     let asked = (actors.explain(&context.view), peers.sight_port());
     listeners.serve(&context, &config, counted::install(), asked, outgoing.clone());
     say_ready();
@@ -137,6 +137,19 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
     end(&tasks, actors, &peers, (&raft, &view), pidfile).await;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn rewrites(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
+    let (config, facts, is_first_start) = (config.clone(), dir.facts(), dir.is_first_start());
+    if is_first_start {
+        // The start does not wait for a slow disk.
+        let facts = facts.clone();
+        tokio::task::spawn_blocking(move || crate::write::rewriter::mark_new_directory(&facts));
+    }
+    Ok(tokio::task::spawn_blocking(move || {
+        crate::write::rewriter::is_wanted(&config, &facts, is_first_start)
+    })
+    .await?)
 }
 
 fn watch_log(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
@@ -276,6 +289,7 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
     view.is_seeding = true.into();
     view.names = names;
+    view.freshness.pulse();
     view.script_paths
         .store(Arc::new(ScriptPaths::from_config(config)));
     Ok(Arc::new(view))
@@ -350,6 +364,8 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Loc
         enough: enough.map(|master| master.name.clone()).collect(),
         peers: config.sentinel.peers.clone(),
         alone: config.sentinel.alone,
+        auto_recover: !config.sentinel.forbids_auto_recover,
+        has_sync: config.masters.iter().any(|master| master.options.is_sync),
         settings: Arc::new(dir.lone_settings(base)?),
         imported_by: lines,
         file_options: Arc::new(file_options),
@@ -366,7 +382,7 @@ fn bound(config: &Config) -> Vec<IpAddr> {
 /// What client connections share, and what they ask of the file's writer.
 fn context(
     settings: Settings,
-    config: &Config,
+    rewrites: bool,
     (view, hub): (Arc<NodeView>, Hub),
     control: Proposals,
     peers: &Peers,
@@ -375,7 +391,7 @@ fn context(
 ) -> (Arc<Context>, Option<Requests>) {
     // The tables of clients and users belong to the thread that asks them most.
     let _on = clients.enter();
-    let (rewriter, requests) = Rewriter::new(config);
+    let (rewriter, requests) = Rewriter::new(rewrites);
     let settings = Settings { rewriter, ..settings };
     let (control, acceptor) = (Arc::new(control), Arc::new(peers.clone()));
     let context = Context::new(
@@ -414,7 +430,7 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
         at,
     };
     seeding::run(
-        &lines.config.masters,
+        &lines.config,
         &lines.facts,
         &lines.raft,
         (&lines.view.myid, &outgoing),

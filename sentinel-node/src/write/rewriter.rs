@@ -32,11 +32,32 @@ impl std::fmt::Debug for Request {
 #[derive(Debug)]
 pub struct Requests(pub(crate) mpsc::Receiver<Request>);
 
+/// Marks a data directory that was created with `rewrite-config auto` as the default.
+const AUTO_FACT: &str = "rewrite-auto";
+
+/// Whether the file is rewritten. Under `auto` that needs a sign that scripts treat it as Redis Sentinel's. Blocks on the disk.
+pub(crate) fn is_wanted(config: &Config, facts: &raft_store::LocalFacts, is_first_start: bool) -> bool {
+    let sentinel = &config.sentinel;
+    let is_new_directory = is_first_start || facts.get(AUTO_FACT).is_ok_and(|fact| fact.is_some());
+    sentinel.rewrite_config.unwrap_or_else(|| {
+        is_new_directory
+            && (sentinel.myid.is_some() || sentinel.is_drop_in)
+            && crate::file::check_writable(&config.path).is_ok()
+    })
+}
+
+/// Records that a new data directory is not one of an earlier release. Blocks on the disk.
+pub(crate) fn mark_new_directory(facts: &raft_store::LocalFacts) {
+    if let Err(why) = facts.put(AUTO_FACT, b"") {
+        tracing::warn!("after a restart, 'sentinel rewrite-config auto' will not rewrite the file: {why}");
+    }
+}
+
 impl Rewriter {
     /// The handle, and what the task reads where the file is to be written.
     #[must_use]
-    pub fn new(config: &Config) -> (Self, Option<Requests>) {
-        if !config.sentinel.rewrite_config {
+    pub fn new(is_wanted: bool) -> (Self, Option<Requests>) {
+        if !is_wanted {
             return (Self::default(), None);
         }
         let (requests, receiver) = mpsc::channel(REQUESTS);

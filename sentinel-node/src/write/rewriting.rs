@@ -1,4 +1,4 @@
-//! `sentinel rewrite-config yes`: keeps `sentinel.conf` as Sentinel would have written it.
+//! `sentinel rewrite-config`: keeps `sentinel.conf` as Sentinel would have written it.
 //!
 //! ```text
 //! applied entries (status of the log) --+
@@ -128,7 +128,13 @@ impl Source {
             Ok(text) => text,
             Err(why) => return (Outcome::Failed(why), None),
         };
-        if !force && was_edited(known, &present) {
+        let remembered = Remembered::new(&self.facts);
+        let is_regenerated = || {
+            remembered
+                .operator_lines()
+                .is_some_and(|lines| crate::file::is_regenerated(&self.config, known, &present, &lines))
+        };
+        if !force && was_edited(known, &present) && !is_regenerated() {
             return (Outcome::Edited, None);
         }
         let new = match self.text(&present) {
@@ -138,9 +144,9 @@ impl Source {
         if new.text.as_bytes() == on_disk && !asked {
             return (Outcome::Unchanged, Some(new));
         }
-        let remembered = Remembered::new(&self.facts);
         let written = remembered
-            .announce(&new.seed_lines)
+            .keep_operator_lines()
+            .and_then(|()| remembered.announce(&new.seed_lines))
             .and_then(|()| replace(path, &new.text).map_err(|error| os_text(&error)));
         match written {
             Ok(()) => {

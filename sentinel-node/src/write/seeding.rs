@@ -16,12 +16,16 @@ use crate::redis::link::LinkSettings;
 use crate::redis::survey::is_master;
 use crate::write::control::signed;
 
+use crate::file::authorship::{Comparison, compare, nearer};
+
 /// The lines as this node last applied or wrote them.
 const FACT: &str = "config-lines";
 /// The lines that this node is about to write, or has written.
 const NEXT: &str = "config-lines-next";
 /// The lines of the first start, once they have changed.
 const FIRST: &str = "config-lines-first";
+/// The lines as the operator wrote them. It exists once this node has rewritten the file.
+const OPERATOR: &str = "config-lines-operator";
 /// Pause after a round that did not go through.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// A new or upgraded cluster needs a moment to commit its version.
@@ -29,15 +33,18 @@ const VERSION_TRIES: u32 = 20;
 
 /// Runs until the file is applied, in the name of `by`; a node without a group or a majority tries again until it has them.
 pub async fn run(
-    masters: &[MasterConfig],
+    config: &crate::file::Config,
     facts: &LocalFacts,
     raft: &RaftHandle,
     (myid, outgoing): (&SentinelId, &Outgoing),
     clock: &SharedClock,
     by: impl Fn(WallTime) -> Signature,
 ) {
-    let names = outgoing.names();
-    let remembered = recall(masters, facts).await;
+    let (names, masters) = (outgoing.names(), &config.masters);
+    let Comparison {
+        before: remembered,
+        operator,
+    } = recall(config, facts).await;
     masters.iter().for_each(|master| names.want(&master.address.host));
     let mut warned = Vec::new();
     let masters = &readable_by_all(masters, raft).await;
@@ -84,7 +91,7 @@ pub async fn run(
     let spelled = spelled(masters, remembered.as_deref(), &state, names);
     let differences = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
     warn(&differences.warnings, &mut warned);
-    remember(facts, seed::to_lines(masters)).await;
+    remember(facts, seed::to_lines(masters), operator).await;
 }
 
 /// The file of another node may have brought the same master under another spelling of its address: no difference. Only
@@ -186,17 +193,28 @@ fn warn(warnings: &[String], warned: &mut Vec<String>) {
     }
 }
 
-async fn recall(masters: &[MasterConfig], facts: &LocalFacts) -> Option<String> {
-    let (facts, lines) = (facts.clone(), seed::to_lines(masters));
-    let read = tokio::task::spawn_blocking(move || Remembered::new(&facts).recall(&lines)).await;
+async fn recall(config: &crate::file::Config, facts: &LocalFacts) -> Comparison {
+    let (facts, lines) = (facts.clone(), seed::to_lines(&config.masters));
+    let is_explicit = config.sentinel.rewrite_config == Some(true);
+    let read = tokio::task::spawn_blocking(move || {
+        let remembered = Remembered::new(&facts);
+        compare(
+            &lines,
+            remembered.recall(&lines),
+            remembered.get(OPERATOR),
+            is_explicit,
+        )
+    })
+    .await;
     read.unwrap_or_default()
 }
 
-async fn remember(facts: &LocalFacts, lines: String) {
+async fn remember(facts: &LocalFacts, lines: String, operator: Option<String>) {
     let facts = facts.clone();
     let written = tokio::task::spawn_blocking(move || {
         let remembered = Remembered::new(&facts);
-        if let Err(why) = remembered.announce(&lines) {
+        let kept = operator.map_or(Ok(()), |operator| remembered.put(OPERATOR, &operator));
+        if let Err(why) = kept.and_then(|()| remembered.announce(&lines)) {
             tracing::warn!("cannot record the applied configuration: {why}");
         }
         remembered.store(&lines);
@@ -233,6 +251,17 @@ impl<'a> Remembered<'a> {
             .filter_map(|fact| seed::from_lines(&self.get(fact)?));
         let oldest_last = current.iter().cloned().chain(earlier.flatten());
         oldest_last.map(|master| (master.name, master.options)).collect()
+    }
+
+    /// The operator's own lines.
+    pub(crate) fn operator_lines(&self) -> Option<String> {
+        self.get(OPERATOR).or_else(|| self.get(FACT))
+    }
+
+    /// Sets the operator's lines aside before this node first writes its own.
+    pub(crate) fn keep_operator_lines(&self) -> Result<(), String> {
+        self.operator_lines()
+            .map_or(Ok(()), |lines| self.put(OPERATOR, &lines))
     }
 
     /// These lines are about to be written.
@@ -275,19 +304,6 @@ impl<'a> Remembered<'a> {
                 None
             }
         }
-    }
-}
-
-/// Which of two texts `lines` was made from: the one that it shares more lines with.
-fn nearer(lines: &str, last: String, next: String) -> String {
-    let differing = |other: &str| {
-        let only_in = |a: &str, b: &str| a.lines().filter(|line| !b.lines().any(|l| l == *line)).count();
-        only_in(lines, other).saturating_add(only_in(other, lines))
-    };
-    if differing(&last) <= differing(&next) {
-        last
-    } else {
-        next
     }
 }
 

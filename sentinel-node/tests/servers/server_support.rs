@@ -108,6 +108,7 @@ pub fn members() -> MembersShown {
     MembersShown {
         is_forming: false,
         is_needed: false,
+        warnings: Vec::new(),
         gid: 255,
         members: (1..=3).map(member).collect(),
         names: vec![NameShown {

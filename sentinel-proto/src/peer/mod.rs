@@ -38,7 +38,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 7 | protected servers; Raft requests that name their receiver |
 /// | 8 | `durability sync` |
 /// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
-pub const LOG_VERSION: u32 = 9;
+/// | 10 | automatic recovery |
+pub const LOG_VERSION: u32 = 10;
+
+/// The first [`LOG_VERSION`] with automatic recovery and [`PeerBody::Back`].
+pub const RECOVERY_SINCE: u32 = 10;
 
 /// The first [`LOG_VERSION`] that recognises a replica of [`HostPort::nowhere`] as parked.
 pub const NOWHERE_SINCE: u32 = 9;
@@ -173,6 +177,17 @@ pub enum PeerBody {
     Digest(Digest),
     /// Sent with each ping.
     Disk(DiskReport),
+    /// Sent every second, while there is no Raft leader, to the survivor with the newest log.
+    Back(Backing),
+}
+
+/// A sentinel's answer to whether a survivor may start a successor cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backing {
+    /// The survivor's cluster.
+    pub gid: u64,
+    /// The sender forbids it.
+    pub objects: bool,
 }
 
 /// The state of a sentinel's disk.

@@ -31,7 +31,7 @@ pub enum LeftBecause {
     HalfMade,
     /// This node made the group anew, alone, with all that it held.
     Refounded,
-    /// The group was made anew by another member, without this node.
+    /// Another cluster took this one's place, through a rebuild or an automatic recovery.
     SuccessorMet,
     /// An operator removed this node, or its store was damaged or rolled back.
     Removed,

@@ -29,9 +29,12 @@ impl World {
             self.nodes[node].mono(self.now),
         );
         let is_fresh = |until| now < until || self.is_out(DataMutant::FreshWithoutTime);
-        let seen = memory.watches.get(&instance).map(|watch| sighting(&watch.core));
-        let may_name = memory.fresh_until.is_some_and(is_fresh)
-            || StaleReads::Auto.may_name(seen, group.options.down_after_ms, now);
+        let see = |server: &_| {
+            Some(sighting(
+                &memory.watches.get(&self.servers.instance_at(server)?)?.core,
+            ))
+        };
+        let may_name = memory.fresh_until.is_some_and(is_fresh) || StaleReads::Auto.may_name(group, see, now);
         may_name.then_some(server_of(instance))
     }
 
@@ -43,11 +46,14 @@ impl World {
     }
 }
 
-fn sighting(monitor: &MonitorCore) -> Sighting {
+fn sighting(monitor: &MonitorCore) -> Sighting<'_> {
     let facts = monitor.facts();
     Sighting {
         answered_probe: monitor.answered_probe(),
         is_up: facts.connected && facts.sdown_since.is_none(),
         role: facts.role().filter(|_| facts.is_shown),
+        // `stale-reads auto` needs neither.
+        follows: None,
+        run_id: "",
     }
 }

@@ -184,6 +184,8 @@ pub(crate) struct Process {
     /// Writes wait until then.
     pub(crate) paused_until: u64,
     pub(crate) paused_since: u64,
+    /// The generation of the failover leader that is responsible for the pause.
+    pub(crate) paused_by: Option<u32>,
     pub(crate) handing_over: Option<HandingOver>,
     /// Snapshots fail: it refuses writes, and PING says so.
     pub(crate) disk_full: bool,

@@ -325,6 +325,7 @@ impl Servers {
             keys_loaded: if from_snapshot { self.history.keys(data) } else { 0 },
             paused_until: 0,
             paused_since: 0,
+            paused_by: None,
             handing_over: None,
             disk_full: false,
             pinged_at: now,

@@ -11,6 +11,7 @@ mod one_log;
 mod one_settles;
 mod order_of_groups;
 mod settle_or_dissolve;
+pub(crate) mod succession;
 
 use std::collections::BTreeMap;
 
@@ -34,6 +35,7 @@ pub(crate) struct Invariants {
     one_settles: one_settles::OneSettles,
     order: order_of_groups::OrderOfGroups,
     one_acts: one_acts::OneActs,
+    pub(crate) succession: succession::Succession,
     /// Names that each group has settled.
     settled: BTreeMap<u64, Vec<MasterName>>,
     broken: Option<String>,
@@ -72,6 +74,13 @@ impl Invariants {
                 let result = self.nothing_lost.refounds(old, &kept);
                 self.check(result);
             }
+            Note::Succeeds(event) => {
+                let result = self
+                    .succession
+                    .succeeds(&event, self.majority_kept.votes(event.old));
+                self.check(result);
+            }
+            Note::Deserts(gid) => self.check(self.succession.deserts(gid)),
             Note::Settles(_) => {}
             Note::Broken(what) => self.check(Err(format!("{what} (n{node})"))),
         }
@@ -93,6 +102,9 @@ impl Invariants {
             return;
         }
         count(applied, coverage);
+        if applied.before.recovery.unstored_sync.is_some() && applied.after.recovery.unstored_sync.is_none() {
+            self.succession.confirmed_sync.insert(applied.gid);
+        }
         self.nothing_lost.applied(applied);
         self.majority_kept.applied(applied);
         let new: Vec<MasterName> = newly_settled(applied);

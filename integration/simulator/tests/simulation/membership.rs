@@ -70,3 +70,36 @@ fn routine_work_on_the_sentinels_ends_with_three_voters() {
         }
     }
 }
+
+#[test]
+fn evictions_end_in_one_cluster() {
+    let first = simulator::evictions::EVICTION_SEEDS;
+    let sum = simulator::run_many(first..first + 150, 2, None);
+    assert_eq!(sum.failures, []);
+    assert!(
+        sum.coverage
+            .iter()
+            .any(|(what, count)| what == "automatic recovery" && count > 50)
+    );
+}
+
+/// Each script has its number of automatic recoveries, and depends on the rule that its mutation disables.
+#[test]
+fn every_rule_of_automatic_recovery_is_needed() {
+    use sentinel_core::membership::Mutant;
+    use simulator::evictions::{Script, run};
+    assert_eq!(run(Script::Eviction, 1, None), Ok(1));
+    for (script, recoveries, mutant) in [
+        (Script::EvictionUnderSync, 0, Mutant::RecoverUnderSync),
+        (Script::Outage, 0, Mutant::RecoverAlone),
+        (Script::Partition, 0, Mutant::RecoverDeaf),
+        (Script::SplitAndReturn, 1, Mutant::SuccessorDisplaces),
+        (Script::SplitAndReturn, 1, Mutant::BranchesStay),
+    ] {
+        for seed in 1..=3 {
+            assert_eq!(run(script, seed, None), Ok(recoveries), "{script:?}, seed {seed}");
+            let mutated = run(script, seed, Some(simulator::AnyMutant::Core(mutant)));
+            assert_ne!(mutated, Ok(recoveries), "{script:?}, seed {seed}, {mutant:?}");
+        }
+    }
+}

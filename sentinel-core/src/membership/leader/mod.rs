@@ -6,12 +6,13 @@ mod reports;
 mod settle;
 
 use sentinel_proto::peer::Statement;
+use sentinel_proto::types::NodeId;
 
 use super::LOOKS_MS;
 use super::knowledge::Knowledge;
 use super::output::Output;
 use super::presence::Absences;
-use super::types::Topic;
+use super::types::{RaftFacts, Topic};
 use crate::replicated::Command;
 use crate::time::MonoTime;
 use reports::Reports;
@@ -22,6 +23,7 @@ use settle::Settling;
 pub(super) struct Leader {
     stepped_at: MonoTime,
     settling: Settling,
+    resumption: super::succession::Resumption,
 }
 
 impl Leader {
@@ -43,9 +45,23 @@ impl Leader {
             return;
         }
         precedence::suspend(known, &reports, out);
+        self.resumption.step(known, &reports.clusters, out);
         reconfigure::step(known, absences, &reports, out);
         self.settling.step(known, absences, &reports, out);
         raise_log_version(known, &reports, out);
+        confirm_sync(&known.raft, out);
+    }
+}
+
+/// Records that every voter has stored `durability sync`, so that none can recover automatically.
+fn confirm_sync(raft: &RaftFacts, out: &mut Output<'_>) {
+    let Some(index) = raft.state.recovery.unstored_sync else {
+        return;
+    };
+    let has_stored =
+        |node: &NodeId| *node == raft.raft_id || raft.matched.get(node).is_some_and(|at| *at >= index);
+    if raft.config.voters().iter().all(has_stored) {
+        out.propose(Topic::SyncStored, vec![Command::SyncStored(index)]);
     }
 }
 

@@ -11,14 +11,12 @@ use crate::membership::output::Output;
 use crate::membership::peers::Peer;
 use crate::membership::presence::Absences;
 use crate::membership::types::{ConfigChange, Dialled, Topic};
-use crate::membership::{GONE_MS, IN_FLIGHT_ENTRIES, MAX_MEMBERS, MAX_VOTERS, admission};
+use crate::membership::{GONE_MS, IN_FLIGHT_ENTRIES, MAX_MEMBERS, MAX_VOTERS, REPLACE_MS, admission};
 use crate::replicated::{Command, Member};
 use crate::time::MonoTime;
 
 /// A learner is connected for this long before it becomes a voter.
 const PROMOTE_MS: u64 = 1_000;
-/// A voter that has been silent for this long loses its place to a newcomer at its address.
-const REPLACE_MS: u64 = 2_000;
 /// An even number of voters drops one that has been unreachable for this long.
 const DEMOTE_MS: u64 = 5_000;
 /// A learner that has been unreachable for this long is forgotten.
@@ -124,7 +122,19 @@ fn change_for(
         *at >= raft.committed
             || *at >= raft.config.index && at.saturating_add(IN_FLIGHT_ENTRIES) >= raft.committed
     };
-    if !is_stable || !raft.matched.get(&learner).is_some_and(is_caught_up) {
+    // The sentinel that it was to replace has answered again, so the two files share a `myid`.
+    let is_namesake = |voter: &Member| {
+        voter.myid == member.myid
+            && voter.key != member.key
+            && (voter.key == known.local.key || known.peers.contains(&voter.key))
+    };
+    let has_namesake = raft
+        .config
+        .new
+        .iter()
+        .filter_map(|node| raft.state.members.get(node))
+        .any(is_namesake);
+    if !is_stable || has_namesake || !raft.matched.get(&learner).is_some_and(is_caught_up) {
         return None;
     }
     let (replaced, doubtful) = predecessors(known, member, now);
@@ -149,7 +159,9 @@ fn is_to_forget(known: &Knowledge, absent_since: Option<MonoTime>, learner: &Mem
             .filter_map(|node| members.get(&node));
         now.ms_since(since) >= FORGET_MS
             || members.len() >= MAX_MEMBERS
-            || present.any(|member| member.key == learner.key || member.address == learner.address)
+            || present.any(|member| {
+                member.key == learner.key || member.address == learner.address || member.myid == learner.myid
+            })
     })
 }
 
@@ -164,7 +176,8 @@ fn predecessors(known: &Knowledge, newcomer: &Member, now: MonoTime) -> (BTreeSe
     for (node, voter) in voters.filter_map(|node| Some((*node, raft.state.members.get(node)?))) {
         let has_its_place = voter.address == newcomer.address || voter.myid == newcomer.myid;
         let silent_ms = known.silent_ms(voter.key, now);
-        let answers_for_it = known.peers.dialled(&voter.address) == Some(&Dialled::Key(newcomer.key));
+        let answers_for_it = voter.myid == newcomer.myid
+            || known.peers.dialled(&voter.address) == Some(&Dialled::Key(newcomer.key));
         if voter.key == newcomer.key {
             replaced.insert(node);
         } else if has_its_place && !known.peers.contains(&voter.key) {

@@ -53,9 +53,13 @@ impl Reports {
             }
         }
         reports.add_admitted(known, now);
-        reports.clusters.retain(|other| {
-            other.gid != raft.gid && !raft.state.membership.predecessors.contains(&other.gid)
-        });
+        // A predecessor has ended, unless an automatic recovery left it its precedence.
+        let has_ended = |other: &MetGroup| {
+            raft.state.membership.predecessors.contains(&other.gid) && other.rank >= raft.rank
+        };
+        reports
+            .clusters
+            .retain(|other| other.gid != raft.gid && !has_ended(other));
         reports
     }
 

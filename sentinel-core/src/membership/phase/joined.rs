@@ -11,6 +11,7 @@ use crate::membership::knowledge::Knowledge;
 use crate::membership::leader::Leader;
 use crate::membership::output::Output;
 use crate::membership::presence::Absences;
+use crate::membership::succession::Succession;
 use crate::membership::types::{RaftFacts, Request};
 use crate::membership::{explain, recovery};
 use crate::time::MonoTime;
@@ -26,6 +27,7 @@ pub(in crate::membership) struct Joined {
     pub(super) absences: Absences,
     pub(in crate::membership) import: FileImport,
     stalemate: Stalemate,
+    succession: Succession,
     dissolved_at: Option<MonoTime>,
     /// Present while this node is the Raft leader, and briefly afterwards.
     leadership: Option<Leader>,
@@ -38,6 +40,7 @@ impl Joined {
             absences: Absences::default(),
             import: FileImport::default(),
             stalemate: joining.stalemate,
+            succession: Succession::default(),
             dissolved_at: None,
             leadership: None,
         }
@@ -58,6 +61,7 @@ impl Joined {
         let transition = departure::on_news(known, now)
             .or_else(|| self.leave_if_dissolved(&known.raft, now))
             .or_else(|| departure::if_partner_is_gone(known, now))
+            .or_else(|| self.succession.step(known, now))
             .or_else(|| departure::if_half_formed(known, &mut self.stalemate, now));
         if transition.is_some() {
             return transition;

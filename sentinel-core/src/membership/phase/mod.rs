@@ -12,7 +12,7 @@ use sentinel_proto::types::HostPort;
 use super::join_request::JoinRequest;
 use super::knowledge::Knowledge;
 use super::output::Output;
-use super::types::{BootstrapCause, Effect, RaftFacts, Request};
+use super::types::{BootstrapCause, Effect, RaftFacts, RebuildCause, Request};
 use crate::replicated::State;
 use crate::time::MonoTime;
 use joined::Joined;
@@ -50,6 +50,8 @@ pub(super) enum Transition {
     Rebuild(HostPort),
     /// R17: an operator ran `recover`.
     Recover,
+    /// R18: automatic recovery.
+    Succeed,
 }
 
 impl Default for Phase {
@@ -121,7 +123,7 @@ impl Phase {
                 Effect::Rebuild {
                     member,
                     others: vec![other],
-                    is_recovery: false,
+                    cause: RebuildCause::PartnerGone,
                 },
                 has_file,
             ),
@@ -129,7 +131,15 @@ impl Phase {
                 Effect::Rebuild {
                     member,
                     others,
-                    is_recovery: true,
+                    cause: RebuildCause::Operator,
+                },
+                has_file,
+            ),
+            Transition::Succeed => (
+                Effect::Rebuild {
+                    member,
+                    others,
+                    cause: RebuildCause::Automatic,
                 },
                 has_file,
             ),

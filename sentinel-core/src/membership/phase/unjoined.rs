@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::{Left, LeftBecause};
+use sentinel_proto::peer::{Left, LeftBecause, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use super::Transition;
@@ -11,7 +11,7 @@ use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
 use crate::membership::types::{BootstrapCause, Request};
-use crate::membership::{ECHO_GAP_MS, explain};
+use crate::membership::{ECHO_GAP_MS, HEARD_MS, explain};
 use crate::time::MonoTime;
 
 /// The set of unjoined peers must be stable for this long before one of them bootstraps.
@@ -25,6 +25,8 @@ pub(in crate::membership) struct Unjoined {
     /// The other unjoined nodes.
     peers: BTreeSet<PublicKey>,
     peers_since: MonoTime,
+    /// When a peer, trusted or not, last said that its cluster manages one of this node's masters.
+    survivor_seen_at: Option<MonoTime>,
 }
 
 impl Unjoined {
@@ -39,6 +41,13 @@ impl Unjoined {
         if peers != self.peers {
             (self.peers, self.peers_since) = (peers, out.now);
         }
+        if known
+            .peers
+            .statements()
+            .any(|statement| manages_our_master(known, statement))
+        {
+            self.survivor_seen_at = Some(out.now);
+        }
         let cause = match operator.take() {
             Some(Request::Bootstrap) => Some(BootstrapCause::Operator),
             Some(Request::Recover) | None => self.bootstrap_cause(known, out.now),
@@ -50,8 +59,13 @@ impl Unjoined {
     }
 
     fn bootstrap_cause(&self, known: &Knowledge, now: MonoTime) -> Option<BootstrapCause> {
+        // An untrusted peer is disconnected from time to time, and dials again.
+        let has_survivor = self
+            .survivor_seen_at
+            .is_some_and(|at| now.ms_since(at) < HEARD_MS);
         if may_only_join(&known.raft.left)
-            || hears_of_a_cluster(known, now) && !known.mutants.has(Mutant::FoundBesideGroup)
+            || (has_survivor || hears_of_a_cluster(known, now))
+                && !known.mutants.has(Mutant::FoundBesideGroup)
         {
             return None;
         }
@@ -74,6 +88,14 @@ impl Unjoined {
             known.is_complete(now).then_some(BootstrapCause::Complete)
         }
     }
+}
+
+/// A survivor can find this node before this node has received its hello. Like a hello, its statement only delays the bootstrap.
+fn manages_our_master(known: &Knowledge, statement: &Statement) -> bool {
+    statement
+        .names
+        .iter()
+        .any(|(name, about)| about.settled && known.watches(name))
 }
 
 fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {

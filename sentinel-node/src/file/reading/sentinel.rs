@@ -60,6 +60,7 @@ fn is_global(sub: &str) -> bool {
             | "peer"
             | "stale-reads"
             | "rewrite-config"
+            | "auto-recover"
             | "replay-switch"
             | "alone"
             | "accept-moved-data"
@@ -125,9 +126,11 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
             config.sentinel.myid = Some(id.map_err(|_| line.error("Malformed Sentinel id in myid option."))?);
         }
         "stale-reads" => config.sentinel.stale_reads = stale_reads(line, value)?,
+        "rewrite-config" if value.eq_ignore_ascii_case("auto") => config.sentinel.rewrite_config = None,
         "rewrite-config" => {
-            config.sentinel.rewrite_config = yes_no(line, value, "rewrite-config option")?;
+            config.sentinel.rewrite_config = Some(yes_no(line, value, "rewrite-config option")?)
         }
+        "auto-recover" => config.sentinel.forbids_auto_recover = !yes_no(line, value, "auto-recover option")?,
         "replay-switch" => {
             config.sentinel.replay_switch = yes_no(line, value, "replay-switch option")?;
         }
@@ -282,9 +285,10 @@ fn yes_no(line: &Line, value: &str, what: &str) -> Result<bool, ConfigError> {
 
 fn stale_reads(line: &Line, value: &str) -> Result<StaleReads, ConfigError> {
     match value.to_ascii_lowercase().as_str() {
+        "known" => Ok(StaleReads::Known),
         "auto" => Ok(StaleReads::Auto),
         "yes" => Ok(StaleReads::Yes),
         "no" => Ok(StaleReads::No),
-        _ => Err(line.error("Please specify auto, yes or no for the stale-reads option.")),
+        _ => Err(line.error("Please specify known, auto, yes or no for the stale-reads option.")),
     }
 }

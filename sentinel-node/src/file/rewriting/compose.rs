@@ -57,6 +57,33 @@ fn words(line: Line) -> Vec<String> {
     line.words
 }
 
+/// Whether a template has put back the operator's own lines: `present` has the masters of `operator_lines`, and changes no other
+/// line of `known` that this node writes.
+#[must_use]
+pub fn is_regenerated(config: &Config, known: &str, present: &str, operator_lines: &str) -> bool {
+    let whole = format!("{present}\n{}", config.extra);
+    parse(
+        &config.path.display().to_string(),
+        &whole,
+        &mut FileIncludes::default(),
+    )
+    .is_ok_and(|new| {
+        let is_about_a_master = |words: &Vec<String>| {
+            new.masters
+                .iter()
+                .any(|master| words.get(2).is_some_and(|name| name == master.name.as_str()))
+        };
+        let known = wanted::owned_lines(known);
+        let is_old = |words: &Vec<String>| {
+            known.contains(words) || wanted::owned_lines(&config.main_text).contains(words)
+        };
+        seed::to_lines(&new.masters) == operator_lines
+            && wanted::owned_lines(present)
+                .iter()
+                .all(|words| is_about_a_master(words) || is_old(words))
+    })
+}
+
 /// Whether somebody else changed a line that this node writes.
 #[must_use]
 pub fn was_edited(known: &str, present: &str) -> bool {

@@ -164,8 +164,12 @@ pub struct SentinelConfig {
     pub peers: Vec<HostPort>,
     /// `stale-reads`.
     pub stale_reads: StaleReads,
-    /// `rewrite-config`: the file is written as Sentinel writes it.
-    pub rewrite_config: bool,
+    /// `rewrite-config yes` or `no`; `None` is `auto`.
+    pub rewrite_config: Option<bool>,
+    /// The program was started as `redis-sentinel` or `valkey-sentinel`, or with `--sentinel`.
+    pub is_drop_in: bool,
+    /// `auto-recover no`.
+    pub forbids_auto_recover: bool,
     /// `replay-switch`: who subscribes to `+switch-master` gets the last one of each master first.
     pub replay_switch: bool,
     /// `alone`: no other sentinel will come, so a group is founded, and acts, without waiting for one.

@@ -189,7 +189,11 @@ fn many(arguments: &Arguments) -> bool {
         println!("{what:45} {count}");
     }
     print_times(&sum);
-    let missing = sum.coverage.missing(arguments.histories);
+    let missing =
+        match (simulator::evictions::EVICTION_SEEDS..simulator::SLOW_SEEDS).contains(&arguments.from) {
+            true => sum.coverage.missing_in_evictions(arguments.histories),
+            false => sum.coverage.missing(arguments.histories),
+        };
     for what in &missing {
         println!("MISSING {what}");
     }

@@ -1,0 +1,63 @@
+//! Automatic recovery never runs under `durability sync`, and never takes members from a cluster that has a Raft leader.
+//!
+//! Source: R18.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_core::membership::RebuildCause;
+use sentinel_proto::types::NodeId;
+
+use crate::raft_log::Votes;
+
+/// A survivor has started a successor cluster.
+#[derive(Debug)]
+pub(crate) struct Succeeds {
+    pub(crate) old: u64,
+    pub(crate) new: u64,
+    pub(crate) survivor: NodeId,
+    pub(crate) cause: RebuildCause,
+    pub(crate) has_sync: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Succession {
+    parents: BTreeMap<u64, u64>,
+    /// The clusters that R10 or an operator has ended.
+    ended: BTreeSet<u64>,
+    /// The clusters that have reported `durability sync` as safe from recovery.
+    pub(crate) confirmed_sync: BTreeSet<u64>,
+    pub(crate) automatic: u32,
+}
+
+impl Succession {
+    /// `votes` is the old cluster's last committed configuration.
+    pub(crate) fn succeeds(&mut self, event: &Succeeds, votes: Option<&Votes>) -> Result<(), String> {
+        self.parents.insert(event.new, event.old);
+        if event.cause != RebuildCause::Automatic {
+            self.ended.insert(event.old);
+            return Ok(());
+        }
+        self.automatic += 1;
+        let is_voter = votes.is_some_and(|votes| votes.voters().contains(&event.survivor));
+        match event.has_sync || self.confirmed_sync.contains(&event.old) && is_voter {
+            true => Err(format!(
+                "group {:x} recovered automatically under sync",
+                event.old >> 48
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// A member that follows a Raft leader has left for another branch of its cluster.
+    pub(crate) fn deserts(&self, gid: u64) -> Result<(), String> {
+        match self.ended.contains(&gid) {
+            true => Ok(()),
+            false => Err(format!("an automatic successor displaced group {:x}", gid >> 48)),
+        }
+    }
+
+    /// The bootstrapped cluster that `gid` descends from.
+    pub(crate) fn origin(&self, gid: u64) -> u64 {
+        self.parents.get(&gid).map_or(gid, |parent| self.origin(*parent))
+    }
+}

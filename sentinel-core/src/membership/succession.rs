@@ -1,0 +1,372 @@
+//! R18 and R19: automatic recovery when a majority of the sentinels have lost their data directories.
+//!
+//! Every sentinel that knows no Raft leader backs one survivor, the one with the newest log. A survivor that more than half of
+//! all known sentinels have backed for [`HOLD_MS`] starts a successor cluster. Redis Sentinel would fail over with the same count.
+//!
+//! The old cluster may only be unreachable, so the successor takes the next rank and has no precedence. If the two meet, the
+//! one without a Raft leader gives up its members. If both have one, the successor is suspended under R8 and then gives up its own.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::peer::{Backing, LeftBecause, MetGroup, RECOVERY_SINCE, Statement};
+use sentinel_proto::types::{HostPort, MasterName, PublicKey, SentinelId};
+
+use super::knowledge::Knowledge;
+use super::mutants::Mutant;
+use super::output::Output;
+use super::peers::Peer;
+use super::phase::Transition;
+use super::types::{Effect, Topic};
+use super::{HELLO_MS, HELLO_SETTLED_MS, RECENT_MS, admission};
+use crate::replicated::{BY_OPERATOR, Command};
+use crate::time::MonoTime;
+
+/// All conditions must hold for this long.
+const HOLD_MS: u64 = 10_000;
+/// A backer repeats its message this often ...
+const BACK_MS: u64 = 1_000;
+/// ... and each counts for this long. A survivor that is not scheduled for as long starts its wait again.
+const BACKING_LASTS_MS: u64 = 3_500;
+
+/// This node's support for a survivor.
+#[derive(Debug, Default)]
+pub(super) struct Backer {
+    last: Option<(PublicKey, MonoTime)>,
+}
+
+impl Backer {
+    pub(super) fn step(&mut self, known: &Knowledge, now: MonoTime) -> Option<Effect> {
+        let (key, gid) = survivor(known, now)?;
+        // The previous survivor's backing must expire first, so that no key backs two.
+        let is_due = self.last.is_none_or(|(previous, at)| {
+            now.ms_since(at)
+                >= if previous == key {
+                    BACK_MS
+                } else {
+                    BACKING_LASTS_MS
+                }
+        });
+        if !is_due || known.peers.get(&key)?.statement.version < RECOVERY_SINCE {
+            return None;
+        }
+        self.last = Some((key, now));
+        // The survivor may miss a hello that this node receives, so the objection lasts until the next one.
+        let objects = objects(known, HELLO_SETTLED_MS + HELLO_MS, now);
+        Some(Effect::Back(key, Backing { gid, objects }))
+    }
+}
+
+/// Measures for how long a condition has held.
+#[derive(Debug, Default)]
+struct Hold {
+    since: Option<MonoTime>,
+    checked_at: MonoTime,
+}
+
+impl Hold {
+    fn has_lasted(&mut self, holds: bool, now: MonoTime) -> bool {
+        let unbroken = self
+            .since
+            .filter(|_| now.ms_since(self.checked_at) < BACKING_LASTS_MS);
+        (self.since, self.checked_at) = (holds.then(|| unbroken.unwrap_or(now)), now);
+        self.since.is_some_and(|since| now.ms_since(since) >= HOLD_MS)
+    }
+}
+
+/// A member's waits.
+#[derive(Debug, Default)]
+pub(super) struct Succession {
+    stranded: Hold,
+    backed: Hold,
+}
+
+impl Succession {
+    pub(super) fn step(&mut self, known: &Knowledge, now: MonoTime) -> Option<Transition> {
+        let has_lost_majority = has_lost_majority(known, now);
+        let is_stranded =
+            self.stranded.has_lasted(has_lost_majority, now) || known.mutants.has(Mutant::SuccessorDisplaces);
+        if yields(known, is_stranded, now) {
+            Some(Transition::Leave(LeftBecause::SuccessorMet))
+        } else if self
+            .backed
+            .has_lasted(has_lost_majority && may_recover(known, now), now)
+        {
+            // If the store fails, the wait starts again.
+            self.backed = Hold::default();
+            Some(Transition::Succeed)
+        } else {
+            None
+        }
+    }
+}
+
+/// Ends the suspensions of an automatic successor whose rival has disappeared, usually by merging into it.
+#[derive(Debug, Default)]
+pub(super) struct Resumption(Hold);
+
+impl Resumption {
+    /// `clusters` are those that any member is connected to.
+    pub(super) fn step(&mut self, known: &Knowledge, clusters: &BTreeSet<MetGroup>, out: &mut Output<'_>) {
+        let state = &known.raft.state;
+        let suspended = state
+            .membership
+            .suspended
+            .iter()
+            .filter(|_| state.recovery.recovered_at.is_some());
+        let orphaned = suspended
+            .filter(|(_, gid)| **gid != BY_OPERATOR && clusters.iter().all(|other| other.gid != **gid));
+        let orphaned: Vec<&MasterName> = orphaned.map(|(master, _)| master).collect();
+        if self.0.has_lasted(!orphaned.is_empty(), out.now) {
+            for master in orphaned {
+                out.propose(
+                    Topic::Suspend(master.clone()),
+                    vec![Command::Resume {
+                        master: master.clone(),
+                    }],
+                );
+            }
+        }
+    }
+}
+
+fn has_lost_majority(known: &Knowledge, now: MonoTime) -> bool {
+    !known.has_working_leader()
+        && !known.raft.config.is_majority(&known.connected_members())
+        && !fellow_has_leader(known, now)
+}
+
+/// Whether a connected member of this node's cluster knows a Raft leader.
+pub(super) fn fellow_has_leader(known: &Knowledge, now: MonoTime) -> bool {
+    known
+        .trusted(now)
+        .any(|(_, peer)| peer.statement.gid == known.raft.gid && has_leader(&peer.statement))
+}
+
+fn has_leader(statement: &Statement) -> bool {
+    statement
+        .group
+        .as_ref()
+        .is_some_and(|cluster| cluster.raft_leader.is_some())
+}
+
+/// The key and cluster of the survivor to back, which may be this node. A member only backs one of its own cluster.
+fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
+    let raft = &known.raft;
+    if known.has_working_leader() || raft.dissolve_in_log {
+        return None;
+    }
+    let is_rival = |statement: &Statement| {
+        statement
+            .names
+            .iter()
+            .any(|(name, about)| about.settled && known.watches(name))
+    };
+    let members = || {
+        known
+            .trusted(now)
+            .filter(|(key, peer)| peer.statement.gid != 0 && known.is_related(*key, peer))
+    };
+    if members().any(|(_, peer)| {
+        has_leader(&peer.statement) && (peer.statement.gid == raft.gid || is_rival(&peer.statement))
+    }) {
+        return None;
+    }
+    let peers = members().filter_map(|(key, peer)| {
+        let statement = &peer.statement;
+        let cluster = statement
+            .group
+            .as_ref()
+            .filter(|cluster| cluster.settle_in_log && cluster.raft_leader.is_none())?;
+        [0, statement.gid].contains(&raft.gid).then_some((
+            statement.rank,
+            statement.gid,
+            cluster.last,
+            Reverse(key),
+        ))
+    });
+    let own = (raft.has_log && raft.settle_in_log).then_some((
+        raft.rank,
+        raft.gid,
+        raft.last,
+        Reverse(known.local.key),
+    ));
+    peers.chain(own).max().map(|(_, gid, _, Reverse(key))| (key, gid))
+}
+
+/// Whether this node forbids a recovery: it is turned off, `durability sync` is in use, or a cluster may run elsewhere.
+fn objects(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
+    let raft = &known.raft;
+    let has_sync = raft.has_unapplied_sync || raft.state.has_sync() || known.local.has_sync;
+    let hears_unreachable_member = known.hellos.senders().any(|(_, key, sender)| {
+        sender.gid != 0 && now.ms_since(sender.at) < hello_window_ms && known.peers.find(*key).is_none()
+    });
+    !known.local.auto_recover
+        || has_sync && !known.mutants.has(Mutant::RecoverUnderSync)
+        || hears_unreachable_member && !known.mutants.has(Mutant::RecoverDeaf)
+}
+
+fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
+    let raft = &known.raft;
+    // Silence is evidence only if this node receives its own hellos.
+    let receives_hellos = || {
+        known
+            .watched()
+            .iter()
+            .any(|name| known.hellos.echoed_within(name, BACKING_LASTS_MS, now))
+    };
+    survivor(known, now).is_some_and(|(key, _)| key == known.local.key)
+        && raft.state.understood >= RECOVERY_SINCE
+        && !objects(known, RECENT_MS, now)
+        && !known
+            .trusted(now)
+            .any(|(_, peer)| backing(known, peer, now).is_some_and(|backing| backing.objects))
+        && receives_hellos()
+        && is_backed_by_majority(known, now)
+}
+
+fn backing(known: &Knowledge, peer: &Peer, now: MonoTime) -> Option<Backing> {
+    let (backing, at) = peer.backing?;
+    (backing.gid == known.raft.gid && now.ms_since(at) < BACKING_LASTS_MS).then_some(backing)
+}
+
+/// One known sentinel.
+struct Seat<'a> {
+    myid: Option<&'a SentinelId>,
+    address: &'a HostPort,
+    /// The connected sentinel that has this place.
+    holder: Option<PublicKey>,
+}
+
+fn is_backed_by_majority(known: &Knowledge, now: MonoTime) -> bool {
+    let is_backer = |key: PublicKey| {
+        let is_admissible = |peer: &Peer| {
+            [0, known.raft.gid].contains(&peer.statement.gid)
+                && admission::objection(known, key, peer, now).is_none()
+        };
+        key == known.local.key
+            || known
+                .peers
+                .get(&key)
+                .is_some_and(|peer| backing(known, peer, now).is_some() && is_admissible(peer))
+    };
+    let classics: BTreeMap<SentinelId, HostPort> = known
+        .watched()
+        .iter()
+        .flat_map(|name| known.hellos.classics(name))
+        .collect();
+    let seats = seats(known, &classics, now);
+    let backers = seats
+        .iter()
+        .filter(|seat| seat.holder.is_some_and(is_backer))
+        .count();
+    backers.saturating_mul(2) > seats.len() || known.mutants.has(Mutant::RecoverAlone)
+}
+
+/// All known sentinels, as R4 counts them. A newcomer with an absent sentinel's `myid` or address takes its place.
+fn seats<'a>(
+    known: &'a Knowledge,
+    classics: &'a BTreeMap<SentinelId, HostPort>,
+    now: MonoTime,
+) -> Vec<Seat<'a>> {
+    let raft = &known.raft;
+    let members = raft.state.members.iter().filter_map(|(node, member)| {
+        let holder = Some(member.key).filter(|key| *key == known.local.key || known.peers.contains(key));
+        // An absent learner has been retired.
+        (holder.is_some() || raft.config.is_voter(*node)).then_some(Seat {
+            myid: Some(&member.myid),
+            address: &member.address,
+            holder,
+        })
+    });
+    let mut seats: Vec<Seat<'a>> = Vec::new();
+    for seat in members {
+        // A key has two records while it replaces its former Raft ID.
+        if seat.holder.is_none() || seats.iter().all(|other| other.holder != seat.holder) {
+            seats.push(seat);
+        }
+    }
+    let expected = raft
+        .state
+        .membership
+        .expected
+        .iter()
+        .filter(|expected| !known.has_arrived(expected));
+    let expected = expected.map(|expected| (expected.myid.as_ref(), &expected.address));
+    for (myid, address) in classics
+        .iter()
+        .map(|(myid, address)| (Some(myid), address))
+        .chain(expected)
+    {
+        if !seats
+            .iter()
+            .any(|seat| seat.address == address || myid.is_some() && seat.myid == myid)
+        {
+            seats.push(Seat {
+                myid,
+                address,
+                holder: None,
+            });
+        }
+    }
+    for (key, peer) in known
+        .trusted(now)
+        .filter(|(key, peer)| known.is_related(*key, peer))
+    {
+        let myid = Some(&peer.statement.myid);
+        if seats
+            .iter()
+            .any(|seat| seat.holder == Some(key) || seat.holder.is_some() && seat.myid == myid)
+        {
+            continue;
+        }
+        let free = seats
+            .iter_mut()
+            .filter(|seat| seat.holder.is_none() && (seat.myid == myid || *seat.address == peer.address));
+        let taken = Seat {
+            myid,
+            address: &peer.address,
+            holder: Some(key),
+        };
+        match free.max_by_key(|seat| seat.myid == myid) {
+            Some(seat) => *seat = taken,
+            None => seats.push(taken),
+        }
+    }
+    seats
+}
+
+/// Whether a peer's cluster and ours descend from the same one, through at least one automatic recovery.
+fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
+    let (raft, ours) = (&known.raft, &known.raft.state.membership.predecessors);
+    let is_related = statement.group.as_ref().is_some_and(|cluster| {
+        let theirs = &cluster.predecessors;
+        ours.contains(&statement.gid) || theirs.iter().any(|gid| *gid == raft.gid || ours.contains(gid))
+    });
+    is_related
+        && statement.gid != raft.gid
+        && (statement.rank != raft.rank || raft.state.recovery.recovered_at.is_some())
+}
+
+/// Whether a peer is what is left of another branch. It has no precedence, because it will join a branch that has a Raft leader.
+pub(super) fn is_remnant(known: &Knowledge, statement: &Statement) -> bool {
+    is_branch(known, statement) && !has_leader(statement)
+}
+
+/// Whether this node leaves its cluster for another branch of it.
+fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
+    let raft = &known.raft;
+    let prevails = |other: &Statement| {
+        let membership = &raft.state.membership;
+        let has_suspended_us = raft.state.recovery.recovered_at.is_some()
+            && membership.suspended.values().any(|gid| *gid == other.gid);
+        // Of two branches without a Raft leader the later one remains, and can recover with the other's members.
+        let is_later =
+            (other.rank, other.gid) > (raft.rank, raft.gid) && !membership.predecessors.contains(&other.gid);
+        has_leader(other) && has_suspended_us || (has_leader(other) || is_later) && is_stranded
+    };
+    let mut branches = known
+        .trusted(now)
+        .filter(|(_, peer)| is_branch(known, &peer.statement));
+    branches.any(|(_, peer)| prevails(&peer.statement)) && !known.mutants.has(Mutant::BranchesStay)
+}
