@@ -39,12 +39,14 @@ pub struct Sighting<'a> {
     pub role: Option<ReportedRole>,
     /// The master that it last reported.
     pub follows: Option<&'a HostPort>,
+    /// Its link to that master is up.
+    pub is_linked: bool,
     /// Its process.
     pub run_id: &'a str,
 }
 
 impl Sighting<'_> {
-    /// Whether the server at `address` replicates from another server. A parked one does not.
+    /// Whether the server at `address` is configured to replicate from another server. A parked one is not.
     #[must_use]
     pub fn follows_another(&self, address: &HostPort) -> bool {
         self.role == Some(ReportedRole::Replica)
@@ -83,7 +85,8 @@ fn is_verified(master: Sighting<'_>, down_after_ms: u64, now: MonoTime) -> bool 
         && master.role == Some(ReportedRole::Master)
 }
 
-/// A server that restarts as a master only obeys its file. One that becomes a master while it runs was promoted.
+/// A server that restarts as a master, or as a replica of a dead server, only obeys its file. If that counted, the other servers'
+/// start scripts could wait for an address forever.
 fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<Sighting<'a>>) -> bool {
     let was_promoted = |replica: &HostPort| {
         let recorded = group
@@ -95,6 +98,6 @@ fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<Sighting<'a>
             seen.role == Some(ReportedRole::Master) && record.run_id == seen.run_id
         })
     };
-    see(&group.address).is_some_and(|master| master.follows_another(&group.address))
+    see(&group.address).is_some_and(|master| master.follows_another(&group.address) && master.is_linked)
         || group.replicas.keys().any(was_promoted)
 }

@@ -153,6 +153,7 @@ pub(crate) struct Context<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) refused: u16,
     pub(crate) rivals: u16,
+    pub(crate) auto_recover: bool,
     pub(crate) mutant: Option<AnyMutant>,
     pub(crate) trace: bool,
     pub(crate) coverage: &'a mut Coverage,
@@ -236,7 +237,7 @@ impl Node {
                 .map(|place| cx.directory.places[*place].clone())
                 .collect(),
             alone: self.file.alone,
-            auto_recover: true,
+            auto_recover: cx.auto_recover,
             has_sync: false,
             settings: Arc::clone(&disk.settings),
             imported_by: disk.lines_gid,

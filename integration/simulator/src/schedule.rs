@@ -167,6 +167,8 @@ pub(crate) struct Schedule {
     pub(crate) rivals: Bits,
     pub(crate) events: Vec<(u64, Chaos)>,
     pub(crate) heals_at: u64,
+    /// `sentinel auto-recover`, in all files.
+    pub(crate) auto_recover: bool,
     /// The history is judged by [`crate::evictions`].
     pub(crate) is_evicting: bool,
 }
@@ -234,6 +236,8 @@ impl Schedule {
             rivals: 0,
             events: Vec::new(),
             heals_at: 0,
+            // Automatic recovery would hide most faults of R10, which is still needed without it.
+            auto_recover: seed % 4 != 1,
             is_evicting: false,
         };
         schedule.draw_nodes(count, &mut rng);

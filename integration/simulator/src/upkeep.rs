@@ -121,6 +121,7 @@ pub(crate) fn plain(seed: u64, count: u64, events: Vec<(u64, Chaos)>, heals_at: 
         forged: false,
         late_servers: 0,
         sluggish: false,
+        auto_recover: true,
         rivals: 0,
         events,
         heals_at,

@@ -271,6 +271,7 @@ impl World {
             directory: &self.directory,
             refused: self.schedule.refused,
             rivals: self.schedule.rivals,
+            auto_recover: self.schedule.auto_recover,
             mutant: self.mutant,
             trace: self.trace,
             coverage: &mut self.coverage,

@@ -167,9 +167,17 @@ fn without_a_majority_the_master_is_named_until_it_is_seen_to_be_replaced() -> R
         d.tell(1, &["REPLICAOF", "NO", "ONE"])?;
         names(d, None)?;
         d.replicate(1, 0)?;
-        d.replicate(2, 0)?;
         names(d, Some(0))?;
         d.start_from_template(0, Some(OUTSIDER))?;
+        holds_for(
+            "a master that follows a dead server is named",
+            std::time::Duration::from_secs(2),
+            || {
+                ensure!(d.network.master_at(0)? == 0);
+                Ok(())
+            },
+        )?;
+        d.replicate(0, 2)?;
         names(d, None)?;
         d.tell(0, &["REPLICAOF", "NO", "ONE"])?;
         d.start_sentinel(1)?;
@@ -228,6 +236,12 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
         )?;
         op::sentinel_failover(d)?;
         let master = d.master()?;
+        d.stop_sentinel(0)?;
+        ensure!(
+            text(d, 0)?.contains(&format!("monitor {GROUP} {} ", d.network.host(master))),
+            "the switch was not saved"
+        );
+        d.start_sentinel(0)?;
         let is_rewritten = |d: &Deployment, line: &str| {
             d.wait("the file is rewritten", || {
                 let text = text(d, 0)?;
@@ -240,6 +254,8 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
             })
         };
         is_rewritten(d, &format!("parallel-syncs {GROUP} 7"))?;
+        d.await_voters()?;
+        d.network.sentinel(0)?.command(&["SENTINEL", "FLUSHCONFIG"])?;
         std::fs::write(&file, &template)?;
         d.order(1, "SET", &["parallel-syncs", "8"])?;
         is_rewritten(d, &format!("parallel-syncs {GROUP} 8"))?;

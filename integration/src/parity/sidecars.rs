@@ -183,7 +183,9 @@ impl Deployment {
             });
             for pod in order {
                 self.run_stop_hook(pod)?;
-                self.stop(pod)?;
+                // A server that is writing its first AOF refuses to end, and is killed after the grace period.
+                let _ = self.process(pod)?.terminate();
+                self.kill(pod)?;
                 self.stop_sentinel(pod)?;
             }
         }

@@ -65,8 +65,10 @@ fn may_name(view: &NodeView, state: &State, group: &Group, stale_reads: StaleRea
         .collect();
     let see = |server: &HostPort| instances.get(server).map(|instance| sighting(instance));
     // Until failover is enabled, the address comes from a file that may be out of date.
-    let is_outdated =
-        !is_settled && see(&group.address).is_some_and(|master| master.follows_another(&group.address));
+    let is_outdated = !is_settled
+        && see(&group.address).is_some_and(|master| {
+            master.follows_another(&group.address) && (master.is_linked || stale_reads != StaleReads::Known)
+        });
     // What the monitors last saw may predate a suspension.
     let rule = match stale_reads {
         StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
@@ -81,6 +83,7 @@ fn sighting(view: &InstanceView) -> Sighting<'_> {
         is_up: view.connected && view.sdown_since.is_none(),
         role: view.is_shown.then_some(view.role),
         follows: view.follows.as_ref(),
+        is_linked: view.master_link_up,
         run_id: &view.run_id,
     }
 }

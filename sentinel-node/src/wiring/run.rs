@@ -129,11 +129,13 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let asked = (actors.explain(&context.view), peers.sight_port());
     listeners.serve(&context, &config, counted::install(), asked, outgoing.clone());
     say_ready();
+    let rewriter = context.settings.rewriter.clone();
     let lines = source(config, &raft, context, facts);
     let [failure, fresh, disk] = watch_log(&raft, &view, &clock);
     let seeding = tokio::spawn(seed(lines, requests, outgoing, clock)).abort_handle();
     stop.cancelled().await;
     membership.handle.finish_change().await;
+    rewriter.finish(&view).await;
     let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
     end(&tasks, actors, &peers, (&raft, &view), pidfile).await;
     Ok(ExitCode::SUCCESS)

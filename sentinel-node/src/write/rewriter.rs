@@ -73,6 +73,13 @@ impl Rewriter {
         self.requests.is_some()
     }
 
+    /// Writes what is pending before the process ends. A hung disk does not keep it from ending.
+    pub async fn finish(&self, view: &crate::read::view::NodeView) {
+        if !view.is_seeding.load(std::sync::atomic::Ordering::Acquire) {
+            let _ = timeout(crate::deadlines::CONTACT, self.save(false)).await;
+        }
+    }
+
     /// Writes the file now; `force` overwrites an operator's edit, too. True when it is as it should be, or is not to be
     /// written at all.
     pub async fn save(&self, force: bool) -> bool {

@@ -98,7 +98,9 @@ impl Source {
                     if changed.is_err() {
                         return;
                     }
-                    sleep(PAUSE).await;
+                    // A new master is written at once, because start scripts read it from the file.
+                    let switched = status.wait_for(|_| has_switched(&writer.source.raft.state(), &written));
+                    let _ = tokio::time::timeout(PAUSE, switched).await;
                     status.borrow_and_update();
                     let state = writer.source.raft.state();
                     // The status also tells of entries on their way, and of other nodes.
@@ -178,6 +180,16 @@ impl Source {
         };
         rewritten(config, present, &own, &self.raft.state())
     }
+}
+
+fn has_switched(state: &State, written: &State) -> bool {
+    let mut changed = state.groups_changed_since(written);
+    changed.any(|group| {
+        written
+            .groups
+            .get(&group.name)
+            .is_some_and(|before| before.address != group.address)
+    })
 }
 
 /// A failover that has not switched yet has the disk for itself.

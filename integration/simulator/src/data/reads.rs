@@ -52,7 +52,8 @@ fn sighting(monitor: &MonitorCore) -> Sighting<'_> {
         answered_probe: monitor.answered_probe(),
         is_up: facts.connected && facts.sdown_since.is_none(),
         role: facts.role().filter(|_| facts.is_shown),
-        // `stale-reads auto` needs neither.
+        // `stale-reads auto` needs none of these.
+        is_linked: false,
         follows: None,
         run_id: "",
     }
