@@ -44,7 +44,7 @@ groups:
           description: "Without a majority nothing is failed over. 'sentinel-node members' shows which are missing. If they are lost for good, run 'sentinel-node recover' on a survivor."
 
       - alert: SentinelRecoveredAutomatically
-        expr: time() - sentinel_auto_recovered_timestamp_seconds < 3600 and sentinel_auto_recovered_timestamp_seconds > 0
+        expr: sentinel_auto_recovered_timestamp_seconds > 0 unless time() - sentinel_auto_recovered_timestamp_seconds > 3600
         labels: { severity: warning }
         annotations:
           summary: "The cluster of {{ $labels.instance }} was recovered from one survivor"

@@ -72,25 +72,7 @@ impl Node {
             | Effect::Enter { .. }
             | Effect::Leave { .. }
             | Effect::Rebuild { .. } => {
-                let raft = memory.core.raft();
-                let is_working = memory
-                    .core
-                    .statement(self.mono(cx.now))
-                    .group
-                    .is_some_and(|cluster| cluster.raft_leader.is_some())
-                    && raft.has_log
-                    && raft.state.membership.suspended.is_empty();
-                if is_working
-                    && matches!(
-                        effect,
-                        Effect::Leave {
-                            why: LeftBecause::SuccessorMet,
-                            ..
-                        }
-                    )
-                {
-                    cx.notes.push(Note::Deserts(raft.gid));
-                }
+                cx.notes.extend(self.desertion(&effect, memory, cx));
                 memory.exchange = Some(effect);
                 self.emit(Out::Exchange, cx);
             }
@@ -122,6 +104,24 @@ impl Node {
             Effect::Back(key, backing) => self.send(memory, key, Item::Back(backing), cx),
             Effect::AnnounceSwitch(_) | Effect::Log(_) => {}
         }
+    }
+
+    /// A note for the invariants if `effect` leaves a working cluster for its successor.
+    fn desertion(&self, effect: &Effect, memory: &Memory, cx: &Context<'_>) -> Option<Note> {
+        let Effect::Leave {
+            why: LeftBecause::SuccessorMet,
+            ..
+        } = effect
+        else {
+            return None;
+        };
+        let (raft, cluster) = (
+            memory.core.raft(),
+            memory.core.statement(self.mono(cx.now)).group?,
+        );
+        let is_working =
+            cluster.raft_leader.is_some() && raft.has_log && raft.state.membership.suspended.is_empty();
+        is_working.then_some(Note::Deserts(raft.gid))
     }
 
     fn publish(

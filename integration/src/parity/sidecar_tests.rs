@@ -364,7 +364,9 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     });
     protected.with_context(|| d.logs())?;
     d.cli(0, &["why"], 2)?;
-    d.order(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])?;
+    d.wait("the order is accepted", || {
+        d.order(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])
+    })?;
     d.start_client();
     d.settle();
     ensure!(

@@ -138,6 +138,23 @@ fn b786344_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
 
 #[test]
 #[ignore = "make upgrade-test"]
+fn a_data_directory_of_b786344_keeps_its_file_unwritten() -> Result<()> {
+    let mut d = Deployment::start(super::conditions_tests::setup("none")?, &release("b786344"))?;
+    let (file, myid) = (
+        d.file("sentinel", 0, "conf"),
+        d.network.sentinel(0)?.command(&["SENTINEL", "MYID"])?.text()?,
+    );
+    let text = format!("{}sentinel myid {myid}\n", std::fs::read_to_string(&file)?);
+    std::fs::write(&file, &text)?;
+    restart_as(&mut d, 0, &Program::from_environment()?)?;
+    d.await_voters()?;
+    d.network.sentinel(0)?.command(&["SENTINEL", "FLUSHCONFIG"])?;
+    ensure!(std::fs::read_to_string(&file)? == text);
+    Ok(())
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
 fn b786344_is_upgraded_under_durability_sync() -> Result<()> {
     upgrade_b786344(true)
 }

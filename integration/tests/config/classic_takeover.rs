@@ -132,6 +132,10 @@ fn our_nodes_go_on_where_classic_sentinels_stopped() {
         let switched = switches(cluster)?;
 
         cluster.take_over(&Program::built_here()?)?;
+        // By default these files would be kept up to date. The last step needs them outdated.
+        for (node, text) in cluster.nodes.iter().zip(files(cluster)?) {
+            std::fs::write(node.config_path(), text + "sentinel rewrite-config no\n")?;
+        }
         let text = files(cluster)?;
         start(cluster)?;
         cluster.wait_ready()?;

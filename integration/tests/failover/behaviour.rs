@@ -122,27 +122,25 @@ fn a_script_that_only_reads_is_killed_and_costs_no_failover() {
 }
 
 #[test]
-fn a_script_that_wrote_is_not_killed_and_the_master_replaced_when_patience_ends() {
+fn a_master_whose_script_cannot_be_killed_is_replaced() {
     scenario(
-        "a_script_that_wrote_is_not_killed_and_the_master_replaced_when_patience_ends",
+        "a_master_whose_script_cannot_be_killed_is_replaced",
         ClusterOptions::default(),
         |cluster| {
             let old = cluster.master_port()?;
             let mut events = cluster.events()?;
-            let start = now();
             let script = "redis.call('SET','a','b') while true do end";
             let client = endless_script(cluster, old, script)?;
-            wait_for("SCRIPT KILL was tried", PATIENCE, || {
-                let flags = flags(cluster, 0)?;
-                ensure!(flags == "master,script_kill_sent", "flags are {flags}");
+            events.wait("+odown", PATIENCE, |e| e.name == "+odown")?;
+            wait_for("SCRIPT KILL was refused", PATIENCE, || {
+                let logs = cluster
+                    .nodes
+                    .iter()
+                    .map(|node| std::fs::read_to_string(node.log_path()));
+                let logs = logs.collect::<Result<String, _>>()?;
+                ensure!(logs.contains("SCRIPT KILL did not help: UNKILLABLE"), "{logs}");
                 Ok(())
             })?;
-            let odown = events.wait("+odown", PATIENCE, |e| e.name == "+odown")?;
-            let after = ms_between(start, odown.at);
-            ensure!(
-                after >= 14_500.0,
-                "a busy server is down after {after:.0} ms already"
-            );
             cluster.wait_new_master(old, PATIENCE)?;
             drop(client);
             // It can only be ended; it comes back empty, as a replica.

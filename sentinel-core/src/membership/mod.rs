@@ -10,7 +10,7 @@
 //!
 //! Each phase is a type in `phase/` that owns its state. Every change of cluster passes through `Leaving`, in which the node
 //! waits for its store. What the phases have in common is `Knowledge`: the configuration file, Raft's status, the connected
-//! peers and the hellos. The Raft leader's duties are in `leader/`.
+//! peers and the hellos. The Raft leader's duties are in `leadership/`.
 //!
 //! * An unjoined node never bootstraps while it hears of a cluster, and sends no command to any server.
 //! * Anybody may publish a hello, so a hello can only delay a decision. Decisions rest on statements from authenticated peers.
@@ -32,7 +32,7 @@ mod follow;
 mod hellos;
 mod join_request;
 mod knowledge;
-mod leader;
+mod leadership;
 pub mod liveness;
 mod mutants;
 mod output;

@@ -263,12 +263,8 @@ fn is_backed_by_majority(known: &Knowledge, now: MonoTime) -> bool {
     backers.saturating_mul(2) > seats.len() || known.mutants.has(Mutant::RecoverAlone)
 }
 
-/// All known sentinels, as R4 counts them. A newcomer with an absent sentinel's `myid` or address takes its place.
-fn seats<'a>(
-    known: &'a Knowledge,
-    classics: &'a BTreeMap<SentinelId, HostPort>,
-    now: MonoTime,
-) -> Vec<Seat<'a>> {
+/// The seats of the committed members.
+fn member_seats(known: &Knowledge) -> Vec<Seat<'_>> {
     let raft = &known.raft;
     let members = raft.state.members.iter().filter_map(|(node, member)| {
         let holder = Some(member.key).filter(|key| *key == known.local.key || known.peers.contains(key));
@@ -279,14 +275,25 @@ fn seats<'a>(
             holder,
         })
     });
-    let mut seats: Vec<Seat<'a>> = Vec::new();
+    let mut seats: Vec<Seat<'_>> = Vec::new();
     for seat in members {
         // A key has two records while it replaces its former Raft ID.
         if seat.holder.is_none() || seats.iter().all(|other| other.holder != seat.holder) {
             seats.push(seat);
         }
     }
-    let expected = raft
+    seats
+}
+
+/// All known sentinels, as R4 counts them. A newcomer with an absent sentinel's `myid` or address takes its place.
+fn seats<'a>(
+    known: &'a Knowledge,
+    classics: &'a BTreeMap<SentinelId, HostPort>,
+    now: MonoTime,
+) -> Vec<Seat<'a>> {
+    let mut seats = member_seats(known);
+    let expected = known
+        .raft
         .state
         .membership
         .expected

@@ -574,7 +574,11 @@ fn a_file_with_a_later_epoch_than_the_group_acts_on_is_warned_of_once() {
 fn who_only_knows_the_secret_does_not_end_a_group_that_is_led() {
     let mut node = Node::leading(&[6]);
     let successor = |n: u8| {
-        let mut statement = said(n, 60);
+        // `recover` keeps the rank. An automatic recovery does not, and never ends a cluster that has a Raft leader.
+        let mut statement = Statement {
+            rank: 50,
+            ..said(n, 60)
+        };
         if let Some(group) = &mut statement.group {
             group.predecessors = vec![50];
         }
@@ -586,6 +590,17 @@ fn who_only_knows_the_secret_does_not_end_a_group_that_is_led() {
     assert!(!leaves(&node));
     node.meet(6, true, successor(6));
     assert!(leaves(&node), "it was a member: it made the group anew");
+
+    let mut node = Node::leading(&[6]);
+    node.meet(
+        6,
+        true,
+        Statement {
+            rank: 60,
+            ..successor(6)
+        },
+    );
+    assert!(!leaves(&node));
 
     let mut node = Node::leading(&[6]);
     let raft = RaftFacts {

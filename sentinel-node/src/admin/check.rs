@@ -145,18 +145,7 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
                 .filter_map(|explained| explained.guarantee)
                 .flat_map(|guarantee| guarantee.findings),
         );
-        let members = context.view.members.load();
-        found.extend(
-            members
-                .warnings
-                .iter()
-                .filter(|warning| warning.about == group.name.as_str())
-                .cloned(),
-        );
-        found.extend(
-            sentinel_core::preflight::no_recovery_token(&state, group)
-                .filter(|_| !admin.access.has_admin_token()),
-        );
+        found.extend(sentinel_findings(admin, group));
         findings.extend(found.into_iter().map(|finding| Finding {
             master: group.name.to_string(),
             code: finding.code.to_owned(),
@@ -167,4 +156,17 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         }));
     }
     Json(findings).into_response()
+}
+
+/// Findings about the sentinels themselves, which need no survey.
+fn sentinel_findings(admin: &Admin, group: &Group) -> Vec<sentinel_core::preflight::Finding> {
+    let view = &admin.context.view;
+    let members = view.members.load();
+    let warnings = members
+        .warnings
+        .iter()
+        .filter(|warning| warning.about == group.name.as_str());
+    let no_token = sentinel_core::preflight::no_recovery_token(&view.state.load(), group)
+        .filter(|_| !admin.access.has_admin_token());
+    warnings.cloned().chain(no_token).collect()
 }

@@ -81,10 +81,9 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
 
     let (facts, rewrites) = (dir.facts(), rewrites(&config, &dir).await?);
     let view = start_view(&config, &dir, &clock).await?;
-    let names = view.names.clone();
     let hub = Hub::start(Arc::clone(&clock));
     let scripts = start_scripts(&config, &view, &hub, &clock)?;
-    let outgoing = outgoing.with_names(names.clone());
+    let outgoing = outgoing.with_names(view.names.clone());
     let (bridge, news) = PeerBridge::new();
     let members = Members::new();
     let settings_of_peers = peer_settings(&config, &dir, outgoing.clone())?;
@@ -106,8 +105,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
         applied,
         news,
         peers: peers.clone(),
-        events: ports::events(&hub, &scripts, &names),
-        reconfigured: ports::reconfigured(scripts, names.clone()),
+        events: ports::events(&hub, &scripts, &view.names),
+        reconfigured: ports::reconfigured(scripts, view.names.clone()),
         propose: propose_port(raft.clone(), backing.clone()),
         execute: ports::execute(backing.clone(), Arc::clone(&view), Arc::clone(&clock)),
         outgoing: outgoing.clone(),

@@ -212,6 +212,7 @@ async fn without_a_majority_only_what_was_verified_is_answered() {
     for (setting, verified, answered) in [
         (StaleReads::Auto, true, true),
         (StaleReads::Auto, false, false),
+        (StaleReads::Known, true, true),
         (StaleReads::Yes, false, true),
         (StaleReads::No, true, false),
     ] {
@@ -250,7 +251,7 @@ async fn a_null_address_is_not_repeated_once_the_majority_is_back() {
 /// Answers of servers lay in the socket while this process was stopped: what counts is when they were asked.
 #[tokio::test]
 async fn who_wakes_does_not_take_an_answer_of_before_for_a_verification() {
-    let server = start(|_| {});
+    let server = start(|config| config.sentinel.stale_reads = StaleReads::Auto);
     let mut client = Client::connect(&server).await;
     server.view.freshness.end();
     assert!(!client.ask(ADDR).await.is_null(), "verified");

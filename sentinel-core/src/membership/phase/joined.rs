@@ -8,7 +8,7 @@ use crate::membership::departure::{self, Stalemate};
 use crate::membership::file_import::FileImport;
 use crate::membership::join_request::JoinRequest;
 use crate::membership::knowledge::Knowledge;
-use crate::membership::leader::Leader;
+use crate::membership::leadership::Leader;
 use crate::membership::output::Output;
 use crate::membership::presence::Absences;
 use crate::membership::succession::Succession;

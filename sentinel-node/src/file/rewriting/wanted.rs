@@ -284,8 +284,11 @@ pub(super) fn master(group: &Group, state: &State, me: NodeId, scripts: &ScriptP
             replica.port
         ));
     }
+    // A sentinel that is replacing its former self has two records, and a file may name each ID only once.
+    let mut myids: Vec<&SentinelId> = state.members.get(&me).map(|own| &own.myid).into_iter().collect();
     for (node, member) in &state.members {
-        if *node != me {
+        if *node != me && !myids.contains(&&member.myid) {
+            myids.push(&member.myid);
             let (host, port) = (word(&member.address.host), member.address.port);
             lines.push(format!("known-sentinel {name} {host} {port} {}", member.myid));
         }
