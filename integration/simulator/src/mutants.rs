@@ -89,7 +89,7 @@ const KNOWN: [(&str, u64); 19] = [
     ("import-moves", 233),
     ("refound-drops-tail", 1263),
     ("act-unsettled", 1),
-    ("dissolve-applied", 12003),
+    ("dissolve-applied", 9558),
     ("ranks-tie", 39),
     ("rank-by-time", 193),
 ];

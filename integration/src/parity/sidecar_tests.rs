@@ -367,6 +367,12 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     d.wait("the order is accepted", || {
         d.order(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])
     })?;
+    d.wait("the first master has the chosen copy", || {
+        ensure!(ledger.missing_on(&mut d.connect(0)?)? == 0);
+        Ok(())
+    })?;
+    // Server 2 restarted with a new replication ID, so nothing shows that the chosen copy includes its data.
+    d.wait("the other copy is given up", || d.order(0, "ACCEPT-LOSS", &[]))?;
     d.start_client();
     d.settle();
     ensure!(

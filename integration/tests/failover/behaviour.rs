@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::redis::Access;
 use integration::harness::resp::Client;
 use integration::harness::sentinel::GROUP;
-use integration::harness::time::{ms_between, now, pause_ms};
+use integration::harness::time::{ms_between, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
