@@ -32,6 +32,7 @@ impl World {
             memory: None,
             paused_until: 0,
             disk_full_until: 0,
+            raft_muted_until: 0,
             rng,
         });
         self.at[place] = Some(number);

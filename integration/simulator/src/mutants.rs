@@ -71,29 +71,6 @@ const WORLD: [(&str, WorldMutant); 8] = [
     ("members-only", WorldMutant::MembersOnly),
 ];
 
-/// Where each was noticed; to be found anew, with `--mutants`, when the drawing of schedules or the rules change.
-const KNOWN: [(&str, u64); 19] = [
-    ("leave-any", 24),
-    ("lines-once", 370),
-    ("no-order", 42),
-    ("dissolve-settled", 198),
-    ("settle-deaf", 2946),
-    ("settle-unheard", 1567),
-    ("settle-unread", 503),
-    ("found-beside-group", 808),
-    ("left-unread", 174),
-    ("refound-deaf", 5_038_141),
-    ("no-refound", 37),
-    ("never-leave", 209),
-    ("raft-id-again", 36),
-    ("import-moves", 233),
-    ("refound-drops-tail", 1263),
-    ("act-unsettled", 1),
-    ("dissolve-applied", 9558),
-    ("ranks-tie", 39),
-    ("rank-by-time", 193),
-];
-
 impl AnyMutant {
     /// All, with their names.
     pub fn all() -> impl Iterator<Item = (&'static str, Self)> {
@@ -112,16 +89,15 @@ impl AnyMutant {
             .map(|(_, mutant)| mutant)
     }
 
-    /// A seed whose history notices it, as found by `--mutants`; `None` = none is known.
-    #[must_use]
-    pub fn known_seed(self) -> Option<u64> {
-        let name = Self::all()
-            .find(|(_, mutant)| *mutant == self)
-            .map(|(name, _)| name)?;
-        KNOWN
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map(|(_, seed)| *seed)
+    /// The scenario that must fail with this mutation.
+    ///
+    /// # Errors
+    /// The file is missing or malformed.
+    pub fn script(name: &str) -> Result<crate::Script, String> {
+        let path = format!("{}/../scripts/members/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
+        text.and_then(|text| text.parse())
+            .map_err(|why| format!("{path}: {why}"))
     }
 
     pub(crate) fn world(self) -> Option<WorldMutant> {

@@ -89,6 +89,7 @@ pub(crate) struct Node {
     pub(crate) memory: Option<Box<Memory>>,
     pub(crate) paused_until: u64,
     pub(crate) disk_full_until: u64,
+    pub(crate) raft_muted_until: u64,
     pub(crate) rng: Rng,
 }
 

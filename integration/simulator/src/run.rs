@@ -163,8 +163,9 @@ pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, mutant: Option<AnyMut
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|nth| scope.spawn(move || part(nth))).collect();
         for worker in workers {
-            if let Ok(many) = worker.join() {
-                sum.add(many);
+            match worker.join() {
+                Ok(many) => sum.add(many),
+                Err(panic) => std::panic::resume_unwind(panic),
             }
         }
     });

@@ -286,7 +286,10 @@ impl Node {
             let said = link.said.as_ref().map(|(_, said)| said.raft_id);
             said == Some(envelope.to) && self.may_speak(link.key, memory, now, cx) == Some(envelope.to)
         });
-        if let Some(key) = speaks.map(|link| link.key) {
+        if let Some(key) = speaks
+            .map(|link| link.key)
+            .filter(|_| cx.now >= self.raft_muted_until)
+        {
             self.send(memory, key, Item::Raft(envelope), cx);
         }
     }

@@ -20,6 +20,8 @@ pub(crate) enum Step {
     Recover,
     Wait,
     EnableSync,
+    /// A node's Raft messages are lost for so many milliseconds, while its connections stay up.
+    MuteRaft(u8, u64),
     /// Cuts off the nodes with these numbers, and with `true` also their servers.
     Isolate(crate::schedule::Bits, bool),
     /// The running nodes are the voters, and there are at most so many learners.
@@ -131,7 +133,7 @@ pub(crate) fn plain(seed: u64, count: u64, events: Vec<(u64, Chaos)>, heals_at: 
 
 impl World {
     pub(crate) fn upkeep(&mut self, step: Step) {
-        let number = if let Step::Damage(node) | Step::RollBack(node) = step {
+        let number = if let Step::Damage(node) | Step::RollBack(node) | Step::MuteRaft(node, _) = step {
             node
         } else {
             0
@@ -159,6 +161,7 @@ impl World {
                 self.push(self.now + 500, Event::Start(i));
             }
             Step::Recover => self.with(i, |node, cx| node.step([Input::Operator(Request::Recover)], cx)),
+            Step::MuteRaft(_, ms) => self.nodes[i].raft_muted_until = self.now + ms,
             Step::Wait => {}
             Step::EnableSync => (0..self.nodes.len()).for_each(|i| self.with(i, Node::enable_sync)),
             Step::Isolate(nodes, split) => self.isolate(nodes, split),

@@ -48,6 +48,7 @@ pub use noticing::{first_noticed, median_seeds, noticed_where_known};
 pub use outcomes::Outcomes;
 pub use redis::Persistence;
 pub use run::{Failure, History, Many, Options, run, run_many, shrink};
+pub(crate) use script::ms as parse_ms;
 pub use side_by_side::ModelServers;
 pub use sync::Durability;
 pub use transcript::Scenario;

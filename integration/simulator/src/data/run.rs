@@ -112,6 +112,22 @@ pub struct Many {
 const KEPT: usize = 40;
 
 impl Many {
+    /// Fails if the default `async` rules lost a larger share of the acknowledged writes than they are known to. The histories
+    /// overlap many faults, so the share is high; without the data rules it is half as high again.
+    ///
+    /// # Errors
+    /// The share and its ceiling.
+    pub fn check_loss(&self, first_seed: u64) -> Result<(), String> {
+        let ceiling = if first_seed >= crate::SLOW_SEEDS { 14 } else { 10 };
+        let percent = self.outcomes.lost * 100 / self.outcomes.acknowledged.max(1);
+        // The share varies too much in shorter runs.
+        match self.histories < 2_000 || percent < ceiling {
+            true => Ok(()),
+            false => Err(format!(
+                "{percent} % of the writes were lost; the ceiling is {ceiling} %"
+            )),
+        }
+    }
     fn take(&mut self, history: History) {
         self.histories += 1;
         self.virtual_ms += history.virtual_ms;

@@ -388,7 +388,7 @@ fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
 }
 
 /// `250ms`, `2s`, `1.5s`.
-fn ms(word: &str) -> Result<u64, String> {
+pub(crate) fn ms(word: &str) -> Result<u64, String> {
     let wrong = || format!("no time: {word:?}");
     if let Some(count) = word.strip_suffix("ms") {
         return count.parse().map_err(|_| wrong());

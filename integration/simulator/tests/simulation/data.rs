@@ -28,6 +28,7 @@ fn histories_break_no_invariant() {
         sum.broken,
         sum.histories
     );
+    assert_eq!(sum.check_loss(1), Ok(()));
     let missing = sum.coverage.missing(HISTORIES);
     assert!(missing.is_empty(), "did not occur: {missing:?}");
 }

@@ -1,13 +1,9 @@
 //! The simulator's share of the tests: histories, coverage, mutants, and that a seed means the same each time.
 
-use simulator::{AnyMutant, first_caught, run, run_many};
+use simulator::{AnyMutant, run, run_many};
 
 /// As many as a debug build does in about a minute. More, and for longer: `make sim`, `make sim-long`.
 const HISTORIES: u64 = 1_000;
-
-/// Where a rule out of force is looked for when its known seed says nothing any more: rules changed, and with them every history.
-/// Which are noticed more rarely than that `make sim` asks for.
-const SOON: u64 = 1_000;
 
 fn threads() -> u64 {
     std::thread::available_parallelism().map_or(1, |n| u64::try_from(n.get()).unwrap_or(1))
@@ -38,18 +34,18 @@ fn clusters_form_on_slow_links_and_disks() {
 }
 
 #[test]
-fn rules_out_of_force_are_noticed() {
-    let mutants = AnyMutant::all()
-        .filter_map(|(name, mutant)| Some((name, mutant, mutant.known_seed()?)))
-        .filter(|(.., seed)| *seed < SOON);
-    let unnoticed: Vec<&str> = mutants
-        .filter(|(_, mutant, seed)| {
-            let noticed = run(*seed, &[], Some(*mutant), false).failure.is_some();
-            !noticed && first_caught(1..SOON, *mutant).is_none()
-        })
-        .map(|(name, _, _)| name)
-        .collect();
-    assert!(unnoticed.is_empty(), "{unnoticed:?}");
+fn every_mutation_fails_its_script() {
+    for (name, mutant) in AnyMutant::all() {
+        let script = AnyMutant::script(name).unwrap();
+        let (caught, _) = script.catches(mutant).expect(name);
+        for variation in [1, 2, 3, caught] {
+            assert_eq!(
+                script.play(variation, None, false),
+                None,
+                "{name}, variation {variation}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -141,6 +141,11 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
         println!("MISSING {what}");
     }
     print_broken(&sum);
+    let is_default = options.durability == Durability::Async && options.data_grace.is_none();
+    let excess = sum.check_loss(arguments.from).err().filter(|_| is_default);
+    if let Some(excess) = &excess {
+        println!("BROKEN {excess}");
+    }
     println!("{}", sum.outcomes);
     println!(
         "{} histories, {} virtual s, {} broken, digest {:016x}",
@@ -149,7 +154,7 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
         sum.broken.values().sum::<u64>(),
         sum.digest
     );
-    sum.broken.is_empty() && missing.is_empty()
+    sum.broken.is_empty() && missing.is_empty() && excess.is_none()
 }
 
 fn print_broken(sum: &Many) {

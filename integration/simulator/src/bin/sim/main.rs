@@ -4,12 +4,13 @@ use std::process::ExitCode;
 
 mod data;
 
-use simulator::{AnyMutant, Many, first_caught, kind_of, run, run_many, shrink};
+use simulator::{AnyMutant, Many, Script, first_caught, kind_of, run, run_many, shrink};
 
 const USAGE: &str = "\
 usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories, and what they broke
        sim [--data] --seed N [--trace] [--without 1,2]            one; without --trace, the events it fails without
        sim --script FILE [--trace] [--mutant NAME]                a scenario of integration/scripts, as it goes now
+       sim --members-script FILE [--trace] [--mutant NAME]        the same for integration/scripts/members
        sim [--data] --known-mutants                               each rule out of force, where it was noticed before
        sim [--data] --mutants LIMIT [--mutant NAME]               the same, looked for from the beginning
        sim [--data] --mutants LIMIT --stale                       ... only those that are not noticed there any more
@@ -37,6 +38,7 @@ struct Arguments {
     mutants: Option<u64>,
     /// A scenario in words.
     script: Option<String>,
+    members_script: Option<String>,
     known: bool,
     stale: bool,
     /// The world of data and failovers.
@@ -78,6 +80,7 @@ fn arguments() -> Result<Arguments, String> {
                 parsed.without = numbers.collect::<Result<_, _>>()?;
             }
             "--script" => parsed.script = Some(value()?),
+            "--members-script" => parsed.members_script = Some(value()?),
             "--data" => parsed.data = true,
             "--invariants" => parsed.invariants = Some(value()?),
             "--mutant" if parsed.data || parsed.script.is_some() => parsed.data_mutant = Some(value()?),
@@ -106,6 +109,8 @@ fn main() -> ExitCode {
         true
     } else if let Some(file) = &arguments.script {
         data::script(file, &arguments)
+    } else if let Some(file) = &arguments.members_script {
+        members_script(file, &arguments)
     } else if arguments.data {
         data::data(&arguments)
     } else if let Some(seed) = arguments.seed {
@@ -148,9 +153,8 @@ fn one(seed: u64, arguments: &Arguments) -> bool {
 fn mutants(limit: u64, arguments: &Arguments) -> bool {
     let mut all = true;
     for (name, mutant) in AnyMutant::all() {
-        let is_noticed = |seed| run(seed, &[], Some(mutant), false).failure.is_some();
         if arguments.mutant.is_some_and(|only| only != mutant)
-            || arguments.stale && mutant.known_seed().is_some_and(is_noticed)
+            || arguments.stale && caught_by_script(name, mutant).is_ok()
         {
             continue;
         }
@@ -169,17 +173,47 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
     all
 }
 
-/// Each where it was noticed before.
+fn caught_by_script(name: &str, mutant: AnyMutant) -> Result<(u64, String), String> {
+    AnyMutant::script(name)?
+        .catches(mutant)
+        .ok_or("NOT NOTICED".to_owned())
+}
+
+/// Plays each mutation's script.
 fn known_mutants() -> bool {
     let mut all = true;
     for (name, mutant) in AnyMutant::all() {
-        let Some(seed) = mutant.known_seed() else { continue };
-        let failure = run(seed, &[], Some(mutant), false).failure;
-        let what = failure.map_or("NOT NOTICED".to_owned(), |failure| failure.what);
-        all &= what != "NOT NOTICED";
-        println!("{name:22} {seed:6}  {}", what.lines().next().unwrap_or_default());
+        let caught = caught_by_script(name, mutant);
+        all &= caught.is_ok();
+        let (variation, what) = caught.unwrap_or_else(|why| (0, why));
+        println!(
+            "{name:22} {variation:6}  {}",
+            what.lines().next().unwrap_or_default()
+        );
     }
     all
+}
+
+/// Plays a membership scenario; `false` if it cannot be read or fails.
+fn members_script(file: &str, arguments: &Arguments) -> bool {
+    let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
+    let script: Script = match text.and_then(|text| text.parse()) {
+        Ok(script) => script,
+        Err(why) => {
+            eprintln!("{file}: {why}");
+            return false;
+        }
+    };
+    let (first, count) = (arguments.variation.max(1), arguments.variations.unwrap_or(1));
+    let mut broken = 0;
+    for variation in first..first + count {
+        if let Some(what) = script.play(variation, arguments.mutant, arguments.trace) {
+            println!("--variation {variation}: {what}");
+            broken += 1;
+        }
+    }
+    println!("{count} variations, {broken} broken");
+    broken == 0
 }
 
 fn many(arguments: &Arguments) -> bool {
