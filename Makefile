@@ -139,6 +139,7 @@ check: ## Formatting, lints, documentation, architecture: changes nothing
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
 	$(CARGO) test --quiet --workspace --test architecture
+	$(CARGO) check --quiet --locked --manifest-path integration/fuzz/Cargo.toml --target-dir $(TARGET)
 
 fix: ## Format, and apply what clippy can repair
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged

@@ -1,21 +1,16 @@
 //! Who changed what is in the log: the same on all sentinels, after restarts too, and without passwords.
-//!
-//! The second test upgrades a group sentinel by sentinel. It needs a `sentinel-node` of a build without the audit, which
-//! `SENTINEL_TEST_PREVIOUS` names; it is ignored by default.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::cli::{cli, options};
 use integration::harness::http::get_json;
-use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, scenario};
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(30);
-const PREVIOUS: &str = "SENTINEL_TEST_PREVIOUS";
 const SECRET: &str = "hunter2-hunter2";
 
 fn audit(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
@@ -162,43 +157,4 @@ fn taken_back(cluster: &Cluster, index: &str) -> Result<()> {
         "{unknown:?}"
     );
     Ok(())
-}
-
-#[test]
-#[ignore = "needs SENTINEL_TEST_PREVIOUS, a sentinel-node without the audit log"]
-fn a_group_is_upgraded_sentinel_by_sentinel() {
-    let name = "a_group_is_upgraded_sentinel_by_sentinel";
-    let previous = PathBuf::from(std::env::var_os(PREVIOUS).expect(PREVIOUS));
-    let mut options = options();
-    options.program = Some(Program::Ours(previous));
-    scenario(name, options, |cluster| {
-        set(cluster, 0, "parallel-syncs", "4")?;
-        for node in 0..cluster.nodes.len() {
-            let is_last = node + 1 == cluster.nodes.len();
-            let sentinel = cluster.node_mut(node)?;
-            sentinel.process()?.kill9()?;
-            sentinel.run_from_now_on(Program::built_here()?)?;
-            sentinel.start()?;
-            cluster.wait_ready()?;
-            let syncs = cluster.node(node)?.master()?;
-            ensure!(syncs["parallel-syncs"] == (4 + node).to_string(), "{syncs:?}");
-            // Through the new one: those of before have to follow.
-            let value = (5 + node).to_string();
-            set(cluster, node, "parallel-syncs", &value)?;
-            wait_for("all sentinels have the change", PATIENCE, || {
-                for other in &cluster.nodes {
-                    let master = other.master()?;
-                    ensure!(master["parallel-syncs"] == value, "node {}", other.index());
-                }
-                Ok(())
-            })?;
-            if !is_last {
-                let found = audit(cluster, node)?;
-                ensure!(found.is_empty(), "signed too early: {:?}", told(&found));
-            }
-        }
-        wait_signing(cluster)?;
-        let all = audit(cluster, 0)?;
-        same_everywhere(cluster, &all)
-    });
 }

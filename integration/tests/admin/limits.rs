@@ -69,7 +69,7 @@ fn expect_served(cluster: &mut Cluster, index: usize, when: &str) -> Result<()> 
     ensure!(status == 200, "{when}: /healthz was answered {status}: {body}");
     let took = ms_since(start);
     println!("{when}: {files} files open, PING and /healthz answered in {took:.1} ms");
-    latency::record("PING and /healthz beside idle admin connections", took, 1000.0)?;
+    latency::check("PING and /healthz beside idle admin connections", took, 1000.0)?;
     Ok(())
 }
 
@@ -110,7 +110,7 @@ fn idle_admin_connections_take_nothing_from_clients_and_failovers() {
             idle.len()
         );
         let down_after_ms = cluster.options().settings.down_after_ms as f64;
-        latency::record(
+        latency::check(
             "failover beside idle admin connections",
             took,
             down_after_ms + 1000.0,

@@ -155,7 +155,7 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     let notice_ms = forecast["notice_ms"].as_f64().context("no notice_ms")?;
     let late_ms = took - notice_ms - forecast["switch_ms"].as_f64().unwrap_or(0.0);
     ensure!(late_ms > -notice_ms / 2.0, "after {took:.0} ms: {forecast}");
-    latency::record("failover later than forecast", late_ms, 1000.0)?;
+    latency::check("failover later than forecast", late_ms, 1000.0)?;
     if hangs {
         tally.hangs_late_ms.push(late_ms as i64);
         return cluster.server_at_mut(old)?.process()?.thaw();

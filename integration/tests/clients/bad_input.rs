@@ -83,7 +83,7 @@ fn expect_failover(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
         cluster.server_at(new)?.role()? == "master",
         "the named server is not a master"
     );
-    latency::record("failover beside misbehaving clients", took, 2000.0)?;
+    latency::check("failover beside misbehaving clients", took, 2000.0)?;
     Ok(())
 }
 

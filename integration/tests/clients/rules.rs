@@ -179,7 +179,13 @@ fn addresses_are_answered_at_once_while_the_other_sentinels_hang() {
             for index in 1..cluster.nodes.len() {
                 cluster.node_mut(index)?.process()?.thaw()?;
             }
-            latency::record("address query while the other sentinels hang", slowest, 100.0)?;
+            // A query that waited for the other sentinels would take at least the 2 s of a catch-up.
+            latency::check_within(
+                "address query while the other sentinels hang",
+                slowest,
+                100.0,
+                1_500.0,
+            )?;
             Ok(())
         },
     );

@@ -253,7 +253,7 @@ fn cold_start(
         "round {round}: started in the order {all:?}, {old} -> {}, up after {took:.0} ms",
         cluster.master_port()?
     );
-    latency::record("cold start with boot-role", took, 30_000.0)?;
+    latency::check("cold start with boot-role", took, 30_000.0)?;
     Ok(took)
 }
 

@@ -62,25 +62,21 @@ fn replicas_keep_their_keys_as_often_as_there_is_time() {
                     ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
                 }
                 for is_empty in [true, false] {
-                    let (mut kept, rounds) = (0, runs(1, 20));
-                    for round in 0..rounds {
-                        let told = || format!("{}, empty {is_empty}, round {round}", sync.name);
-                        kept += usize::from(restart(cluster, is_empty, &mut written).with_context(told)?);
-                    }
                     let how = if is_empty {
                         "empty"
                     } else {
                         "with an older snapshot"
                     };
-                    println!(
-                        "{}: a master comes back {how}: {kept} of {rounds} kept the data",
-                        sync.name
-                    );
-                    ensure!(
-                        !sync.is_slow || kept == rounds,
-                        "{}: {how}: {kept} of {rounds}",
-                        sync.name
-                    );
+                    // Where the replicas copy at once, the race can be lost. They get a second round in which they reconnect late.
+                    let rounds = (0..runs(1, 20))
+                        .map(|_| false)
+                        .chain((!sync.is_slow).then_some(true));
+                    for is_late in rounds {
+                        let case = format!("{}, {how}, replicas late: {is_late}", sync.name);
+                        let kept = restart(cluster, is_empty, is_late, &mut written).context(case.clone())?;
+                        println!("{case}: data kept: {kept}");
+                        ensure!(kept || !sync.is_slow && !is_late, "{case}: data was lost");
+                    }
                 }
             }
             Ok(())
@@ -88,8 +84,21 @@ fn replicas_keep_their_keys_as_often_as_there_is_time() {
     );
 }
 
-/// Whether the data survived.
-fn restart(cluster: &mut Cluster, is_empty: bool, written: &mut i64) -> Result<bool> {
+/// With a wrong password, replicas keep an established link but cannot make a new one.
+fn set_masterauth(cluster: &Cluster, ports: &[u16], password: &str) -> Result<()> {
+    for port in ports {
+        let mut client = cluster.server_at(*port)?.client()?;
+        ensure!(
+            client
+                .command(&["CONFIG", "SET", "masterauth", password])?
+                .is_ok()
+        );
+    }
+    Ok(())
+}
+
+/// Returns whether all data survived. If not, the group must hold exactly what the master loaded.
+fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, written: &mut i64) -> Result<bool> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     let before = keys(cluster, old)?;
@@ -106,11 +115,28 @@ fn restart(cluster: &mut Cluster, is_empty: bool, written: &mut i64) -> Result<b
         holds(cluster, port, all)?;
     }
     cluster.recorded()?;
+    let replicas = cluster.ports_but(old);
+    if is_late {
+        set_masterauth(cluster, &replicas, "wrong")?;
+    }
     cluster.server_at_mut(old)?.process()?.kill9()?;
     if is_empty {
         remove_snapshot(cluster, old)?;
     }
     cluster.server_at_mut(old)?.restart()?;
+    if is_late {
+        cluster.wait_new_master(old, PATIENCE)?;
+        set_masterauth(cluster, &replicas, "")?;
+        for port in replicas {
+            ensure!(
+                cluster
+                    .server_at(port)?
+                    .client()?
+                    .command(&["CONFIG", "REWRITE"])?
+                    .is_ok()
+            );
+        }
+    }
     wait_for("all have the same data again", PATIENCE, || {
         let master = cluster.master_server()?;
         let info = master.info("replication")?;
@@ -131,5 +157,10 @@ fn restart(cluster: &mut Cluster, is_empty: bool, written: &mut i64) -> Result<b
         ensure!(now >= held, "{now} keys, were {held}");
         Ok(())
     })?;
-    Ok(keys(cluster, cluster.master_port()?)? == all)
+    let loaded = if is_empty { 0 } else { before + KEYS };
+    ensure!(
+        held == all || held == loaded,
+        "{held} keys: neither all {all}, nor the {loaded} that the master loaded"
+    );
+    Ok(held == all)
 }

@@ -61,7 +61,7 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
         lasted >= wanted * 0.9,
         "TILT lasted {lasted:.0} ms, not {wanted:.0}"
     );
-    latency::record("TILT beyond its period", lasted - wanted, 300.0)?;
+    latency::check("TILT beyond its period", lasted - wanted, 300.0)?;
     if period_ms > 2_000 {
         ensure!(during["sentinel_tilt"] == "1", "INFO: {during:?}");
         ensure!(during["sentinel_tilt_since_seconds"] != "-1", "INFO: {during:?}");
@@ -188,7 +188,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
             })?;
             let after = ms_between(reboot.at, sdown.at);
             ensure!(after >= 1_450.0, "+sdown {after:.0} ms after +reboot");
-            latency::record("SDOWN beyond the reboot period", after - 1_500.0, 200.0)?;
+            latency::check("SDOWN beyond the reboot period", after - 1_500.0, 200.0)?;
             let new = cluster.wait_new_master(old, PATIENCE)?;
             wait_for(
                 "the failover does not wait for a server that loads",

@@ -165,7 +165,13 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
     let reply = client.command(&["SET", "after", "it"])?;
     ensure!(reply.is_ok(), "a write is answered {reply}");
     let took = ms_since(asked);
-    latency::record("write after an aborted coordinated failover", took, 200.0)?;
+    // A pause that was left in force would end 4.5 s after the hand-over began.
+    latency::check_within(
+        "write after an aborted coordinated failover",
+        took,
+        200.0,
+        1_200.0,
+    )?;
     ensure!(cluster.master_port()? == waiting.master, "the master has changed");
     set_standing(cluster, waiting.replica, false)?;
     cluster.wait_ready()?;

@@ -50,7 +50,7 @@ fn hang_and_wake(cluster: &mut Cluster) -> Result<()> {
         "hang: +sdown after {:.1} ms, +odown after {noticed:.1} ms",
         ms_between(frozen, sdown.at)
     );
-    latency::record("master hangs, to ODOWN", noticed, 1100.0)?;
+    latency::check("master hangs, to ODOWN", noticed, 1100.0)?;
     pause_ms(1000);
 
     let watch = watch::demotion(old, None);
@@ -70,7 +70,7 @@ fn hang_and_wake(cluster: &mut Cluster) -> Result<()> {
         } else {
             after_contact.min(seen)
         };
-        latency::record("woken master demoted", least, 100.0)?;
+        latency::check("woken master demoted", least, 100.0)?;
     }
     cluster.wait_ready()?;
     let nodes = cluster.running();

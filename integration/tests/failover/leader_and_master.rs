@@ -39,7 +39,7 @@ fn both_die(cluster: &mut Cluster, round: usize) -> Result<()> {
     let new = cluster.wait_new_master(old, PATIENCE)?;
     let took = ms_since(killed);
     println!("round {round}: new master on both survivors after {took:.0} ms");
-    latency::record(
+    latency::check(
         "master and leading sentinel die, to new master",
         took,
         DOWN_AFTER_MS + BUDGET_MS,

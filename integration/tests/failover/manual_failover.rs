@@ -62,6 +62,6 @@ fn one_failover(cluster: &mut Cluster, round: usize) -> Result<()> {
             missing.len()
         );
     }
-    latency::record("manual failover, old master demoted", demoted_after, 200.0)?;
+    latency::check("manual failover, old master demoted", demoted_after, 200.0)?;
     cluster.wait_ready()
 }

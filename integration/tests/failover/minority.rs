@@ -138,7 +138,7 @@ fn writes_are_refused(cluster: &Cluster, survivor: usize) -> Result<()> {
         ensure!(text.starts_with("NOQUORUM"), "SET was answered -{text}");
         ensure!(!text.contains("unknown"), "it was proposed in vain: -{text}");
         println!("-NOQUORUM after {took:.0} ms");
-        latency::record("NOQUORUM reply", took, 2000.0)?;
+        latency::check("NOQUORUM reply", took, 2000.0)?;
     }
     Ok(())
 }

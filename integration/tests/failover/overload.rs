@@ -27,7 +27,7 @@ fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
         patience: Duration::from_secs(60),
     };
     let replaced_ms = crowd(Path::new(env!("CARGO_BIN_EXE_bench-scale")), 90, &plan).unwrap();
-    latency::record(
+    latency::check(
         "failover beside busy loops",
         replaced_ms,
         (DOWN_AFTER_MS + 2_000) as f64,
@@ -99,7 +99,7 @@ fn a_starved_sentinel_says_so_and_replaces_a_dead_master() {
                 all_logged(cluster, "+switch-master")
             })?;
             let replaced_ms = ms_since(since);
-            latency::record(
+            latency::check(
                 "failover with a sixth of the CPU",
                 replaced_ms,
                 2.0 * DOWN_AFTER_MS as f64,

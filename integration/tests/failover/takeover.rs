@@ -47,7 +47,7 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
     let new = cluster.wait_new_master(old, PATIENCE)?;
     let took = ms_since(crashed);
     println!("{mode}: new master on both survivors {took:.0} ms after the executor's end");
-    latency::record("failover leader dies, to new master", took, 2000.0)?;
+    latency::check("failover leader dies, to new master", took, 2000.0)?;
     ensure!(
         cluster.server_at(new)?.role()? == "master",
         "the named server is not a master"

@@ -228,6 +228,6 @@ fn expect_old_master_demoted(cluster: &mut Cluster, old: u16) -> Result<()> {
     println!(
         "old master demoted {after_contact:.1} ms after first contact, {after_start:.1} ms after its first answer"
     );
-    latency::record("restarted master demoted", after_contact, 100.0)?;
+    latency::check("restarted master demoted", after_contact, 100.0)?;
     cluster.wait_attached()
 }

@@ -177,7 +177,7 @@ fn while_a_client_writes(world: &mut World, file: File) -> Result<()> {
         gap.as_secs_f64()
     );
     // While only two classic ones act, each may vote for itself: they try again after twice failover-timeout.
-    integration::harness::latency::record(
+    integration::harness::latency::check(
         "longest write outage during a migration",
         gap.as_secs_f64() * 1000.0,
         30_000.0,

@@ -109,7 +109,7 @@ pub(crate) fn fails_over_on_time(world: &mut World, nodes: &[usize]) -> Result<(
     let took = now().saturating_duration_since(killed);
     println!("failover: {:.0} ms", took.as_secs_f64() * 1000.0);
     // down-after, and what is allowed for the rest.
-    latency::record(
+    latency::check(
         "failover in a newly formed cluster",
         took.as_secs_f64() * 1000.0,
         2500.0,

@@ -19,7 +19,7 @@ const PEER_LINES: f64 = 3.0;
 fn forms(world: &World, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
     let started = now();
     let took = world.wait_acting(nodes, NAME, started, MENDED)?;
-    integration::harness::latency::record(
+    integration::harness::latency::check(
         &format!("cluster forms (budget {limit} s)"),
         took.as_secs_f64() * 1000.0,
         limit * 1000.0,
