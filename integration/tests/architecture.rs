@@ -86,8 +86,6 @@ const NAMED_BY_SERVERS: &str = "sentinel-proto/src/role.rs";
 
 /// A type that needs more files than this has several jobs.
 const FILES_PER_TYPE: usize = 6;
-/// The types that exceed it. These numbers only go down.
-const SPREAD_TYPES: [(&str, usize); 2] = [("GroupsCore", 28), ("GroupSoft", 7)];
 const FILE_LINES: usize = 800;
 const FUNCTION_LINES: usize = 70;
 
@@ -527,13 +525,7 @@ fn no_type_is_implemented_in_many_files() {
             files.entry((package, name)).or_default().insert(path);
         }
     }
-    let limit = |name: &str| {
-        SPREAD_TYPES
-            .iter()
-            .find(|(spread, _)| *spread == name)
-            .map_or(FILES_PER_TYPE, |(_, limit)| *limit)
-    };
-    files.retain(|(_, name), files| files.len() > limit(name));
+    files.retain(|_, files| files.len() > FILES_PER_TYPE);
     assert!(
         files.is_empty(),
         "split these types by responsibility: {files:#?}"

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::groups::GroupSoft;
-use crate::groups::GroupsCore;
 use crate::groups::HeldClock;
 use crate::groups::proposing::Proposing;
 use crate::replicated::{Group, PlanOutcome, State};
@@ -19,30 +18,32 @@ use crate::settle::Presence;
 use crate::time::MonoTime;
 use crate::watching::concerned;
 
-impl GroupsCore {
+impl super::Engine {
     /// This node is another one to Raft from now on. The state of its new group follows.
     pub(super) fn identify(&mut self, me: NodeId) {
-        if me == self.me {
+        if me == self.core.me {
             return;
         }
-        self.me = me;
-        self.refresh.forget_hashes();
-        self.presence = Presence::default();
-        self.proposed_epoch = self.state.current_epoch;
-        for soft in self.groups.values_mut() {
+        self.core.me = me;
+        self.core.refresh.forget_hashes();
+        self.core.presence = Presence::default();
+        self.core.proposed_epoch = self.core.state.current_epoch;
+        for soft in self.core.groups.values_mut() {
             soft.opinions.clear();
             soft.proposing = Proposing::default();
-            soft.work.forget_plan();
+        }
+        for executor in self.executor.all() {
+            executor.forget_plan();
         }
     }
 
     /// Takes over a state; returns the groups that differ from before (unchanged ones are shared).
     pub(super) fn adopt(&mut self, state: Arc<State>, now: MonoTime) -> BTreeSet<MasterName> {
-        let other_gid = state.membership.gid != self.state.membership.gid;
+        let other_gid = state.membership.gid != self.core.state.membership.gid;
         // Who counts, who watches, and what may be done, is asked for each group again.
-        let concerned = concerned(&state, &self.state).filter(|_| !other_gid);
+        let concerned = concerned(&state, &self.core.state).filter(|_| !other_gid);
         let touched = state
-            .groups_changed_since(&self.state)
+            .groups_changed_since(&self.core.state)
             .map(|group| group.name.clone());
         let mut touched: BTreeSet<MasterName> = touched.collect();
         match concerned {
@@ -53,47 +54,58 @@ impl GroupsCore {
             let Some(group) = state.groups.get(name) else {
                 continue;
             };
-            let before = self.state.groups.get(name);
-            let soft = self.groups.entry(name.clone()).or_default();
-            let opinions = soft.opinions.len();
+            let before = self.core.state.groups.get(name);
+            let soft = self.core.groups.entry(name.clone()).or_default();
+            let (opinions, executor) = (soft.opinions.len(), self.executor.group(name));
             match before {
-                Some(before) if other_gid => soft.go_over(group, before.address == group.address, now),
-                _ if soft.incarnation != group.incarnation => soft.begin(group, now),
+                Some(before) if other_gid => {
+                    soft.go_over(group, before.address == group.address, now);
+                    executor.forget_plan();
+                }
+                _ if soft.incarnation != group.incarnation => {
+                    soft.begin(group, now);
+                    *executor = Default::default();
+                }
+                _ if soft.config_epoch != group.config_epoch => executor.forget_repairs(None),
                 _ => {}
             }
             soft.looked_at = None;
             soft.follow(group, now);
+            executor.follow(group, soft, now);
             if soft.opinions.len() < opinions {
-                self.refresh.forget_hashes();
+                self.core.refresh.forget_hashes();
             }
         }
         // All that the state has are here now: whoever is too many is gone from it.
-        if self.groups.len() > state.groups.len() {
-            self.groups.retain(|name, _| state.groups.contains_key(name));
-            self.refresh.forget_hashes();
-            self.attended.keep(|name| state.groups.contains_key(name));
+        if self.core.groups.len() > state.groups.len() {
+            self.core.groups.retain(|name, _| state.groups.contains_key(name));
+            self.core.refresh.forget_hashes();
+            self.executor.retain(|name| state.groups.contains_key(name));
+            self.core.attended.keep(|name| state.groups.contains_key(name));
         }
         touched.extend(self.see_applied(state.last_applied));
-        self.proposed_epoch = match other_gid {
+        self.core.proposed_epoch = match other_gid {
             true => state.current_epoch,
-            false => self.proposed_epoch.max(state.current_epoch),
+            false => self.core.proposed_epoch.max(state.current_epoch),
         };
         if other_gid {
-            self.presence = Presence::default();
+            self.core.presence = Presence::default();
         }
-        self.state = state;
-        self.presence.update(self.me, &self.state, &self.connected, now);
+        self.core.state = state;
+        self.core
+            .presence
+            .update(self.core.me, &self.core.state, &self.core.connected, now);
         touched
     }
 
     /// The groups whose proposals waited for a state of this index.
     fn see_applied(&mut self, index: u64) -> Vec<MasterName> {
-        let later = self.awaited.split_off(&index.saturating_add(1));
-        let names = std::mem::replace(&mut self.awaited, later).into_values();
+        let later = self.core.awaited.split_off(&index.saturating_add(1));
+        let names = std::mem::replace(&mut self.core.awaited, later).into_values();
         let waited = |name: &MasterName| {
-            self.groups.get_mut(name).is_some_and(|soft| {
+            self.core.groups.get_mut(name).is_some_and(|soft| {
                 let recorded = soft.proposing.see(index);
-                soft.work.proposing.see(index) || recorded
+                self.executor.group(name).proposing().see(index) || recorded
             })
         };
         names.flatten().filter(waited).collect()
@@ -119,10 +131,10 @@ impl GroupSoft {
             instances: before.instances,
             attention: before.attention,
             foreign: before.foreign,
-            work: before.work,
+            plan_proposed: before.plan_proposed,
+            executing: before.executing,
             ..Self::default()
         };
-        self.work.forget_plan();
         self.begin_epoch(group, now);
         self.incarnation = group.incarnation;
         self.closed_plans = closed_plans(group);
@@ -148,7 +160,6 @@ impl GroupSoft {
         self.held = HeldClock::default();
         self.listed = None;
         self.no_good_announced = false;
-        self.work.forget_repairs();
     }
 
     /// What changed of a known group.
@@ -156,7 +167,6 @@ impl GroupSoft {
         if self.config_epoch != group.config_epoch {
             self.begin_epoch(group, now);
         }
-        self.follow_plan(group, now);
         if let (Some(ledger), Some((_, listing))) = (&group.ledger, &mut self.listed) {
             // The listing may be older than the declaration, and would bring the replica back as an unknown one.
             listing.replicas.retain(|server| !ledger.is_destroyed(server));

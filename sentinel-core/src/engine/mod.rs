@@ -1,7 +1,7 @@
 //! Everything that this node knows of the watched groups, and does about them: one owner, one copy of the facts.
 //!
 //! ```text
-//! monitors, peers, log, answers --GroupsInput--> GroupsCore --GroupsEffect--> peers, log, Redis, clients
+//! monitors, peers, log, answers --GroupsInput-->   Engine   --GroupsEffect--> peers, log, Redis, clients
 //!                                                  |
 //!                                for each group that the input names, or that is due:
 //!                                  judge    crate::quorum     opinion, ODOWN, what is to be in the log
@@ -24,6 +24,7 @@ use std::sync::Arc;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
+use crate::failover::Executor;
 use crate::groups::GroupsCore;
 use crate::groups::agenda::Agenda;
 use crate::groups::attention::Attended;
@@ -35,7 +36,7 @@ use crate::groups::tilt::Tilt;
 use crate::groups::{GroupSoft, GroupsEffect, GroupsInput, Times};
 use crate::instance::{InstanceFacts, Progress};
 use crate::monitor::{CROWD, Conditions, Periods};
-use crate::quorum::next_to_forget;
+use crate::quorum::{Explanation, heard, next_to_forget};
 use crate::replicated::State;
 use crate::settle::Presence;
 use crate::time::MonoTime;
@@ -43,11 +44,18 @@ use crate::time::MonoTime;
 /// With fewer masters a start takes a few seconds anyway.
 const MANY: usize = 400;
 
-impl GroupsCore {
+/// The groups' state, and the executor that acts on it.
+#[derive(Debug)]
+pub struct Engine {
+    pub(crate) core: GroupsCore,
+    pub(crate) executor: Executor,
+}
+
+impl Engine {
     /// Starts with the recovered state.
     #[must_use]
     pub fn new(me: NodeId, state: Arc<State>, now: MonoTime) -> Self {
-        let mut core = Self {
+        let core = GroupsCore {
             me,
             started: now,
             state: Arc::new(State::default()),
@@ -62,37 +70,49 @@ impl GroupsCore {
             tilt: Tilt::default(),
             times: Times::default(),
             armed: BTreeSet::new(),
-            next_operation: 1,
             awaited: BTreeMap::new(),
             refresh: Refresh::default(),
             gathered: Gathered::default(),
             agenda: Agenda::default(),
             away: Away::default(),
         };
-        for name in core.adopt(state, now) {
-            core.agenda.looked_at(&name, Some(now), now);
+        let mut engine = Self {
+            core,
+            executor: Executor::default(),
+        };
+        for name in engine.adopt(state, now) {
+            engine.core.agenda.looked_at(&name, Some(now), now);
         }
-        core
+        engine
+    }
+
+    /// Explains one master; `None` if the name is unknown.
+    #[must_use]
+    pub fn explain(&self, name: &MasterName, now: MonoTime, wall: WallTime) -> Option<Explanation> {
+        self.core.explain(name, now, wall)
     }
 
     /// Soft state by group.
     #[must_use]
     pub fn groups(&self) -> &BTreeMap<MasterName, Box<GroupSoft>> {
-        &self.groups
+        &self.core.groups
     }
 
     /// How this node is, for its monitors. `is_overloaded`: see [`crate::overload`].
     #[must_use]
     pub fn conditions(&self, periods: Periods, is_overloaded: bool) -> Conditions {
-        let (all, settled) = (self.state.groups.len(), self.state.membership.settled.len());
+        let (all, settled) = (
+            self.core.state.groups.len(),
+            self.core.state.membership.settled.len(),
+        );
         // Of hundreds of masters more than a tenth wait to be settled: the group needs the CPU to get there.
         let is_starting = all > MANY && all.saturating_sub(settled) > all / 10;
         Conditions {
             periods,
-            in_tilt: self.in_tilt(),
+            in_tilt: self.core.tilt.is_on(),
             is_sparing: is_overloaded || is_starting,
             is_crowded: all > CROWD,
-            many_are_away: self.away.are_many(),
+            many_are_away: self.core.away.are_many(),
         }
     }
 
@@ -105,9 +125,9 @@ impl GroupsCore {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let mut changed = Vec::new();
-        let moved = self.watch_tilt(now, effects);
+        let moved = self.core.tilt.watch(self.core.times.tilt, now, effects);
         let touched = self.take((now, wall), input, effects);
-        self.attended.many_are_away = self.away.are_many();
+        self.core.attended.many_are_away = self.core.away.are_many();
         match if moved { Touched::All } else { touched } {
             Touched::None => {}
             Touched::One(name) => self.look(&name, now, wall, &mut changed, effects),
@@ -117,30 +137,36 @@ impl GroupsCore {
                 }
             }
             Touched::All => {
-                for name in self.groups.keys().cloned().collect::<Vec<_>>() {
+                for name in self.core.groups.keys().cloned().collect::<Vec<_>>() {
                     self.look(&name, now, wall, &mut changed, effects);
                 }
             }
         }
-        while let Some(name) = self.attended.next() {
+        while let Some(name) = self.core.attended.next() {
             self.look(&name, now, wall, &mut changed, effects);
         }
-        if now >= self.refresh.due {
-            self.away.count(&self.groups);
-            self.refresh(now, &mut changed, effects);
-            self.gathered.send(effects);
+        if now >= self.core.refresh.due {
+            self.core.away.count(&self.core.groups);
+            self.core.refresh(now, &mut changed, effects);
+            self.core.gathered.send(effects);
         }
         if !changed.is_empty() {
             effects.push(GroupsEffect::Broadcast(changed));
         }
-        self.tilt.expect(self.poll_timeout(now));
+        self.core.tilt.expect(self.poll_timeout(now));
     }
 
     /// When to be called with [`GroupsInput::Timer`] next.
     #[must_use]
     pub fn poll_timeout(&self, now: MonoTime) -> MonoTime {
-        let next = self.agenda.next().into_iter().chain(self.tilt.until()).min();
-        next.map_or(self.refresh.due, |t| t.min(self.refresh.due))
+        let next = self
+            .core
+            .agenda
+            .next()
+            .into_iter()
+            .chain(self.core.tilt.until())
+            .min();
+        next.map_or(self.core.refresh.due, |t| t.min(self.core.refresh.due))
             .max(now)
     }
 
@@ -162,13 +188,15 @@ impl GroupsCore {
             } => self.take_role(raft_leader, has_majority),
             GroupsInput::Peers(connected) => self.take_peers(connected, now),
             GroupsInput::Infrastructure(measured) => self.take_infrastructure(measured),
-            GroupsInput::Opinions(from, said) => Touched::Some(self.take_opinions(now, from, said, effects)),
+            GroupsInput::Opinions(from, said) => {
+                Touched::Some(self.core.take_opinions(now, from, said, effects))
+            }
             GroupsInput::Digest(from, digest) => {
-                self.take_digest(from, &digest, now, effects);
+                self.core.take_digest(from, &digest, now, effects);
                 Touched::None
             }
             GroupsInput::Hello(name, hello) => {
-                self.heard(&name, &hello, effects);
+                heard(&mut self.core, &name, &hello, effects);
                 Touched::None
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
@@ -176,6 +204,9 @@ impl GroupsCore {
                 .take_progress(name, &address, progress, (now, wall))
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => {
+                if let Some(executor) = self.executor.get(&name) {
+                    executor.forget_repairs(Some(&address));
+                }
                 self.tell(name, |soft| soft.forget_instance(&address))
             }
             GroupsInput::Listed(name, by, listing) => {
@@ -191,34 +222,47 @@ impl GroupsCore {
                 guard,
                 result,
             } => {
-                self.take_result(operation, &instance, &guard, &result, (now, wall), effects);
+                self.executor.take_result(
+                    &mut self.core,
+                    (operation, &instance, &guard),
+                    &result,
+                    (now, wall),
+                    effects,
+                );
                 Touched::One(guard.master)
             }
-            GroupsInput::Ask { number, wish } => self
-                .question(number, wish, effects)
-                .map_or(Touched::None, Touched::One),
+            GroupsInput::Ask { number, wish } => {
+                let name = wish.master.clone();
+                if self.executor.ask(&self.core, number, wish, effects) {
+                    Touched::One(name)
+                } else {
+                    Touched::None
+                }
+            }
             GroupsInput::Surveyed(name, on, found) => self.tell(name, |soft| soft.surveyed = (on, found)),
             GroupsInput::Arm(crashes) => {
-                self.armed = crashes;
+                self.core.armed = crashes;
                 Touched::All
             }
             GroupsInput::Times(times) => {
-                self.times = times;
+                self.core.times = times;
                 Touched::None
             }
-            GroupsInput::Timer => Touched::Some(self.agenda.due(now)),
+            GroupsInput::Timer => Touched::Some(self.core.agenda.due(now)),
         }
     }
 
     fn take_peers(&mut self, connected: BTreeSet<NodeId>, now: MonoTime) -> Touched {
-        self.connected = connected;
-        self.presence.update(self.me, &self.state, &self.connected, now);
+        self.core.connected = connected;
+        self.core
+            .presence
+            .update(self.core.me, &self.core.state, &self.core.connected, now);
         Touched::All
     }
 
     fn take_infrastructure(&mut self, measured: crate::infrastructure::Infrastructure) -> Touched {
-        let before = std::mem::replace(&mut self.infrastructure, measured);
-        match before.stalled == self.infrastructure.stalled {
+        let before = std::mem::replace(&mut self.core.infrastructure, measured);
+        match before.stalled == self.core.infrastructure.stalled {
             true => Touched::None,
             false => Touched::All,
         }
@@ -230,11 +274,12 @@ impl GroupsCore {
         facts: Arc<InstanceFacts>,
         (now, wall): (MonoTime, WallTime),
     ) -> Touched {
-        let Some(soft) = self.groups.get_mut(&name) else {
+        let Some(soft) = self.core.groups.get_mut(&name) else {
             return Touched::None;
         };
         let is_master = || {
-            self.state
+            self.core
+                .state
                 .groups
                 .get(&name)
                 .is_some_and(|g| g.address == facts.address)
@@ -242,8 +287,8 @@ impl GroupsCore {
         if soft.chronicle.awaits_write(now) && is_master() {
             soft.chronicle.look_for_write(&facts, wall);
         }
-        self.away.note(soft.instances.get(&facts.address), &facts);
-        match soft.take_facts(facts) {
+        self.core.away.note(soft.instances.get(&facts.address), &facts);
+        match soft.take_facts(facts) || soft.is_attended() || !self.executor.is_at_rest(&name) {
             true => Touched::One(name),
             // Nothing new of a group for which nothing is done: its turn comes.
             false => Touched::None,
@@ -258,11 +303,12 @@ impl GroupsCore {
         progress: Progress,
         (now, wall): (MonoTime, WallTime),
     ) -> Option<MasterName> {
-        let soft = self.groups.get_mut(&name)?;
+        let soft = self.core.groups.get_mut(&name)?;
         let facts = soft.instances.get_mut(address)?;
         facts.go_on(progress);
         let is_master = || {
-            self.state
+            self.core
+                .state
                 .groups
                 .get(&name)
                 .is_some_and(|g| g.address == *address)
@@ -270,7 +316,7 @@ impl GroupsCore {
         if soft.chronicle.awaits_write(now) && is_master() {
             soft.chronicle.look_for_write(facts, wall);
         }
-        (!soft.rests()).then_some(name)
+        (soft.is_attended() || !self.executor.is_at_rest(&name)).then_some(name)
     }
 
     fn take_state(
@@ -281,7 +327,12 @@ impl GroupsCore {
     ) -> Touched {
         let touched = self.adopt(state, now);
         for name in &touched {
-            if let Some((soft, group)) = self.groups.get_mut(name).zip(self.state.groups.get(name)) {
+            if let Some((soft, group)) = self
+                .core
+                .groups
+                .get_mut(name)
+                .zip(self.core.state.groups.get(name))
+            {
                 soft.chronicle
                     .follow(group, soft.instances.get(&group.address), (now, wall));
             }
@@ -293,35 +344,37 @@ impl GroupsCore {
 
     /// Answers to proposals that were made under another raft_leader may never come.
     fn take_role(&mut self, raft_leader: Option<NodeId>, has_majority: bool) -> Touched {
-        (self.raft_leader, self.has_majority) = (raft_leader, has_majority);
-        for soft in self.groups.values_mut() {
+        (self.core.raft_leader, self.core.has_majority) = (raft_leader, has_majority);
+        for soft in self.core.groups.values_mut() {
             soft.proposing = Proposing::default();
-            soft.work.proposing = Proposing::default();
+        }
+        for executor in self.executor.all() {
+            *executor.proposing() = Proposing::default();
         }
         Touched::All
     }
 
     fn tell(&mut self, name: MasterName, change: impl FnOnce(&mut GroupSoft)) -> Touched {
-        self.groups.get_mut(&name).map(Box::as_mut).map(change);
+        self.core.groups.get_mut(&name).map(Box::as_mut).map(change);
         Touched::One(name)
     }
 
     fn answered(&mut self, name: &MasterName, proposer: Proposer, answer: Option<u64>, now: MonoTime) {
-        let mut others = self.groups.iter().filter(|(other, _)| *other != name);
+        let mut others = self.core.groups.iter().filter(|(other, _)| *other != name);
         let opens = proposer == Proposer::Judge;
         if opens && answer.is_none() && !others.any(|(_, soft)| soft.proposing.busy(now).is_some()) {
             // No epoch is on its way any more: the next proposal need not leave a gap.
-            self.proposed_epoch = self.state.current_epoch;
+            self.core.proposed_epoch = self.core.state.current_epoch;
         }
-        if let Some(soft) = self.groups.get_mut(name) {
+        if let Some(soft) = self.core.groups.get_mut(name) {
             let slot = match proposer {
                 Proposer::Judge => &mut soft.proposing,
-                Proposer::Executor => &mut soft.work.proposing,
+                Proposer::Executor => self.executor.group(name).proposing(),
             };
-            *slot = Proposing::answered(answer, self.state.last_applied, now);
+            *slot = Proposing::answered(answer, self.core.state.last_applied, now);
         }
-        if let Some(index) = answer.filter(|index| *index > self.state.last_applied) {
-            self.awaited.entry(index).or_default().push(name.clone());
+        if let Some(index) = answer.filter(|index| *index > self.core.state.last_applied) {
+            self.core.awaited.entry(index).or_default().push(name.clone());
         }
     }
 
@@ -334,17 +387,20 @@ impl GroupsCore {
         changed: &mut Vec<Opinion>,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let Some(group) = self.state.groups.get(name).cloned() else {
-            self.attended.keep(|other| other != name);
-            return self.agenda.forget(name);
+        let Some(group) = self.core.state.groups.get(name).cloned() else {
+            self.core.attended.keep(|other| other != name);
+            return self.core.agenda.forget(name);
         };
-        self.judge(&group, now, wall, changed, effects);
-        self.execute_plan(&group, now, wall, effects);
-        let leads = self.leads();
-        if let Some(soft) = self.groups.get(name) {
+        self.core.judge(&group, now, wall, changed, effects);
+        let wake = self.executor.look(&mut self.core, name, (now, wall), effects);
+        let leads = self.core.leads();
+        if let Some(soft) = self.core.groups.get(name) {
             let forgotten = next_to_forget(&group, soft, now);
-            let next = soft.next_look(leads, now).into_iter().chain(forgotten);
-            self.agenda.looked_at(name, next.chain(soft.work.wake).min(), now);
+            let next = soft
+                .next_look(leads, self.executor.is_at_rest(name), now)
+                .into_iter()
+                .chain(forgotten);
+            self.core.agenda.looked_at(name, next.chain(wake).min(), now);
         }
     }
 }
@@ -353,21 +409,16 @@ impl GroupSoft {
     fn forget_instance(&mut self, instance: &HostPort) {
         self.looked_at = None;
         self.instances.remove(instance);
-        self.work.forget_repair_of(instance);
     }
 
-    /// Takes in what a monitor tells. Returns whether the group is to be looked at because of it.
+    /// Takes in what a monitor tells. Returns whether it is news.
     fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
         let before = self.instances.insert(Arc::clone(&facts));
         let repeats = before.is_some_and(|before| facts.repeats(&before));
         if !repeats {
             self.looked_at = None;
         }
-        !(self.rests() && repeats)
-    }
-
-    fn rests(&self) -> bool {
-        !self.is_attended() && self.work.is_at_rest()
+        !repeats
     }
 }
 

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use sentinel_proto::{EvidenceClass, WallTime};
 
 use super::*;
+use crate::engine::Engine;
 use crate::fixture::{at, options, three_nodes};
 use crate::groups::GroupsInput;
 use crate::instance::InstanceFacts;
@@ -13,7 +14,7 @@ const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
 /// Two sentinels of many masters.
 struct Pair {
-    cores: [GroupsCore; 2],
+    cores: [Engine; 2],
     now: MonoTime,
     opinions_sent: usize,
     loses_opinions: bool,
@@ -37,7 +38,7 @@ impl Pair {
             let _ = apply(&mut state, index, &monitor);
         }
         let mut pair = Self {
-            cores: NODES.map(|node| GroupsCore::new(node, Arc::new(state.clone()), now)),
+            cores: NODES.map(|node| Engine::new(node, Arc::new(state.clone()), now)),
             now,
             opinions_sent: 0,
             loses_opinions: false,
@@ -89,6 +90,7 @@ impl Pair {
 
     fn heard(&self) -> impl Iterator<Item = &Opinion> {
         let heard = self.cores[1]
+            .core
             .groups
             .values()
             .filter_map(|soft| soft.opinions.get(&NODES[0]));
@@ -141,7 +143,7 @@ fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled(
     let mut state = three_nodes(options());
     let name = |n: u64| MasterName::new(format!("m{n}")).unwrap();
     let conditions = |state: &crate::replicated::State, is_overloaded| {
-        let core = GroupsCore::new(NODES[0], Arc::new(state.clone()), MonoTime(1));
+        let core = Engine::new(NODES[0], Arc::new(state.clone()), MonoTime(1));
         core.conditions(crate::monitor::Periods::default(), is_overloaded)
     };
     assert!(conditions(&state, true).is_sparing && !conditions(&state, false).is_crowded);

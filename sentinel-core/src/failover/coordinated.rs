@@ -1,399 +1,521 @@
-//! A coordinated failover: the master itself hands over to the chosen replica, by `FAILOVER TO`.
+//! A coordinated failover: the master hands over to the chosen replica by itself, with `FAILOVER TO`.
+//!
+//! The outer states are those of a forced failover. Within `HandingOver`, the [`Stage`] follows what the master reports:
 //!
 //! ```text
-//! Idle --HandOver--> Accepted --role:slave--> Handed     replica says role:master -> Release it, Switch, Release the other
-//!   \                   |  \                    \
-//!    \ refused, or no   |   \ master gone        \ replica does not show up
-//!     v answer          |    v                    v
-//!    Look (successors   |   Over: promoted by SLAVEOF NO ONE, as in any other failover
-//!     begin here)       |
-//!                       v  refused, or ended by itself, or called off (FAILOVER ABORT)
-//!                     Resume --CLIENT UNPAUSE--> Undone -> Close
+//! Ready --FAILOVER TO--> Waiting --the master is a replica--> Demoted --the replica is a master--> propose Switch
+//!  ^  \                   |    \                                 \
+//!  |   v no reply         |     v the master is gone              v the replica stays a replica
+//! Unknown (successors     |    Fallback: promote it as in an automatic failover
+//!          start here)    v refused, timed out or aborted
+//!                      Resuming --CLIENT UNPAUSE--> Resumed --> Close
 //! ```
 //!
-//! A master that answers again before the replica was promoted is looked at once more, and stays the master. One that has handed over is
-//! made the master again if its successor comes back as a replica with less.
-//!
 //! Invariants:
-//! * once the order may have reached the master, the plan is only given up when that master says that it is one and
-//!   hands nothing over; a replica that it promoted meanwhile would be a master that no plan knows of;
-//! * writes are resumed on the old master only while it says so, or after it has become a replica (see
-//!   [`Operation::Release`]): no acknowledged write can be lost;
-//! * all transitions are made from what servers say, so sending again, and a successor, do no harm.
+//! * Once `FAILOVER TO` may have reached the master, the plan is closed only after the master reports that it is not handing over.
+//!   Otherwise it could promote a replica that no plan knows of.
+//! * Writes are resumed on the old master only then, or after it has become a replica (see [`Operation::Release`]).
+//! * Every transition follows a server's report, so a repeated command or a successor does no harm.
 //!
-//! References: sentinel.c of Valkey 9 `sentinelFailoverSendFailover`; `failoverCommand` in Redis's replication.c.
-//! Deviations: there is no election besides the log; a chosen replica that is subjectively down is not waited for until
-//! failover-timeout.
+//! Unlike Valkey 9's `sentinelFailoverSendFailover`, this does not wait until `failover-timeout` for a replica that is down.
 
 use sentinel_proto::EvidenceClass;
-use sentinel_proto::info::ReportedRole;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
 
-use super::drive::{OFFSET_POLL_MS, close};
-use super::master_recovery::stays;
+use super::context::{Context, Flow, Input, Reply, Stop, WAIT, aborted};
+use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned};
+use super::steps::promote::{Promotion, announce};
+use super::steps::reconfigure::{Reconfiguration, Releases};
+use super::steps::revoke::Revocation;
+use super::steps::{rollback, select, switch};
 use crate::data::Loss;
 use crate::data::unrelated::is_unrelated;
-use crate::groups::execution::{Claim, Handover, Scene, wake_at};
-use crate::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::instance::InstanceFacts;
-use crate::operation::Operation;
+use crate::operation::{Crash, Operation, OperationResult};
 use crate::quorum::witness;
-use crate::replicated::{Plan, PlanOutcome};
+use crate::replicated::{Phase, Plan, PlanOutcome};
+use crate::time::MonoTime;
 
-/// With less than this left of failover-timeout nothing is begun.
+/// No hand-over starts with less than this left of `failover-timeout`.
 const LEAST_MS: u64 = 1_000;
-/// The master holds writes back for at most this long, then it gives up by itself.
-const HOLD_MS: u64 = 4_500;
-/// The master is asked this often how far it is.
-pub(super) const MASTER_POLL_MS: u64 = 100;
-/// The replica is asked often for this long, for a hand-over mostly takes a few milliseconds ...
+const MASTER_POLL_MS: u64 = 100;
+/// A hand-over usually takes milliseconds, so the replica is polled quickly for this long, and slowly afterwards.
 const EAGER_MS: u64 = 1_000;
-/// ... and then this often.
-const PATIENT_POLL_MS: u64 = 25;
+const SLOW_POLL_MS: u64 = 25;
 
-/// What the decision rests on.
-#[derive(Debug, Clone, Copy)]
-struct Sight {
-    /// The old master answers.
-    master_reachable: bool,
-    /// The old master is subjectively down here.
-    master_down: bool,
-    /// Who answers in its place has data of others: that is nobody's to hand over.
-    master_foreign: bool,
-    /// It does not answer, and will do so again or be subjectively down: what it has acknowledged is not given up before.
-    master_undecided: bool,
-    /// A replica has received from it since: it is this node that is cut off.
-    is_witnessed: bool,
-    /// It answers as what it was: a master, in the same process, or one that lost nothing.
-    master_serves: bool,
-    /// The chosen replica is subjectively down here, or another process answers in its place.
-    replica_down: bool,
-    /// The old master has been a replica for long, and the chosen one answers and still says that it is one, too.
-    is_nobody: bool,
-    /// The old master answers, and has writes that the chosen one lacks.
-    master_has_more: bool,
-    /// The old master follows another server of the group than the chosen one: somebody told it to, that was no hand-over.
-    master_astray: bool,
-    /// What is left of failover-timeout.
-    left_ms: u64,
+#[derive(Debug, Default)]
+pub(super) struct Coordinated(State);
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Selecting,
+    HandingOver(Box<HandOver>),
+    RollingBack(Box<HandOver>, PlanOutcome),
+    Reconfiguring(Reconfiguration),
 }
 
-/// What to do.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
+struct HandOver {
+    stage: Stage,
+    promotion: Promotion,
+    /// For a master that returns after the fallback has promoted the replica.
+    revocation: Revocation,
+    releases: Releases,
+    /// The ID of the replication stream that the master hands over.
+    replid: Option<SmolStr>,
+    /// The server that the old master replicated from when it was last asked.
+    master_follows: Option<HostPort>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Ready,
+    /// `FAILOVER TO` may have been sent: ask the master.
+    Unknown {
+        was_refused: bool,
+    },
+    Waiting(Waiting),
+    Demoted {
+        since: MonoTime,
+    },
+    Resuming,
+    Resumed,
+    Fallback,
+}
+
+/// The master has paused writes and waits for the replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Waiting {
+    since: MonoTime,
+    /// The master's final offset, and whether the replica has reached it.
+    offset: Option<u64>,
+    is_reached: bool,
+    ask_master_at: MonoTime,
+    claim: Claim,
+}
+
+/// A master at the replica's address may be another process, so its replication history is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    None,
+    Unchecked,
+    False,
+}
+
+impl Coordinated {
+    pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
+        self.0 = match (std::mem::take(&mut self.0), input) {
+            (state, Input::Look) => state.follow(cx, plan).act(cx, plan),
+            (State::Selecting, Input::Reply(_)) => State::Selecting,
+            (State::HandingOver(hand_over), Input::Reply(reply)) => hand_over.take(cx, reply, None),
+            (State::RollingBack(hand_over, outcome), Input::Reply(reply)) => {
+                hand_over.take(cx, reply, Some(outcome))
+            }
+            (State::Reconfiguring(mut reconfiguration), Input::Reply(reply)) => {
+                reconfiguration.take(cx, plan, reply);
+                State::Reconfiguring(reconfiguration)
+            }
+        };
+    }
+}
+
+impl State {
+    fn of(hand_over: Box<HandOver>, rollback: Option<PlanOutcome>) -> Self {
+        match rollback {
+            Some(outcome) => Self::RollingBack(hand_over, outcome),
+            None => Self::HandingOver(hand_over),
+        }
+    }
+
+    /// The transitions that the log makes.
+    fn follow(self, cx: &Context<'_>, plan: &Plan) -> Self {
+        match (self, &plan.phase) {
+            (Self::Selecting, Phase::Chosen { replica } | Phase::Switched { replica }) => {
+                let hand_over = HandOver {
+                    stage: if cx.work.tenure.may_have_begun {
+                        Stage::Unknown { was_refused: false }
+                    } else {
+                        Stage::Ready
+                    },
+                    promotion: Promotion::first(cx, replica),
+                    revocation: Revocation::new(cx),
+                    releases: Releases::default(),
+                    replid: None,
+                    master_follows: None,
+                };
+                Self::HandingOver(Box::new(hand_over)).follow(cx, plan)
+            }
+            (
+                Self::HandingOver(mut hand_over) | Self::RollingBack(mut hand_over, _),
+                Phase::Chosen { replica },
+            ) if hand_over.promotion.replica != *replica => {
+                hand_over.promotion = Promotion::new(cx, replica);
+                Self::HandingOver(hand_over)
+            }
+            (Self::HandingOver(done) | Self::RollingBack(done, _), Phase::Switched { .. }) => {
+                let releases = (done.stage != Stage::Fallback).then_some(done.releases);
+                Self::Reconfiguring(Reconfiguration::new(cx, done.promotion.loss, releases))
+            }
+            (same, _) => same,
+        }
+    }
+
+    fn act(self, cx: &mut Context<'_>, plan: &Plan) -> Self {
+        let (mut hand_over, rollback) = match self {
+            Self::Selecting => {
+                select::step(cx, plan);
+                return self;
+            }
+            Self::HandingOver(hand_over) => (hand_over, None),
+            Self::RollingBack(hand_over, outcome) => (hand_over, Some(outcome)),
+            Self::Reconfiguring(mut reconfiguration) => {
+                reconfiguration.step(cx, plan);
+                return Self::Reconfiguring(reconfiguration);
+            }
+        };
+        // While the old master is still a master, a replica that reports that role was promoted manually.
+        let expects_promotion = matches!(hand_over.stage, Stage::Demoted { .. } | Stage::Fallback);
+        hand_over
+            .revocation
+            .observe(cx, plan, &hand_over.promotion.replica);
+        hand_over.promotion.observe(cx, plan, expects_promotion);
+        let abort = rollback.or_else(|| aborted(hand_over.promote(cx, plan)));
+        let HandOver {
+            promotion,
+            revocation,
+            ..
+        } = &mut *hand_over;
+        let rollback =
+            abort.and_then(|outcome| rollback::step(cx, plan, promotion, Some(revocation), outcome));
+        Self::of(hand_over, rollback)
+    }
+}
+
+impl HandOver {
+    fn promote(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        select::confirm(cx, plan, &mut self.promotion)?;
+        let old_role = cx.facts(&plan.old_address).and_then(InstanceFacts::role);
+        if !self.promotion.is_promoted() {
+            self.hand_over(cx, plan)?;
+        } else if self.stage != Stage::Fallback {
+            self.releases.before_switch(cx, &self.promotion.replica)?;
+        } else if old_role == Some(ReportedRole::Master) || self.revocation.has_begun() {
+            self.revocation.step(cx, plan, &mut self.promotion)?;
+        }
+        if self.promotion.is_promoted() {
+            self.promotion.estimate_loss(cx, plan);
+            return switch::step(cx, plan, &mut self.promotion, self.revocation.revoked_at);
+        }
+        self.promotion.check(cx, plan)?;
+        let comparison = self.revocation.comparison(cx, &self.promotion.replica);
+        self.promotion.send(cx, plan, comparison)
+    }
+
+    /// Complete when the replica counts as promoted, or this node must promote it.
+    fn hand_over(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        let (master, replica) = (&plan.old_address, &self.promotion.replica.clone());
+        let spent_ms = cx.now.ms_since(cx.work.tenure.started);
+        let left_ms = cx.group.options.failover_timeout_ms.saturating_sub(spent_ms);
+        let next = self.next(cx, plan, left_ms);
+        if next == Next::FallBack {
+            if std::mem::replace(&mut self.stage, Stage::Fallback) != Stage::Fallback {
+                self.promotion.restart_clock(cx);
+            }
+            return Ok(());
+        }
+        cx.wake_in(MASTER_POLL_MS);
+        cx.not_before(self.promotion.backoff.not_before)?;
+        let operation = match next {
+            Next::Poll => return self.poll(cx, master),
+            // The reply to a command in flight decides first.
+            _ if cx.work.in_flight.contains_key(master) => return WAIT,
+            Next::Wait | Next::FallBack => return WAIT,
+            Next::Send(operation) => operation,
+            Next::Close(outcome) => {
+                if matches!(self.stage, Stage::Demoted { .. }) {
+                    (self.stage, self.revocation.may_be_demoted) = (Stage::Fallback, true);
+                }
+                if self.revocation.may_be_demoted || cx.work.tenure.unanswered.contains(replica) {
+                    return Err(Stop::Abort(outcome));
+                }
+                cx.close(plan, outcome);
+                return WAIT;
+            }
+            Next::AskAgain => {
+                self.stage = Stage::Unknown { was_refused: true };
+                return self.hand_over(cx, plan);
+            }
+            Next::AssumePromoted => {
+                self.promotion.handed_over(cx);
+                self.releases.skip(replica);
+                return Ok(());
+            }
+        };
+        cx.cancel_late_commands(plan, master)?;
+        let begins = matches!(operation, Operation::HandOver { .. });
+        if cx.send(master, operation) && begins {
+            announce(cx, replica);
+        }
+        WAIT
+    }
+
+    fn next(&self, cx: &Context<'_>, plan: &Plan, left_ms: u64) -> Next {
+        let (address, replica, view) = (&plan.old_address, &self.promotion.replica, cx.view());
+        let (master, master_answers) = (cx.facts(address), cx.may_answer(address));
+        let master_is_down = !master_answers && master.is_some_and(|f| f.sdown_since.is_some());
+        // A silent master will answer or become SDOWN, and its writes are not given up before. These two classes can last forever.
+        let is_undecided = master.is_some_and(|f| {
+            f.sdown_since.is_none() && !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault)
+        });
+        // If a replica still receives from the master, only this node has lost it.
+        let master_is_lost = master_is_down && witness(cx.group, cx.soft, cx.now).is_none()
+            || !master_answers && left_ms == 0 && !is_undecided;
+        let replica_is_down = cx.facts(replica).is_some_and(|f| f.sdown_since.is_some());
+        let timeout = Next::Close(PlanOutcome::ReplicaTimeout);
+        match self.stage {
+            Stage::Ready if master_is_down || is_unrelated(&view, address) || left_ms < LEAST_MS => {
+                Next::Close(PlanOutcome::RevokeTimeout)
+            }
+            Stage::Ready if replica_is_down => timeout,
+            Stage::Ready if master_answers => Next::Send(Operation::HandOver {
+                to: replica.clone(),
+                ms: left_ms.min(LONGEST_PAUSE_MS),
+            }),
+            Stage::Unknown { .. } if master_is_lost => Next::FallBack,
+            Stage::Unknown { .. } if master_answers => Next::Send(Operation::ReadReplication),
+            Stage::Waiting(waiting) => match master_answers {
+                false if master_is_lost || waiting.is_reached => Next::FallBack,
+                true if left_ms == 0 || replica_is_down || waiting.claim == Claim::False => {
+                    Next::Send(Operation::CallOff)
+                }
+                _ => Next::Poll,
+            },
+            // The master steps down only after the replica has taken over. If that hangs since, the next failover replaces it.
+            Stage::Demoted { .. } if replica_is_down && master_answers => match self.was_redirected(cx, plan)
+            {
+                true => timeout,
+                false => Next::AssumePromoted,
+            },
+            // The replica has restarted since it took over, and replicates from the master in its file.
+            Stage::Demoted { since } if self.stays_a_replica(cx, since) => {
+                let master_has_more =
+                    master_answers && !view.is_classic() && view.loss(replica, address) != Loss::None;
+                if master_has_more { timeout } else { Next::FallBack }
+            }
+            Stage::Demoted { .. } if left_ms == 0 => Next::FallBack,
+            Stage::Demoted { .. } => Next::Poll,
+            // The pause expires by itself, and a lost master is a matter for the next plan.
+            Stage::Resuming if master_is_lost => timeout,
+            Stage::Resuming if master_answers => Next::Send(Operation::ResumeWrites),
+            Stage::Ready | Stage::Unknown { .. } | Stage::Resuming => Next::Wait,
+            Stage::Resumed => timeout,
+            Stage::Fallback => {
+                let serves =
+                    master_answers && master.and_then(InstanceFacts::role) == Some(ReportedRole::Master);
+                if serves && rollback::may_stay_master(cx, plan) {
+                    Next::AskAgain
+                } else {
+                    Next::FallBack
+                }
+            }
+        }
+    }
+
+    /// Whether the old master replicates from another replica than the chosen one. That was an operator's command, not the hand-over.
+    fn was_redirected(&self, cx: &Context<'_>, plan: &Plan) -> bool {
+        let record = cx.group.lineage.servers.get(&plan.old_address);
+        let is_same_process = cx
+            .facts(&plan.old_address)
+            .zip(record)
+            .is_some_and(|(facts, record)| record.run_id == facts.run_id);
+        is_same_process
+            && self.master_follows.as_ref().is_some_and(|other| {
+                *other != self.promotion.replica && cx.group.replicas.contains_key(other)
+            })
+    }
+
+    /// Uses the monitor's report, because the connection for commands may still be waiting for a reply.
+    fn stays_a_replica(&self, cx: &Context<'_>, since: MonoTime) -> bool {
+        cx.facts(&self.promotion.replica).is_some_and(|facts| {
+            facts
+                .report
+                .as_ref()
+                .is_some_and(|report| report.role == ReportedRole::Replica && report.at > since)
+                && facts.answers(cx.now, EAGER_MS)
+                && cx.now.ms_since(since) > cx.allow(EAGER_MS)
+        })
+    }
+
+    /// Asks the replica whether it is a master, and from time to time the master whether it is still trying.
+    fn poll(&mut self, cx: &mut Context<'_>, master: &HostPort) -> Flow {
+        let replica = &self.promotion.replica;
+        announce(cx, replica);
+        let (since, claim) = match self.stage {
+            Stage::Waiting(waiting) => (waiting.since, waiting.claim),
+            Stage::Demoted { since } => (since, Claim::None),
+            _ => return WAIT,
+        };
+        cx.send(
+            replica,
+            if claim == Claim::Unchecked {
+                Operation::ReadReplication
+            } else {
+                Operation::ReadRole
+            },
+        );
+        if let Stage::Waiting(waiting) = &mut self.stage
+            && waiting.ask_master_at <= cx.now
+        {
+            waiting.ask_master_at = cx.now.plus(MASTER_POLL_MS);
+            cx.send(master, Operation::ReadReplication);
+        }
+        let pause_ms = if cx.now.ms_since(since) < EAGER_MS {
+            OFFSET_POLL_MS
+        } else {
+            SLOW_POLL_MS
+        };
+        self.promotion.backoff.not_before = Some(cx.now.plus(pause_ms));
+        cx.wait(pause_ms)
+    }
+
+    fn take(
+        mut self: Box<Self>,
+        cx: &mut Context<'_>,
+        reply: &Reply<'_>,
+        mut rollback: Option<PlanOutcome>,
+    ) -> State {
+        let (from_replica, backoff) = (
+            *reply.server == self.promotion.replica,
+            &mut self.promotion.backoff,
+        );
+        match (reply.parts(), self.stage) {
+            ((Operation::Release { .. }, _), _) => self.releases.take(cx, reply),
+            ((_, OperationResult::Denied(_)), _) => {
+                rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback)
+            }
+            ((Operation::HandOver { .. }, OperationResult::Done { .. }), _) => {
+                self.revocation.revoked_at.get_or_insert(cx.wall);
+                self.begin_waiting(cx, reply.report());
+            }
+            ((Operation::HandOver { .. }, OperationResult::Refused(_)), _) => {
+                self.stage = Stage::Unknown { was_refused: true }
+            }
+            ((Operation::HandOver { .. }, _), _) => {
+                backoff.retry(cx.now);
+                self.stage = Stage::Unknown { was_refused: false };
+            }
+            ((Operation::ReadReplication, _), Stage::Waiting(waiting)) if from_replica => {
+                self.check_claim(cx, waiting, reply)
+            }
+            ((Operation::ReadReplication | Operation::CallOff, _), _) if !from_replica => {
+                self.take_master_report(cx, reply)
+            }
+            ((Operation::ResumeWrites, _), Stage::Resuming) if reply.is_lost() => backoff.retry(cx.now),
+            ((Operation::ResumeWrites, _), Stage::Resuming) => self.stage = Stage::Resumed,
+            ((Operation::ReadRole, _), Stage::Waiting(_) | Stage::Demoted { .. }) => {
+                self.take_replica_role(cx, reply)
+            }
+            _ => rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback),
+        }
+        State::of(self, rollback)
+    }
+
+    fn begin_waiting(&mut self, cx: &Context<'_>, report: Option<&InstanceReport>) {
+        self.replid = report.and_then(|report| report.replid.clone());
+        self.stage = Stage::Waiting(Waiting {
+            since: cx.now,
+            offset: unsigned(report.and_then(|report| report.master_repl_offset)),
+            is_reached: false,
+            ask_master_at: cx.now.plus(MASTER_POLL_MS),
+            claim: Claim::None,
+        });
+    }
+
+    fn take_master_report(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
+        let Some((report, role)) = reply.report().and_then(|report| Some((report, report.role?))) else {
+            return self.promotion.backoff.retry(cx.now);
+        };
+        self.master_follows = report.master();
+        let is_trying = report.is_handing_over();
+        match (self.stage, role) {
+            (Stage::Unknown { .. }, _) if is_trying => self.begin_waiting(cx, Some(report)),
+            _ if is_trying => {}
+            (Stage::Unknown { was_refused: false }, ReportedRole::Master) => self.stage = Stage::Ready,
+            (Stage::Unknown { .. } | Stage::Waiting(_), ReportedRole::Master) => self.stage = Stage::Resuming,
+            (Stage::Unknown { .. } | Stage::Waiting(_), ReportedRole::Replica) => {
+                self.stage = Stage::Demoted { since: cx.now }
+            }
+            _ => {}
+        }
+        if is_trying && reply.command.operation == Operation::CallOff {
+            self.promotion.backoff.retry(cx.now);
+        }
+    }
+
+    fn take_replica_role(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+        match (
+            &mut self.stage,
+            matches!(reply.role(), Some(RoleReport::Master { .. })),
+        ) {
+            (Stage::Waiting(waiting), true) if self.replid.is_some() => {
+                waiting.claim = Claim::Unchecked;
+                self.promotion.backoff.not_before = None;
+            }
+            (_, true) => self.confirm(cx),
+            (Stage::Waiting(waiting), false) => {
+                waiting.is_reached |=
+                    waiting.offset.is_some() && offset_of(reply.role(), reply.report()) >= waiting.offset
+            }
+            (_, false) => {}
+        }
+    }
+
+    /// The master at the replica's address is that replica if its history branched off where the old master's ended.
+    fn check_claim(&mut self, cx: &mut Context<'_>, waiting: Waiting, reply: &Reply<'_>) {
+        let Some(report) = reply.report() else {
+            // Without INFO, nothing can be compared.
+            if matches!(reply.result, OperationResult::Refused(_)) {
+                self.confirm(cx);
+            }
+            return;
+        };
+        let has_all = waiting.offset.is_none() || unsigned(report.second_repl_offset) > waiting.offset;
+        if report.role != Some(ReportedRole::Master) {
+            self.stage = Stage::Waiting(Waiting {
+                claim: Claim::None,
+                ..waiting
+            });
+        } else if report.replid2 != self.replid || !has_all {
+            self.stage = Stage::Waiting(Waiting {
+                claim: Claim::False,
+                ..waiting
+            });
+        } else {
+            self.promotion.report = Some(Box::new(report.clone()));
+            self.confirm(cx);
+        }
+    }
+
+    fn confirm(&mut self, cx: &mut Context<'_>) {
+        self.promotion.handed_over(cx);
+        cx.crash_if_armed(Crash::AfterPromotion);
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
 enum Next {
     Wait,
-    Send,
-    Look,
     Poll,
-    CallOff,
-    Resume,
+    /// To the master.
+    Send(Operation),
     Close(PlanOutcome),
-    /// The replica is a master, though it does not say so itself.
-    Believe,
-    /// The master was not gone for good.
-    Return,
-    GoOn,
-}
-
-fn next(handover: Handover, sight: Sight) -> Next {
-    let out_of_time = sight.left_ms == 0;
-    let is_given_up = out_of_time && !sight.master_undecided;
-    let lost = !sight.master_reachable && (sight.master_down && !sight.is_witnessed || is_given_up);
-    match handover {
-        Handover::Idle if sight.master_down || sight.master_foreign || sight.left_ms < LEAST_MS => {
-            Next::Close(PlanOutcome::RevokeTimeout)
-        }
-        Handover::Idle if sight.replica_down => Next::Close(PlanOutcome::ReplicaTimeout),
-        Handover::Idle if sight.master_reachable => Next::Send,
-        Handover::Look { .. } if lost => Next::GoOn,
-        Handover::Look { .. } if sight.master_reachable => Next::Look,
-        Handover::Idle | Handover::Look { .. } => Next::Wait,
-        Handover::Accepted { reached, .. } => match sight.master_reachable {
-            false if lost || reached => Next::GoOn,
-            true if out_of_time || sight.replica_down => Next::CallOff,
-            _ => Next::Poll,
-        },
-        // The master steps down only once the other one has taken over. If that hangs since, it is to be replaced in its turn.
-        Handover::Handed { .. } if sight.replica_down && sight.master_reachable => {
-            match sight.master_astray {
-                true => Next::Close(PlanOutcome::ReplicaTimeout),
-                false => Next::Believe,
-            }
-        }
-        // It was started again since it took over, and follows whom its file names.
-        Handover::Handed { .. } if out_of_time || sight.is_nobody => match sight.master_has_more {
-            true => Next::Close(PlanOutcome::ReplicaTimeout),
-            false => Next::GoOn,
-        },
-        Handover::Handed { .. } => Next::Poll,
-        // The pause ends by itself, and whoever is master then is another plan's question.
-        Handover::Resume if lost => Next::Close(PlanOutcome::ReplicaTimeout),
-        Handover::Resume if sight.master_reachable => Next::Resume,
-        Handover::Resume => Next::Wait,
-        Handover::Undone => Next::Close(PlanOutcome::ReplicaTimeout),
-        Handover::Over if sight.master_serves => Next::Return,
-        Handover::Over => Next::GoOn,
-    }
-}
-
-impl GroupsCore {
-    /// One look at the hand-over. Returns whether to wait; `false` = promote the chosen replica.
-    pub(super) fn hand_over(
-        &mut self,
-        scene: &Scene<'_>,
-        plan: &Plan,
-        replica: &HostPort,
-        effects: &mut Vec<GroupsEffect>,
-    ) -> bool {
-        let master = &plan.old_address;
-        let Some(soft) = self.groups.get_mut(scene.name) else {
-            return true;
-        };
-        let Some((handover, sight)) = sight(soft, scene, plan, replica) else {
-            return true;
-        };
-        let next = next(handover, sight);
-        if next == Next::GoOn {
-            go_on(soft, scene);
-            return false;
-        }
-        wake_at(soft, scene.now.plus(MASTER_POLL_MS));
-        let not_before = soft.work.promoting().and_then(|a| a.backoff.not_before);
-        if let Some(not_before) = not_before.filter(|t| *t > scene.now) {
-            wake_at(soft, not_before);
-            return true;
-        }
-        // What is on its way to the master decides first.
-        if soft.work.on_the_way.contains_key(master) && next != Next::Poll {
-            return true;
-        }
-        let order = match next {
-            Next::Send => Operation::HandOver {
-                to: replica.clone(),
-                ms: sight.left_ms.min(HOLD_MS),
-            },
-            Next::Look => Operation::ReadReplication,
-            Next::CallOff => Operation::CallOff,
-            Next::Resume => Operation::ResumeWrites,
-            Next::Poll => {
-                self.poll(scene, plan, replica, effects);
-                return true;
-            }
-            Next::Close(outcome) => {
-                self.end_hand_over(scene, plan, replica, outcome, effects);
-                return true;
-            }
-            Next::Return => {
-                if let Some(attempt) = self.promoting_mut(scene.name) {
-                    attempt.handover = Handover::Look { refused: true };
-                }
-                return self.hand_over(scene, plan, replica, effects);
-            }
-            Next::Believe => {
-                if let Some(attempt) = self.promoting_mut(scene.name) {
-                    attempt.take_over_seen(scene.wall);
-                    // It could not be told anyway.
-                    attempt.releases.done.insert(replica.clone());
-                }
-                return false;
-            }
-            Next::Wait | Next::GoOn => return true,
-        };
-        if self.cut_former_executor(scene, plan, master, effects) {
-            return true;
-        }
-        let begins = matches!(order, Operation::HandOver { .. });
-        if self.execute(scene, master, order, effects) && begins {
-            self.announce_waiting(scene, replica, effects);
-        }
-        true
-    }
-
-    /// Closes the plan; where this node has told the replica to be a master, only once it says that it is none. A master that
-    /// has handed over is made one again first.
-    fn end_hand_over(
-        &mut self,
-        scene: &Scene<'_>,
-        plan: &Plan,
-        replica: &HostPort,
-        outcome: PlanOutcome,
-        effects: &mut Vec<GroupsEffect>,
-    ) {
-        let Some(attempt) = self.promoting_mut(scene.name) else {
-            return;
-        };
-        if matches!(attempt.handover, Handover::Handed { .. }) {
-            (attempt.handover, attempt.old.may_have_stepped) = (Handover::Over, true);
-        }
-        if attempt.old.may_have_stepped || attempt.tenure.recut.contains(replica) {
-            attempt.way_back = Some(outcome.clone());
-            return self.go_back(scene, plan, replica, &outcome, effects);
-        }
-        self.propose(scene, close(scene, plan, outcome, None), effects);
-    }
-
-    /// Asks the replica whether it is a master, and now and then the master whether it still tries.
-    fn poll(&mut self, scene: &Scene<'_>, plan: &Plan, replica: &HostPort, effects: &mut Vec<GroupsEffect>) {
-        self.announce_waiting(scene, replica, effects);
-        let Some(attempt) = self.promoting_mut(scene.name) else {
-            return;
-        };
-        let (since, look, claim) = match &mut attempt.handover {
-            Handover::Accepted {
-                since,
-                look_at,
-                claim,
-                ..
-            } => {
-                let due = *look_at <= scene.now;
-                if due {
-                    *look_at = scene.now.plus(MASTER_POLL_MS);
-                }
-                (*since, due, *claim)
-            }
-            Handover::Handed { since } => (*since, false, Claim::None),
-            _ => return,
-        };
-        let eager = scene.now.ms_since(since) < EAGER_MS;
-        let pause = if eager { OFFSET_POLL_MS } else { PATIENT_POLL_MS };
-        attempt.backoff.not_before = Some(scene.now.plus(pause));
-        if let Some(soft) = self.groups.get_mut(scene.name) {
-            wake_at(soft, scene.now.plus(pause));
-        }
-        let question = match claim {
-            Claim::Made => Operation::ReadReplication,
-            Claim::None | Claim::False => Operation::ReadRole,
-        };
-        self.execute(scene, replica, question, effects);
-        if look {
-            self.execute(scene, &plan.old_address, Operation::ReadReplication, effects);
-        }
-    }
-
-    /// The new master sends its clients away before the switch, so that nobody who comes because of it is sent away again.
-    /// Returns whether to wait; without an answer the switch is not held up, and it is sent again afterwards.
-    pub(super) fn release_promoted(
-        &mut self,
-        scene: &Scene<'_>,
-        replica: &HostPort,
-        effects: &mut Vec<GroupsEffect>,
-    ) -> bool {
-        let Some(soft) = self.groups.get_mut(scene.name) else {
-            return false;
-        };
-        let Some(attempt) = soft.work.promoting().filter(|a| a.was_handed_over()) else {
-            return false;
-        };
-        if attempt.releases.done.contains(replica) || attempt.releases.not_before.is_some() {
-            return false;
-        }
-        self.execute(scene, replica, Operation::Release { demoted: false }, effects);
-        true
-    }
-
-    /// After the switch: the servers rewrite their files, send their clients away and take writes again. Returns whether
-    /// one still has to.
-    pub(super) fn release(
-        &mut self,
-        scene: &Scene<'_>,
-        plan: &Plan,
-        effects: &mut Vec<GroupsEffect>,
-    ) -> bool {
-        let mut pending = false;
-        for (instance, demoted) in [(&plan.old_address, true), (&scene.group.address, false)] {
-            let Some(soft) = self.groups.get_mut(scene.name) else {
-                return false;
-            };
-            let reachable = scene.may_answer(soft.instances.get(instance));
-            let Some(attempt) = soft.work.reconfiguring() else {
-                return false;
-            };
-            if attempt.releases.done.contains(instance) {
-                continue;
-            }
-            pending |= reachable;
-            if let Some(not_before) = attempt.releases.not_before.filter(|t| *t > scene.now) {
-                wake_at(soft, not_before);
-                continue;
-            }
-            if !self.cut_former_executor(scene, plan, instance, effects) {
-                self.execute(scene, instance, Operation::Release { demoted }, effects);
-            }
-        }
-        pending
-    }
-
-    /// Whether this server has sent its clients away, or will not.
-    pub(super) fn is_released(&self, scene: &Scene<'_>, instance: &HostPort) -> bool {
-        let attempt = self
-            .groups
-            .get(scene.name)
-            .and_then(|soft| soft.work.reconfiguring());
-        attempt.is_none_or(|a| a.releases.done.contains(instance))
-    }
-}
-
-fn sight(soft: &GroupSoft, scene: &Scene<'_>, plan: &Plan, replica: &HostPort) -> Option<(Handover, Sight)> {
-    let attempt = soft.work.promoting()?;
-    let master = soft.instances.get(&plan.old_address);
-    let spent = scene.now.ms_since(attempt.tenure.started);
-    let master_reachable = scene.may_answer(master);
-    let record = scene.group.lineage.servers.get(&plan.old_address);
-    let same = master.filter(|f| record.is_some_and(|record| record.run_id == f.run_id));
-    let followed = same.and(attempt.old.follows.as_ref());
-    let chosen = soft.instances.get(replica);
-    let is_down = chosen.is_some_and(|f| f.sdown_since.is_some());
-    // One that took over says so at once, if only to its monitor: a connection for orders may wait for what got no answer.
-    let still_follows = |f: &InstanceFacts| {
-        let Handover::Handed { since } = attempt.handover else {
-            return false;
-        };
-        let says_so = f
-            .report
-            .as_ref()
-            .is_some_and(|r| r.role == ReportedRole::Replica && r.at > since);
-        says_so && f.answers(scene.now, EAGER_MS) && scene.now.ms_since(since) > scene.allow(EAGER_MS)
-    };
-    let is_other = matches!(
-        attempt.handover,
-        Handover::Accepted {
-            claim: Claim::False,
-            ..
-        }
-    );
-    // These two are this node's own trouble, and may last.
-    let is_judged = |f: &InstanceFacts| !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault);
-    let is_nobody = chosen.is_some_and(still_follows);
-    let sight = Sight {
-        master_reachable,
-        master_astray: followed
-            .is_some_and(|other| other != replica && scene.group.replicas.contains_key(other)),
-        master_down: !master_reachable && master.is_some_and(|f| f.sdown_since.is_some()),
-        master_foreign: is_unrelated(&scene.view(soft), &plan.old_address),
-        master_undecided: !master_reachable
-            && master.is_some_and(|f| f.sdown_since.is_none() && is_judged(f)),
-        is_witnessed: witness(scene.group, soft, scene.now).is_some(),
-        master_serves: master_reachable
-            && master.and_then(InstanceFacts::role) == Some(ReportedRole::Master)
-            && stays(scene, soft, plan),
-        replica_down: is_down || is_other,
-        is_nobody,
-        master_has_more: is_nobody
-            && master_reachable
-            && !scene.view(soft).is_classic()
-            && scene.view(soft).loss(replica, &plan.old_address) != Loss::None,
-        left_ms: scene.group.options.failover_timeout_ms.saturating_sub(spent),
-    };
-    Some((attempt.handover, sight))
-}
-
-/// From here on it is a failover like any other, with its own time.
-fn go_on(soft: &mut GroupSoft, scene: &Scene<'_>) {
-    let Some(attempt) = soft.work.promoting_mut() else {
-        return;
-    };
-    if attempt.handover != Handover::Over {
-        attempt.handover = Handover::Over;
-        attempt.restart_clock(scene.now);
-    }
+    /// The replica has taken over, although it does not say so.
+    AssumePromoted,
+    /// The master is back before the fallback has promoted anything.
+    AskAgain,
+    FallBack,
 }

@@ -8,8 +8,9 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::{HostPort, NodeId, WallTime};
 
+use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
-use crate::groups::{GroupsCore, GroupsEffect, GroupsInput, Proposer};
+use crate::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
 use crate::operation::*;
 use crate::replicated::{Command, PlanCause, State, apply};
@@ -86,7 +87,7 @@ enum Due {
 }
 
 struct Node {
-    core: GroupsCore,
+    core: Engine,
     state: Arc<State>,
     up: bool,
 }
@@ -128,7 +129,7 @@ impl Late {
         };
         let begun = MonoTime(100_000);
         let node = |id| Node {
-            core: GroupsCore::new(id, Arc::new(state.clone()), begun),
+            core: Engine::new(id, Arc::new(state.clone()), begun),
             state: Arc::new(state.clone()),
             up: true,
         };

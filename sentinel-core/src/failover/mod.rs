@@ -1,55 +1,43 @@
-//! Makes Redis look as the log says: executes open plans, takes over plans of dead executors, and repairs whatever
-//! differs at any other time. One per node, for all groups.
+//! The failover executor makes the Redis servers match the Raft log.
 //!
-//! Level-triggered: each input re-derives the next action from the applied plan, the facts, and what is on its way.
-//! Nothing is remembered that a successor would need; it continues the same plan from the log.
+//! There are four procedures. Each is one file with a private state enum and one `step`:
 //!
-//! ```text
-//! plan.phase   executor's work
-//! Opened       ask all replicas afresh -> select -> propose Choose  (none: propose Close no-good-replica)
-//! Chosen       forced: pause writes, wait for equal offsets (revoke)
-//!              coordinated: the master hands over by itself      (does not work out: resume writes, propose Close)
-//!              a choice that had to wait is compared with the others again (reselection)
-//!              promote what is still what was chosen (fitness), confirm by ROLE
-//!              forced: the old master steps down
-//!              propose Switch                                      (unreachable, unfit: Choose the next candidate)
-//! Switched     point the others at the new master, parallel-syncs at a time -> propose Close
-//! no plan      caretaker: demote a replica that is a master, re-point a replica of the wrong master
-//! ```
+//! | File | Started by | The old master |
+//! |---|---|---|
+//! | `automatic.rs` | ODOWN | is unreachable, and is kept if it returns in time |
+//! | `forced.rs` | `SENTINEL FAILOVER` | is paused until the replica has caught up, then steps down |
+//! | `coordinated.rs` | `SENTINEL FAILOVER ... COORDINATED` | hands over by itself, with `FAILOVER TO` |
+//! | `sync.rs` | any of these, under `durability sync` | is fenced, like every other server |
 //!
-//! The caretaker is the raft_leader; where it does not watch the name, another watcher ([`crate::watching`]).
+//! They are built from `steps/`. `executor.rs` picks the procedure for a plan. Between plans, `repair/` corrects servers that
+//! differ from the log.
 //!
-//! Invariants: nothing is done about a name that may not be acted on ([`crate::standstill`]), or that this node does not watch;
-//! a state-changing operation carries a `Guard` that the shell checks against the *applied* state and a
-//! fresh authority before sending; `Promote` is only ever asked for the replica of an applied phase `Chosen`;
-//! at most one operation per instance is on its way; a result counts once, and only while its guard holds; a plan is not
-//! closed while a promotion is unresolved.
+//! Procedures are level-triggered: each step derives the next action from the committed plan, the monitors' reports and the
+//! commands in flight. A successor needs nothing from its predecessor's memory.
 //!
-//! References: sentinel.c `sentinelFailoverStateMachine`, `sentinelReconfReconfNextSlave`; docs/dev/ARCHITECTURE.md.
-//! Deviation: stock Sentinel waits for the next INFO at each step and 8 s before demoting; here the reply counts.
+//! Invariants:
+//! * Nothing is sent for a master that this node does not watch, or that is at a [`crate::standstill`].
+//! * A command that changes a server carries a `Guard`, which the node checks against the log and a majority before sending.
+//! * Only the replica of a committed `Chosen` phase is promoted.
+//! * Each server has at most one command in flight. Its reply counts once, and only while its guard holds.
+//! * A plan is not closed while the outcome of a promotion is unknown.
+//!
+//! Redis Sentinel (`sentinelFailoverStateMachine`) waits for the next INFO at each step. Here the reply to the command counts.
 
+mod automatic;
+mod candidate;
+mod context;
 mod coordinated;
-mod dispatch;
-mod drive;
-mod handed;
-mod held;
-mod inquire;
-mod loss;
-mod master_recovery;
-mod need;
-mod orders;
-mod park;
-mod protect;
-mod reconf;
+mod executor;
+mod forced;
+mod repair;
 pub mod request;
-mod reselection;
-mod revoke;
-mod revoked;
-mod rollback;
-mod switch;
-mod sync_failover;
-mod sync_replicas;
+mod steps;
+mod sync;
 mod take_over;
+mod work;
+
+pub(crate) use executor::Executor;
 
 #[cfg(test)]
 mod late_tests;

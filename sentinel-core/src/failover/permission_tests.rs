@@ -42,7 +42,7 @@ fn busy(phase: usize, executor: NodeId) -> World {
         let index = world.state.last_applied + 1;
         assert_eq!(apply(&mut world.state, index, command).0, Outcome::Done);
     }
-    world.core = GroupsCore::new(ME, Arc::default(), MonoTime(world.now.0 - 60_000));
+    world.core = Engine::new(ME, Arc::default(), MonoTime(world.now.0 - 60_000));
     world.input(GroupsInput::Raft {
         raft_leader: Some(ME),
         has_majority: true,
@@ -105,7 +105,7 @@ fn exhaustive_nothing_is_done_where_nothing_may_be_done() {
 
 /// What a core that has seen this state for a while would propose.
 fn proposals(world: &mut World) -> Vec<Command> {
-    let mut core = GroupsCore::new(ME, Arc::default(), MonoTime(world.now.0 - 60_000));
+    let mut core = Engine::new(ME, Arc::default(), MonoTime(world.now.0 - 60_000));
     let mut effects = Vec::new();
     let inputs = [
         GroupsInput::Raft {
@@ -278,11 +278,11 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     world.probe();
     world.commits = false;
     world.open(ME, false, None);
-    world.core.groups.get_mut(&name()).unwrap().work.proposing = Proposing::default();
-    assert!(world.core.groups[&name()].work.attempt.is_some());
+    *world.core.executor.group(&name()).proposing() = Proposing::default();
+    assert!(world.core.executor.group(&name()).procedure.is_some());
     let (before, me) = (world.state.clone(), NodeId(77));
     world.input(GroupsInput::Identity(me));
-    assert!(world.core.groups[&name()].work.attempt.is_none());
+    assert!(world.core.executor.group(&name()).procedure.is_none());
     // The same master under another incarnation, in a group where this node is another one.
     let member = world.state.members.remove(&ME).unwrap();
     world.state.members.insert(me, member);
@@ -295,9 +295,10 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     (group.incarnation, group.plan) = (99, None);
     world.state.groups.insert(name(), Arc::new(group));
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
-    let soft = &world.core.groups[&name()];
+    let soft = &world.core.groups()[&name()];
     assert_eq!((soft.instances.values().count(), soft.incarnation), (3, 99));
-    assert!(soft.work.attempt.is_none() && soft.work.plan_seen.is_none());
+    let executor = world.core.executor.group(&name());
+    assert!(executor.procedure.is_none() && executor.work.seen.is_none());
     // It leads the new group, and puts things right there.
     world.input(GroupsInput::Raft {
         raft_leader: Some(me),

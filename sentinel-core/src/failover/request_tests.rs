@@ -6,6 +6,7 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::{EvidenceClass, SentinelId};
 
 use super::*;
+use crate::engine::Engine;
 use crate::groups::{GroupsEffect, GroupsInput};
 use crate::operation::Prospect;
 use crate::replicated::{GroupOptions, Member, Membership, Outcome, apply};
@@ -42,7 +43,7 @@ fn state(watchers: &[u64]) -> State {
 }
 
 /// A node that has heard how many replicas each of the others could promote, and is connected to them.
-fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> GroupsCore {
+fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> Engine {
     let opinion = |promotable_replicas| Opinion {
         master: name(),
         address: at(6379),
@@ -63,7 +64,7 @@ fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> GroupsC
     let said = heard
         .iter()
         .map(|(node, seen)| GroupsInput::Opinions(NodeId(*node), vec![opinion(*seen)]));
-    let mut core = GroupsCore::new(ME, Arc::new(state), MonoTime(1));
+    let mut core = Engine::new(ME, Arc::new(state), MonoTime(1));
     for input in [raft, peers].into_iter().chain(said) {
         core.step(MonoTime(1), WallTime(1), input, &mut Vec::new());
     }
@@ -71,7 +72,7 @@ fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> GroupsC
 }
 
 /// What a client is told at once.
-fn ask(mut core: GroupsCore, target: Option<HostPort>) -> Result<Prospect, NoChoice> {
+fn ask(mut core: Engine, target: Option<HostPort>) -> Result<Prospect, NoChoice> {
     let wish = Wish {
         master: name(),
         target,
@@ -96,7 +97,7 @@ fn ask(mut core: GroupsCore, target: Option<HostPort>) -> Result<Prospect, NoCho
 fn the_sentinel_that_was_asked_executes_what_it_watches() {
     for raft_leader in 1..=3 {
         let core = core(state(&[1, 2, 3]), Some(raft_leader), &[(2, 2), (3, 2)]);
-        assert_eq!(core.executor_for(&name()), Ok(ME), "led by {raft_leader}");
+        assert_eq!(executor_for(&core.core, &name()), Ok(ME), "led by {raft_leader}");
     }
 }
 

@@ -6,7 +6,7 @@ use crate::settle::{ABSENT_MS, SETTLE_MS};
 /// The stale file came first: it names 6379, which is a master of its own, while 6381 follows the true master 6380.
 fn stale() -> World {
     let mut world = World::new();
-    world.core = GroupsCore::new(ME, Arc::new(world.state.clone()), world.now);
+    world.core = Engine::new(ME, Arc::new(world.state.clone()), world.now);
     world.input(GroupsInput::Raft {
         raft_leader: Some(ME),
         has_majority: true,

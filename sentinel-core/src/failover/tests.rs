@@ -13,8 +13,9 @@ use operate::is_promotion;
 #[path = "coordinated_tests.rs"]
 mod coordinated;
 
+use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
-use crate::groups::{Executing, GroupSoft, GroupsCore, GroupsEffect, GroupsInput, Proposer};
+use crate::groups::{Executing, GroupSoft, GroupsEffect, GroupsInput, Proposer};
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
 use crate::operation::*;
 use crate::replicated::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
@@ -52,7 +53,7 @@ struct Server {
 }
 
 struct World {
-    core: GroupsCore,
+    core: Engine,
     state: State,
     now: MonoTime,
     servers: BTreeMap<HostPort, Server>,
@@ -104,7 +105,7 @@ impl World {
         let now = MonoTime(1_000_000);
         // Long ago: what the files of the sentinels know is in the log.
         let begun = MonoTime(now.0 - crate::settle::SETTLE_MS);
-        let core = GroupsCore::new(ME, Arc::new(state.clone()), begun);
+        let core = Engine::new(ME, Arc::new(state.clone()), begun);
         let mut world = Self {
             core,
             state,
@@ -750,7 +751,7 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
             ..facts
         };
         soft.instances.insert(facts.into());
-        let need = super::need::need(&soft, &at(6379), &at(6380), world.now);
+        let need = super::repair::need::reported(&soft, &at(6379), &at(6380), world.now);
         assert_eq!(format!("{need:?}"), expected);
     }
 }

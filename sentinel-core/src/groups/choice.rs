@@ -1,12 +1,15 @@
 //! What a choice among the replicas rests on: the same for a look at what would happen, for the opening of a failover, and for its
 //! executor.
 
+use std::sync::Arc;
+
 use sentinel_proto::types::{HostPort, WallTime};
+use smol_str::SmolStr;
 
 use super::types::GroupSoft;
 use crate::data::GroupView;
 use crate::data::selection::{Criteria, Selection, select};
-use crate::instance::InstanceFacts;
+use crate::instance::{InstanceFacts, Instances, Shown};
 use crate::replicated::{Group, Refusal, RefusalReason};
 use crate::time::MonoTime;
 
@@ -29,6 +32,25 @@ impl Occasion<'_> {
             failed: &[],
             since: now,
         }
+    }
+}
+
+/// A replica as it looked when it was chosen.
+#[derive(Debug, Clone)]
+pub(crate) struct Candidate {
+    pub(crate) replica: HostPort,
+    pub(crate) run_id: Option<SmolStr>,
+    pub(crate) shown: Option<Arc<Shown>>,
+}
+
+impl Candidate {
+    pub(crate) fn of(replica: &HostPort, instances: &Instances) -> Box<Self> {
+        let facts = instances.get(replica);
+        Box::new(Self {
+            replica: replica.clone(),
+            run_id: facts.map(|f| f.run_id.clone()).filter(|id| !id.is_empty()),
+            shown: facts.and_then(|f| f.shown.clone()),
+        })
     }
 }
 
@@ -55,19 +77,18 @@ impl GroupSoft {
 
     /// Whether a server is late with an answer, and not yet taken for broken.
     pub(crate) fn is_slow(&self, group: &Group, server: &HostPort, now: MonoTime) -> bool {
-        let is_asked = self
-            .work
-            .on_the_way
-            .get(server)
-            .is_some_and(|order| order.what.is_read());
         self.instances.get(server).is_some_and(|facts| {
-            (is_asked || !facts.connected || facts.silent_since.is_some())
+            (!facts.connected || facts.silent_since.is_some())
                 && facts.may_serve(now, group.options.down_after_ms)
         })
     }
 
     /// Whether a selection passed over a replica only because it is slow. That is never a reason to refuse a failover.
-    pub(crate) fn has_slow_candidate(&self, group: &Group, selection: &Selection, now: MonoTime) -> bool {
+    pub(crate) fn has_slow_candidate(
+        &self,
+        selection: &Selection,
+        is_slow: impl Fn(&HostPort) -> bool,
+    ) -> bool {
         use RefusalReason::{Disconnected, StalePing, StaleReport};
         selection.refused.iter().any(|refusal| {
             let may_be_promoted = self
@@ -76,7 +97,7 @@ impl GroupSoft {
                 .is_some_and(|facts| facts.priority > 0);
             matches!(refusal.reason, Disconnected | StalePing | StaleReport)
                 && may_be_promoted
-                && self.is_slow(group, &refusal.replica, now)
+                && is_slow(&refusal.replica)
         })
     }
 

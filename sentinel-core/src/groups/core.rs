@@ -33,7 +33,6 @@ pub struct GroupsCore {
     pub(crate) tilt: Tilt,
     pub(crate) times: Times,
     pub(crate) armed: BTreeSet<Crash>,
-    pub(crate) next_operation: u64,
     /// Groups whose proposals were applied at an index that this core has not seen yet.
     pub(crate) awaited: BTreeMap<u64, Vec<MasterName>>,
     pub(crate) refresh: Refresh,

@@ -1,6 +1,6 @@
-//! The uncommitted state of the monitored groups: observations, opinions, and work in progress.
+//! The uncommitted state of the monitored groups: observations and opinions.
 //!
-//! [`crate::quorum`] and [`crate::failover`] act on this state, and [`crate::engine`] decides when.
+//! [`crate::quorum`] judges this state, [`crate::failover`] acts on it, and [`crate::engine`] decides when.
 
 pub(crate) mod agenda;
 pub(crate) mod attention;
@@ -9,7 +9,6 @@ pub(crate) mod choice;
 mod chronicle;
 mod core;
 pub(crate) mod digests;
-pub(crate) mod execution;
 pub(crate) mod gathered;
 mod hold;
 pub(crate) mod proposing;
@@ -18,9 +17,8 @@ mod types;
 
 pub use self::core::GroupsCore;
 pub use chronicle::Chronicle;
-pub use execution::Reconf;
 pub(crate) use hold::HeldClock;
 pub use hold::Hold;
 pub use proposing::Proposer;
 pub use tilt::TiltTimes;
-pub use types::{Executing, GroupSoft, GroupsEffect, GroupsInput, Times};
+pub use types::{Executing, GroupSoft, GroupsEffect, GroupsInput, Reconf, Times};

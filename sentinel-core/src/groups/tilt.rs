@@ -8,7 +8,6 @@
 use sentinel_proto::event::Event;
 
 use super::types::GroupsEffect;
-use crate::groups::GroupsCore;
 use crate::time::MonoTime;
 
 /// When TILT begins and ends, in milliseconds (`SENTINEL DEBUG TILT-TRIGGER`, `TILT-PERIOD`).
@@ -48,23 +47,21 @@ impl Tilt {
     pub(crate) fn expect(&mut self, wake: MonoTime) {
         self.expected_wake = Some(wake);
     }
-}
 
-impl GroupsCore {
     /// Returns whether TILT began or ended just now.
-    pub(crate) fn watch_tilt(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
+    pub(crate) fn watch(&mut self, times: TiltTimes, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
         let TiltTimes {
             trigger_ms,
             period_ms,
-        } = self.times.tilt;
+        } = times;
         let late = |expected: MonoTime| now.ms_since(expected) > trigger_ms;
-        let was_on = self.tilt.is_on();
-        if self.tilt.expected_wake.is_some_and(late) {
-            self.tilt.until = Some(now.plus(period_ms));
-        } else if self.tilt.until.is_some_and(|until| now >= until) {
-            self.tilt.until = None;
+        let was_on = self.is_on();
+        if self.expected_wake.is_some_and(late) {
+            self.until = Some(now.plus(period_ms));
+        } else if self.until.is_some_and(|until| now >= until) {
+            self.until = None;
         }
-        let on = self.tilt.is_on();
+        let on = self.is_on();
         if on == was_on {
             return false;
         }
@@ -75,9 +72,5 @@ impl GroupsCore {
             Event::tilt_exited()
         }));
         true
-    }
-
-    pub(crate) fn in_tilt(&self) -> bool {
-        self.tilt.is_on()
     }
 }

@@ -12,8 +12,6 @@ use super::attention::Turn;
 use super::chronicle::Chronicle;
 use super::proposing::{Proposer, Proposing};
 use super::tilt::TiltTimes;
-use crate::groups::Reconf;
-use crate::groups::execution::Work;
 use crate::groups::{HeldClock, Hold};
 use crate::instance::{InstanceFacts, Instances, Progress};
 use crate::monitor::{Attention, Listing};
@@ -158,7 +156,18 @@ pub struct Executing {
     pub coordinated: bool,
 }
 
-/// Soft state of one group at this node: what is seen, what is made of it, and what is done.
+/// Sentinel's `reconf` flags of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reconf {
+    /// `reconf_sent`: it was told to replicate from the new master.
+    Sent,
+    /// `reconf_inprog`: it names the new master.
+    InProgress,
+    /// `reconf_done`: its link is up, or it is no longer awaited.
+    Done,
+}
+
+/// What this node has observed of one group, and concluded from it.
 #[derive(Debug, Clone, Default)]
 pub struct GroupSoft {
     /// Identity of the group: a new one forgets everything.
@@ -209,8 +218,11 @@ pub struct GroupSoft {
 
     /// See [`GroupsInput::Surveyed`].
     pub(crate) surveyed: (bool, Vec<crate::preflight::Finding>),
-    /// What this node does for the group.
-    pub(crate) work: Work,
+    /// The failover epoch of the last plan that this process proposed.
+    pub(crate) plan_proposed: Option<u64>,
+    /// The candidate proposed with it, until the executor takes it over.
+    pub(crate) opened_with: Option<(u64, Box<super::choice::Candidate>)>,
+    pub(crate) executing: Option<Executing>,
     /// What it saw of the failovers.
     pub chronicle: Chronicle,
 }
@@ -219,7 +231,7 @@ impl GroupSoft {
     /// The failover that this node executes for the group.
     #[must_use]
     pub fn executing(&self) -> Option<Executing> {
-        self.work.shown
+        self.executing
     }
 
     /// Something is suspected, or a plan is open.

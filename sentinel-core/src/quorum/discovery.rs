@@ -19,59 +19,57 @@ use crate::replicated::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
 
-impl GroupsCore {
-    /// Proposes replicas that the master lists and the log does not know, and to forget second names of its servers.
-    pub(super) fn discover(
-        &mut self,
-        name: &MasterName,
-        group: &Group,
-        now: MonoTime,
-        wall: WallTime,
-        effects: &mut Vec<GroupsEffect>,
-    ) {
-        if !self.records(name) {
-            return;
-        }
-        let Some(soft) = self.groups.get_mut(name) else {
-            return;
-        };
-        let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
-        let listed = listing.map_or(&[][..], |(_, listing)| &listing.replicas);
-        let new = unknown(group, listed);
-        let resolved = listing.map_or(&[][..], |(_, listing)| &listing.aliases);
-        let is_known = |replica: &&HostPort| group.replicas.contains_key(*replica);
-        let mut aliases: BTreeSet<HostPort> = resolved.iter().filter(is_known).cloned().collect();
-        aliases.extend(same_process(group, &soft.instances, listed));
-        let gone = gone(group, soft, now);
-        aliases.extend(gone.iter().map(|replica| (*replica).clone()));
-        let command = if !new.is_empty() {
-            Command::AddReplicas {
-                master: name.clone(),
-                listed_by: group.address.clone(),
-                replicas: new,
-                at: wall,
-            }
-        } else if !aliases.is_empty() && group.plan.is_none() && group.ledger.is_none() {
-            Command::ForgetAliases {
-                master: name.clone(),
-                address: group.address.clone(),
-                aliases: aliases.into_iter().collect(),
-            }
-        } else {
-            return;
-        };
-        if soft.proposing.busy(now).is_some() {
-            return;
-        }
-        if matches!(command, Command::ForgetAliases { .. }) {
-            effects.extend(gone.into_iter().map(|replica| {
-                let instance = InstanceRef::replica(replica, name, &group.address);
-                let after_ms = group.options.forget_replicas_after_ms;
-                GroupsEffect::Event(Event::replica_forgotten(&instance, after_ms))
-            }));
-        }
-        soft.propose(name, command, now, effects);
+/// Proposes replicas that the master lists and the log does not know, and to forget second names of its servers.
+pub(super) fn discover(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    group: &Group,
+    now: MonoTime,
+    wall: WallTime,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    if !core.records(name) {
+        return;
     }
+    let Some(soft) = core.groups.get_mut(name) else {
+        return;
+    };
+    let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
+    let listed = listing.map_or(&[][..], |(_, listing)| &listing.replicas);
+    let new = unknown(group, listed);
+    let resolved = listing.map_or(&[][..], |(_, listing)| &listing.aliases);
+    let is_known = |replica: &&HostPort| group.replicas.contains_key(*replica);
+    let mut aliases: BTreeSet<HostPort> = resolved.iter().filter(is_known).cloned().collect();
+    aliases.extend(same_process(group, &soft.instances, listed));
+    let gone = gone(group, soft, now);
+    aliases.extend(gone.iter().map(|replica| (*replica).clone()));
+    let command = if !new.is_empty() {
+        Command::AddReplicas {
+            master: name.clone(),
+            listed_by: group.address.clone(),
+            replicas: new,
+            at: wall,
+        }
+    } else if !aliases.is_empty() && group.plan.is_none() && group.ledger.is_none() {
+        Command::ForgetAliases {
+            master: name.clone(),
+            address: group.address.clone(),
+            aliases: aliases.into_iter().collect(),
+        }
+    } else {
+        return;
+    };
+    if soft.proposing.busy(now).is_some() {
+        return;
+    }
+    if matches!(command, Command::ForgetAliases { .. }) {
+        effects.extend(gone.into_iter().map(|replica| {
+            let instance = InstanceRef::replica(replica, name, &group.address);
+            let after_ms = group.options.forget_replicas_after_ms;
+            GroupsEffect::Event(Event::replica_forgotten(&instance, after_ms))
+        }));
+    }
+    soft.propose(name, command, now, effects);
 }
 
 /// Replicas that have been away for too long, while the master is well and has none of that address.

@@ -14,18 +14,21 @@ use crate::groups::GroupsEffect;
 /// Foreign sentinels warned of per group.
 const MAX_WARNINGS: usize = 64;
 
-impl GroupsCore {
-    /// A hello about this group.
-    pub(crate) fn heard(&mut self, name: &MasterName, hello: &Hello, effects: &mut Vec<GroupsEffect>) {
-        let group = self.state.groups.get(name);
-        let Some((group, soft)) = group.zip(self.groups.get_mut(name)) else {
-            return;
-        };
-        // The text of an event is split at spaces.
-        let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
-        if clean && soft.foreign.len() < MAX_WARNINGS && soft.foreign.insert(hello.id.clone()) {
-            let sentinel = InstanceRef::sentinel(&hello.id, &hello.address, name, &group.address);
-            effects.push(GroupsEffect::Event(Event::foreign_sentinel(&sentinel)));
-        }
+/// A hello about this group.
+pub(crate) fn heard(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    hello: &Hello,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let group = core.state.groups.get(name);
+    let Some((group, soft)) = group.zip(core.groups.get_mut(name)) else {
+        return;
+    };
+    // The text of an event is split at spaces.
+    let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
+    if clean && soft.foreign.len() < MAX_WARNINGS && soft.foreign.insert(hello.id.clone()) {
+        let sentinel = InstanceRef::sentinel(&hello.id, &hello.address, name, &group.address);
+        effects.push(GroupsEffect::Event(Event::foreign_sentinel(&sentinel)));
     }
 }

@@ -57,7 +57,7 @@ impl GroupsCore {
         changed: &mut Vec<Opinion>,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let (name, tilt, leads) = (&group.name, self.in_tilt(), self.leads());
+        let (name, tilt, leads) = (&group.name, self.tilt.is_on(), self.leads());
         let Some(soft) = self.groups.get_mut(name) else {
             return;
         };
@@ -91,7 +91,7 @@ impl GroupsCore {
         judge(group, soft, watches.then_some(me), now, wall, effects);
         attend(group, soft, &mut self.attended, (me, leads), now, effects);
         super::unrelated::warn(group, soft, (now, wall), effects);
-        self.discover(name, group, now, wall, effects);
+        super::discovery::discover(self, name, group, now, wall, effects);
         lineage::record(self, name, group, (now, wall), effects);
         open::consider(self, name, group, now, wall, effects);
         if group.ledger.is_none() {
@@ -128,7 +128,7 @@ impl GroupSoft {
     }
 
     /// When time alone may change something, if that is soon.
-    pub(crate) fn next_look(&self, leads: bool, now: MonoTime) -> Option<MonoTime> {
+    pub(crate) fn next_look(&self, leads: bool, is_at_rest: bool, now: MonoTime) -> Option<MonoTime> {
         let times = [
             (leads && self.odown_since.is_some() && !self.is_put_off).then(|| now.plus(50)),
             self.not_before,
@@ -136,7 +136,7 @@ impl GroupSoft {
         ];
         let times = times.into_iter().flatten().filter(|_| self.is_suspect());
         // Where something is under way, the rest is looked at once a second.
-        let is_busy = self.is_suspect() || !self.work.is_at_rest();
+        let is_busy = self.is_suspect() || !is_at_rest;
         let turn = is_busy.then(|| now.plus(BUSY_TURN_MS));
         let due = lineage::next_due(self).into_iter().chain(turn);
         let times = times.chain(self.proposing.busy(now)).chain(due);

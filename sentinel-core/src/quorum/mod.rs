@@ -36,6 +36,7 @@ mod why;
 
 pub use advice::{loss_text, refusal_text};
 pub(crate) use discovery::next_to_forget;
+pub(crate) use foreign::heard;
 pub(crate) use open::{is_just_back, is_seen_serving, witness};
 pub(crate) use opinion::show;
 pub use remark::Remark;

@@ -16,6 +16,7 @@ use crate::data::witness::{is_own_error, linked_replica, witness_against};
 use crate::groups::GroupsCore;
 use crate::groups::Hold;
 use crate::groups::attention::{TURN_MS, Turn};
+use crate::groups::choice::Candidate;
 use crate::groups::choice::FRESH_REPORT_MS;
 use crate::groups::choice::Occasion;
 use crate::groups::{GroupSoft, GroupsEffect};
@@ -38,7 +39,7 @@ pub(super) fn consider(
     wall: WallTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let (leads, tilt) = (core.leads(), core.in_tilt());
+    let (leads, tilt) = (core.leads(), core.tilt.is_on());
     let bar = bar(core, group, wall);
     let failover_epoch = core
         .proposed_epoch
@@ -76,7 +77,7 @@ pub(super) fn consider(
     };
     set_hold(soft, None, name, effects);
     if let Some(replica) = selection.as_ref().and_then(|s| s.chosen.as_ref()) {
-        soft.foresee(replica, failover_epoch);
+        soft.opened_with = Some((failover_epoch, Candidate::of(replica, &soft.instances)));
     }
     let command = Command::OpenFailover {
         master: name.clone(),
@@ -93,7 +94,7 @@ pub(super) fn consider(
         at: wall,
     };
     core.proposed_epoch = failover_epoch;
-    soft.work.plan_proposed = Some(failover_epoch);
+    soft.plan_proposed = Some(failover_epoch);
     soft.propose(name, command, now, effects);
 }
 
@@ -310,7 +311,9 @@ pub(super) fn decide(
         Some((node, seen)) if seen > mine => Ok((node, None)),
         _ if !selection.awaited.is_empty() => Err(Hold::Awaiting(selection.awaited)),
         _ if held_by_others(soft, group, is_eligible) => Err(Hold::AwaitingElsewhere),
-        _ if soft.has_slow_candidate(group, &selection, now) => Err(Hold::Reports),
+        _ if soft.has_slow_candidate(&selection, |server| soft.is_slow(group, server, now)) => {
+            Err(Hold::Reports)
+        }
         _ => Err(nobody(&selection)),
     }
 }

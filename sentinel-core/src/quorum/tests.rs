@@ -6,16 +6,17 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
+use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
 use crate::groups::Hold;
-use crate::groups::{GroupsCore, GroupsEffect, GroupsInput, Proposer};
+use crate::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::instance::{InstanceFacts, ReplicationLink, Report};
 use crate::monitor::{Attention, Listing};
 use crate::replicated::{Command, PlanOutcome, State, apply};
 use crate::time::MonoTime;
 
 struct World {
-    core: GroupsCore,
+    core: Engine,
     state: State,
     now: MonoTime,
     effects: Vec<GroupsEffect>,
@@ -25,7 +26,7 @@ impl World {
     fn new() -> Self {
         let state = three_nodes(options());
         let now = MonoTime(1_000_000);
-        let core = GroupsCore::new(NodeId(1), Arc::new(state.clone()), now);
+        let core = Engine::new(NodeId(1), Arc::new(state.clone()), now);
         let mut world = Self {
             core,
             state,

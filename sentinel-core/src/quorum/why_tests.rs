@@ -210,7 +210,7 @@ fn what_ends_by_itself_says_when() {
     let mut world = World::new();
     world.see_master_down();
     world.hear(2, |_| {});
-    let soft = world.core.groups.get_mut(&name()).unwrap();
+    let soft = world.core.core.groups.get_mut(&name()).unwrap();
     (soft.not_before, soft.hold) = (Some(world.now.plus(700)), Some(Hold::Backoff));
     let explained = world.explain();
     assert_eq!(explained.until_ms, Some(700));

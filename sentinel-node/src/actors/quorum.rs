@@ -1,4 +1,4 @@
-//! Shell of [`GroupsCore`]: one per node. It owns everything about the watched groups, the execution of plans included.
+//! Shell of [`Engine`]: one per node. It owns everything about the watched groups, the execution of plans included.
 //!
 //! Mailbox 8192; monitors coalesce when it is full. Publishes the groups' soft state for readers. Operations run in the tasks of
 //! the links; their guard is checked there, against the newest applied state and a fresh authority, right before the first byte
@@ -12,7 +12,8 @@ use std::time::Duration;
 use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
+use sentinel_core::engine::Engine;
+use sentinel_core::groups::{GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{Attention, Conditions, Periods};
 use sentinel_core::operation::{
     Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
@@ -67,7 +68,7 @@ pub struct AskFailover(pub Wish);
 
 /// The actor.
 pub struct Quorum {
-    core: GroupsCore,
+    core: Engine,
     clock: SharedClock,
     ports: QuorumPorts,
     view: Arc<NodeView>,
@@ -90,7 +91,7 @@ pub struct Quorum {
 impl Quorum {
     /// The actor of a core.
     #[must_use]
-    pub fn new(core: GroupsCore, clock: SharedClock, ports: QuorumPorts, view: Arc<NodeView>) -> Self {
+    pub fn new(core: Engine, clock: SharedClock, ports: QuorumPorts, view: Arc<NodeView>) -> Self {
         Self {
             core,
             timer: Timer::new(&clock),

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use actix::{Actor, AsyncContext, Context, Recipient, System};
 use anyhow::Context as _;
 use raft_store::{Applied, RaftHandle};
-use sentinel_core::groups::GroupsCore;
+use sentinel_core::engine::Engine;
 use sentinel_core::replicated::State;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -178,7 +178,7 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
             events: Arc::clone(&parts.events),
             crash: Arc::new(super::ports::crash),
         };
-        let core = GroupsCore::new(view.node(), Arc::clone(&recovered), now);
+        let core = Engine::new(view.node(), Arc::clone(&recovered), now);
         let quorum_actor = Quorum::new(core, Arc::clone(&clock), quorum_ports, Arc::clone(&view)).start();
         let ports = Arc::new(MonitorPorts {
             quorum_actor: quorum_actor.clone().recipient(),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Schedule ──> World { nodes, log, network, servers, clients } ──> invariants at every step, convergence after healing
-//!                 │ each node: MonitorCore per server, GroupsCore, events (the real ones), and a shell as small
+//!                 │ each node: MonitorCore per server, Engine, events (the real ones), and a shell as small
 //!                 │ as can be;  the log: `apply` (the real one), one agreed order, told late
 //! ```
 //!

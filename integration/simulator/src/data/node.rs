@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use sentinel_core::groups::{GroupsCore, GroupsInput};
+use sentinel_core::engine::Engine;
+use sentinel_core::groups::GroupsInput;
 use sentinel_core::monitor::{Assignment, Attention, MonitorCore, MonitorInput};
 use sentinel_core::operation::{Guard, Operation, OperationResult, Wish};
 use sentinel_core::time::{MonoTime, WallTime};
@@ -70,7 +71,7 @@ pub(crate) struct Watch {
 pub(crate) struct Memory {
     /// By instance.
     pub(crate) watches: BTreeMap<usize, Watch>,
-    pub(crate) groups: GroupsCore,
+    pub(crate) groups: Engine,
     pub(crate) groups_wake: Option<u64>,
     pub(crate) attention: Attention,
     pub(crate) in_tilt: bool,

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sentinel_core::groups::{GroupsCore, GroupsEffect, GroupsInput};
+use sentinel_core::engine::Engine;
+use sentinel_core::groups::{GroupsEffect, GroupsInput};
 use sentinel_core::monitor::{
     Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
 };
@@ -670,7 +671,7 @@ impl World {
         let now = of.mono(self.now);
         of.memory = Some(Box::new(Memory {
             watches: BTreeMap::new(),
-            groups: GroupsCore::new(node_id(node), state, now),
+            groups: Engine::new(node_id(node), state, now),
             groups_wake: None,
             attention: Attention::default(),
             in_tilt: false,

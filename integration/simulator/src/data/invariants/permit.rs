@@ -2,7 +2,7 @@
 //! failover that somebody asked for has gone back to the old master: then there would be two. And the address is
 //! switched to no server that never was a master.
 //!
-//! Source: docs/dev/ARCHITECTURE.md (intent is committed before the act); `sentinel-core/src/failover/revoke.rs`.
+//! Source: docs/dev/ARCHITECTURE.md (intent is committed before the act); `sentinel-core/src/failover/steps/revoke.rs`.
 
 use sentinel_core::operation::{Guard, Operation};
 use sentinel_core::replicated::{ClosedPlan, Phase, Plan, State};

@@ -1,0 +1,87 @@
+//! Between failovers, one sentinel corrects every server that differs from the log. That is the Raft leader, or another sentinel if
+//! the leader does not watch the master ([`crate::watching`]).
+
+pub(super) mod ledger;
+pub(super) mod loss;
+mod master;
+pub(super) mod need;
+pub(super) mod replicas;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::types::HostPort;
+
+use super::context::{Context, Reply};
+use crate::data::gate::RoleChange;
+use crate::groups::Reconf;
+use crate::operation::Operation;
+use crate::time::MonoTime;
+
+/// A role change that shows no effect is sent again after this long.
+const REPEAT_MS: u64 = 500;
+
+#[derive(Debug, Default)]
+pub(super) struct Repairs {
+    pub(super) attempts: BTreeMap<HostPort, Attempt>,
+    /// Some server differs from the log, whether or not anything can be done about it.
+    pub(super) is_needed: bool,
+    /// Replicas that show a `reconf` flag.
+    flagged: BTreeSet<HostPort>,
+    /// Servers that are left alone because of their data, and when to publish that; `None` once it is published.
+    held: BTreeMap<HostPort, Option<MonoTime>>,
+    /// The failover epoch and the bytes of a loss that the log does not have yet.
+    counted: Option<(u64, u64)>,
+}
+
+/// The attempts to reconfigure one server.
+#[derive(Debug, Default)]
+pub(super) struct Attempt {
+    tries: u32,
+    not_before: Option<MonoTime>,
+    /// Its progress in the open plan.
+    pub(super) stage: Option<Reconf>,
+    pub(super) sent_at: MonoTime,
+}
+
+impl Attempt {
+    pub(super) fn is_syncing(&self) -> bool {
+        matches!(self.stage, Some(Reconf::Sent | Reconf::InProgress))
+    }
+}
+
+impl Repairs {
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.attempts.is_empty() && !self.is_needed && self.held.is_empty() && self.counted.is_none()
+    }
+}
+
+pub(super) fn step(cx: &mut Context<'_>) {
+    if cx.group.ledger.is_some() {
+        ledger::maintain(cx);
+    } else {
+        loss::record(cx);
+        master::step(cx);
+    }
+    replicas::step(cx);
+}
+
+/// Takes every reply whose guard holds, during a plan too.
+pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
+    ledger::take(cx, reply);
+    if matches!(reply.command.operation, Operation::Follow { .. }) {
+        loss::count(cx, reply);
+        replicas::take(cx, reply);
+    }
+}
+
+/// Sends a role change, unless the server got one a moment ago. Returns when it may get the next.
+fn repeat(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
+    let again = cx.now.plus(cx.allow(REPEAT_MS));
+    let attempt = cx.work.repairs.attempts.entry(server.clone()).or_default();
+    if let Some(at) = attempt.not_before.filter(|at| *at > cx.now) {
+        return at;
+    }
+    attempt.not_before = Some(again);
+    cx.change_role(server, change, None);
+    again
+}
