@@ -51,14 +51,14 @@ impl Clock for SystemClock {
     }
 }
 
-/// Stops the whole thread: a terminal's, which waits for nothing else, or one that is to wait for less than tokio's millisecond.
+/// Stops the whole thread. Only for the command line, which waits for nothing else.
 #[expect(clippy::disallowed_methods, reason = "this is the clock")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
 /// By the clock of the system that goes on while the machine is suspended.
-pub(crate) fn since_boot() -> Duration {
+fn since_boot() -> Duration {
     let boot = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(boot.tv_sec).unwrap_or_default();
     let nanos = u32::try_from(boot.tv_nsec).unwrap_or_default();

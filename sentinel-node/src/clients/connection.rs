@@ -29,9 +29,9 @@ use self::reading::read;
 use super::context::Context;
 use super::deferred;
 use super::dispatch::{Action, Pattern, dispatch, is_peer};
+use super::pool;
 use super::session::{ReplyMode, Session};
 use super::sockets::say_goodbye;
-use super::{moderation, pool};
 use crate::connected::{ClientInfo, Labels};
 
 /// How often what waits for a client that does not read is compared with its soft limit.
@@ -261,7 +261,6 @@ impl Connection {
         counters.commands.fetch_add(answered, Ordering::Relaxed);
         counters.input_bytes.fetch_add(bytes, Ordering::Relaxed);
         counters.reads.fetch_add(1, Ordering::Relaxed);
-        moderation::count_read(self.info.id);
         result
     }
 

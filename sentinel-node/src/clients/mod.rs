@@ -32,7 +32,6 @@ mod hands_off;
 pub(crate) mod info;
 mod listen;
 mod members;
-mod moderation;
 mod open_files;
 mod pause;
 mod pool;

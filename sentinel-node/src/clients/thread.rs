@@ -10,7 +10,6 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::moderation;
 use crate::service::supervise::Pulse;
 
 /// The running thread.
@@ -27,10 +26,7 @@ impl ClientThread {
     /// # Errors
     /// When the system gives no thread or no descriptors.
     pub fn start(name: &str) -> std::io::Result<Self> {
-        let runtime = Builder::new_current_thread()
-            .on_thread_park(moderation::before_waiting)
-            .enable_all()
-            .build()?;
+        let runtime = Builder::new_current_thread().enable_all().build()?;
         let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
         let ended = end.clone();
         let body = move || runtime.block_on(ended.cancelled());
