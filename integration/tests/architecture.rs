@@ -42,7 +42,7 @@ const DIRECTION: [(&str, &[&str]); 5] = [
 ];
 
 /// Rooms of `sentinel-node`, each above those that it may import.
-const ROOMS: [&str; 24] = [
+const ROOMS: [&str; 25] = [
     "clock",
     "deadlines",
     "names",
@@ -60,6 +60,7 @@ const ROOMS: [&str; 24] = [
     "scripts",
     "actors",
     "write",
+    "operations",
     "clients",
     "members",
     "admin",
@@ -74,7 +75,7 @@ const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 /// The same for the modules of `sentinel-core`.
 const LAYERS_OF_CORE: &str = "time deadlines few route names overload acl scripts history durability instance replicated infrastructure standstill odown watching \
-    settle stale events boot drain preflight membership monitor operation data groups quorum failover engine fixture";
+    settle stale events boot drain preflight requests membership monitor operation data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 

@@ -34,6 +34,7 @@ pub mod overload;
 pub mod preflight;
 pub mod quorum;
 pub mod replicated;
+pub mod requests;
 pub mod route;
 pub mod scripts;
 pub mod settle;

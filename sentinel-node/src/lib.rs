@@ -23,6 +23,7 @@ pub mod log;
 pub mod members;
 pub mod names;
 pub mod net;
+mod operations;
 pub mod peers;
 pub mod proxy;
 pub mod pubsub;

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::replicated::options::Takes;
 use sentinel_core::replicated::{Command, Signature};
 
-use crate::clients::option_changes;
 use crate::file::declared::{Difference, Wanted, differences, remarks};
 use crate::file::{MasterConfig, NoIncludes, Role, parse};
 use crate::write::control::Write;
@@ -50,16 +49,16 @@ pub(super) async fn apply(
     let found = differences(&declared, &state);
     if !dry_run {
         for (at, difference) in found.iter().enumerate() {
-            let (control, master) = (&admin.context.control, difference.master.clone());
+            let (operations, master) = (&admin.context.operations, difference.master.clone());
             let done = match difference.wanted.clone() {
                 Wanted::Monitor(address, options) => {
-                    control
+                    operations
                         .change(by.clone(), Write::Monitor(master, address, Box::new(options)))
                         .await
                 }
                 Wanted::Set(changes) => {
-                    control
-                        .change(by.clone(), Command::SetOptions { master, changes }.into())
+                    operations
+                        .change(by.clone(), Command::SetOptions { master, changes })
                         .await
                 }
             };
@@ -116,7 +115,11 @@ fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
     for option in masters.iter().flat_map(|master| &master.given) {
         if let Some(row) = option.row().filter(|row| matches!(row.takes, Takes::Script(_))) {
             let pair = (row.name.to_owned(), option.value());
-            option_changes(&admin.context, [pair]).map_err(|error| bad(error.to_string()))?;
+            admin
+                .context
+                .operations
+                .named_options([pair])
+                .map_err(|error| bad(error.to_string()))?;
         }
     }
     Ok(masters)

@@ -40,7 +40,7 @@ pub(super) async fn found(
     changed(
         admin
             .context
-            .control
+            .operations
             .change(by, Write::Members(MembersWrite::Found))
             .await,
     )
@@ -81,7 +81,7 @@ pub(super) async fn remove(
     };
     match admin
         .context
-        .control
+        .operations
         .write(by, Write::Members(MembersWrite::Remove { myid, dry_run }))
         .await
     {

@@ -8,11 +8,10 @@ use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::quorum::loss_text;
 use sentinel_core::replicated::{Command, Signature};
 use sentinel_proto::command::FailoverKind;
-use sentinel_proto::reply::ErrorReply;
+
 use sentinel_proto::{HostPort, MasterName};
 use serde::Deserialize;
 
-use crate::clients::{self, accept_loss};
 use crate::write::control::ControlError;
 use crate::write::control::Write;
 use sentinel_core::replicated::Rejection;
@@ -94,28 +93,23 @@ pub(super) async fn failover(
     Extension(by): Extension<Signature>,
     query: Result<Query<Wanted>, QueryRejection>,
     headers: HeaderMap,
-) -> Response {
-    let asked = allowed(&admin, &name, &headers).and_then(|name| {
-        let Query(wanted) = query.map_err(|rejected| bad_query(&rejected))?;
-        Ok((name, wanted.kind()?, wanted.dry_run))
-    });
-    let (name, kind, dry_run) = match asked {
-        Ok(asked) => asked,
-        Err(failure) => return failure.into_response(),
-    };
-    if !dry_run {
-        return changed(
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    let Query(wanted) = query.map_err(|rejected| bad_query(&rejected))?;
+    let kind = wanted.kind()?;
+    if !wanted.dry_run {
+        return Ok(changed(
             admin
                 .context
-                .control
+                .operations
                 .change(by, Write::Failover(name, kind))
                 .await,
-        );
+        ));
     }
-    match predict(&admin, name, kind).await {
-        Ok(prediction) => Json(prediction).into_response(),
-        Err(error) => refused(&error).into_response(),
-    }
+    let prediction = predict(&admin, name, kind)
+        .await
+        .map_err(|error| refused(&error))?;
+    Ok(Json(prediction).into_response())
 }
 
 /// Who would take over, and at what price.
@@ -170,15 +164,13 @@ pub(super) async fn give_up(
     Extension(by): Extension<Signature>,
     query: Result<Query<Truth>, QueryRejection>,
     headers: HeaderMap,
-) -> Response {
-    let asked = allowed(&admin, &name, &headers).and_then(|name| {
-        let Query(truth) = query.map_err(|rejected| bad_query(&rejected))?;
-        Ok((name, truth.server.as_deref().map(address).transpose()?))
-    });
-    match asked {
-        Ok((name, server)) => changed(accept_loss(&admin.context, by, name, server).await),
-        Err(failure) => failure.into_response(),
-    }
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    let Query(truth) = query.map_err(|rejected| bad_query(&rejected))?;
+    let server = truth.server.as_deref().map(address).transpose()?;
+    Ok(changed(
+        admin.context.operations.accept_loss(by, name, server).await,
+    ))
 }
 
 /// Its end is `.../resume`, as that of a suspension.
@@ -194,11 +186,9 @@ pub(super) async fn pause(
     Path(name): Path<String>,
     Extension(by): Extension<Signature>,
     headers: HeaderMap,
-) -> Response {
-    match allowed(&admin, &name, &headers) {
-        Ok(name) => changed(clients::pause(&admin.context, by, vec![name], true).await),
-        Err(failure) => failure.into_response(),
-    }
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    Ok(changed(admin.context.operations.pause(by, name).await))
 }
 
 /// The parameters are options and their values, as in `SENTINEL SET`: all are changed, or none.
@@ -216,44 +206,26 @@ pub(super) async fn set(
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     headers: HeaderMap,
     body: bytes::Bytes,
-) -> Response {
-    let asked = allowed(&admin, &name, &headers).and_then(|name| {
-        let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
-        if pairs.is_empty() {
-            pairs.extend(form_urlencoded::parse(&body).into_owned());
-        }
-        if pairs.is_empty() {
-            let remedy = "give at least one, such as auto-failover=no";
-            return Err(Failure::new(
-                StatusCode::BAD_REQUEST,
-                "no option was given",
-                remedy,
-            ));
-        }
-        let changes = clients::option_changes(&admin.context, pairs);
-        let bad = |error: ErrorReply| {
-            let remedy = "the configuration reference lists the options; nothing was changed";
-            Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)
-        };
-        Ok((name, changes.map_err(bad)?))
-    });
-    match asked {
-        Ok((name, changes)) => changed(
-            admin
-                .context
-                .control
-                .change(
-                    by,
-                    Command::SetOptions {
-                        master: name,
-                        changes,
-                    }
-                    .into(),
-                )
-                .await,
-        ),
-        Err(failure) => failure.into_response(),
+) -> Result<Response, Failure> {
+    let master = allowed(&admin, &name, &headers)?;
+    let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
+    if pairs.is_empty() {
+        pairs.extend(form_urlencoded::parse(&body).into_owned());
     }
+    if pairs.is_empty() {
+        let remedy = "give at least one, such as auto-failover=no";
+        return Err(Failure::new(
+            StatusCode::BAD_REQUEST,
+            "no option was given",
+            remedy,
+        ));
+    }
+    let changes = admin.context.operations.named_options(pairs).map_err(|error| {
+        let remedy = "the configuration reference lists the options; nothing was changed";
+        Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)
+    })?;
+    let command = Command::SetOptions { master, changes };
+    Ok(changed(admin.context.operations.change(by, command).await))
 }
 
 #[utoipa::path(
@@ -268,18 +240,10 @@ pub(super) async fn reset(
     Path(name): Path<String>,
     Extension(by): Extension<Signature>,
     headers: HeaderMap,
-) -> Response {
-    let name = match allowed(&admin, &name, &headers) {
-        Ok(name) => name,
-        Err(failure) => return failure.into_response(),
-    };
-    changed(
-        admin
-            .context
-            .control
-            .change(by, Command::Reset { masters: vec![name] }.into())
-            .await,
-    )
+) -> Result<Response, Failure> {
+    let masters = vec![allowed(&admin, &name, &headers)?];
+    let command = Command::Reset { masters };
+    Ok(changed(admin.context.operations.change(by, command).await))
 }
 
 #[utoipa::path(
@@ -294,24 +258,16 @@ pub(super) async fn resume(
     Path(name): Path<String>,
     Extension(by): Extension<Signature>,
     headers: HeaderMap,
-) -> Response {
-    let name = match allowed(&admin, &name, &headers) {
-        Ok(name) => name,
-        Err(failure) => return failure.into_response(),
-    };
-    match admin
-        .context
-        .control
-        .change(by, Command::Resume { master: name.clone() }.into())
-        .await
-    {
-        Err(ControlError::Rejected(Rejection::WrongPhase)) => Failure::new(
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    let command = Command::Resume { master: name.clone() };
+    match admin.context.operations.change(by, command).await {
+        Err(ControlError::Rejected(Rejection::WrongPhase)) => Err(Failure::new(
             StatusCode::CONFLICT,
             format!("{name} is not paused"),
             "there is nothing to resume",
-        )
-        .into_response(),
-        result => changed(result),
+        )),
+        result => Ok(changed(result)),
     }
 }
 

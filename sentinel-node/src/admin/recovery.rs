@@ -72,7 +72,7 @@ pub(super) async fn recover(
     })?;
     let written = admin
         .context
-        .control
+        .operations
         .write(by, Write::Members(MembersWrite::Recover { dry_run }))
         .await;
     Ok(Json(Recovery {

@@ -13,7 +13,6 @@ use super::failure::Failure;
 use super::model::Health;
 use super::orders::{address, bad_query};
 use super::routes::{Admin, allowed, changed};
-use crate::clients::replicas;
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -44,8 +43,14 @@ pub(super) async fn add(
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let write = replicas::add(&admin.context, allowed(&admin, &name, &headers)?, server(query)?);
-    Ok(changed(admin.context.control.change(by, write).await))
+    let name = allowed(&admin, &name, &headers)?;
+    Ok(changed(
+        admin
+            .context
+            .operations
+            .add_replica(by, name, server(query)?)
+            .await,
+    ))
 }
 
 #[utoipa::path(
@@ -64,6 +69,12 @@ pub(super) async fn destroy(
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let write = replicas::destroy(&admin.context, allowed(&admin, &name, &headers)?, server(query)?);
-    Ok(changed(admin.context.control.change(by, write).await))
+    let name = allowed(&admin, &name, &headers)?;
+    Ok(changed(
+        admin
+            .context
+            .operations
+            .declare_destroyed(by, name, server(query)?)
+            .await,
+    ))
 }

@@ -59,13 +59,12 @@ pub(super) async fn rollback(
     if !changed.is_empty() {
         let difference = Difference::of_options(&name, changed);
         if let (Wanted::Set(changes), false) = (&difference.wanted, dry_run) {
-            let set = admin.context.control.change(
+            let set = admin.context.operations.change(
                 by,
                 Command::SetOptions {
                     master: name.clone(),
                     changes: changes.clone(),
-                }
-                .into(),
+                },
             );
             if let Err(error) = set.await {
                 return refused(&error).into_response();

@@ -215,10 +215,10 @@ pub(super) struct DryRun {
 /// Checks the token, then the name.
 pub(super) fn allowed(admin: &Admin, name: &str, headers: &HeaderMap) -> Result<MasterName, Failure> {
     admin.access.may_change(headers, Role::Operator)?;
-    let state = admin.context.view.state.load();
-    MasterName::new(name)
-        .ok()
-        .filter(|name| state.groups.contains_key(name))
+    admin
+        .context
+        .operations
+        .master(name)
         .ok_or_else(|| Failure::no_such_master(name))
 }
 

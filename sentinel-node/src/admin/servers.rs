@@ -11,8 +11,8 @@ use sentinel_proto::HostPort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::clients;
 use crate::file::Role;
+use crate::operations::Told;
 use crate::write::control::ControlError;
 
 use super::failure::Failure;
@@ -78,25 +78,22 @@ pub(super) struct Starts {
 pub(super) async fn boot_role(
     State(admin): State<Admin>,
     query: Result<Query<Starts>, QueryRejection>,
-) -> Response {
-    let asked = query.map_err(|rejected| bad_query(&rejected));
-    let asked = asked.and_then(|Query(starts)| Ok((address(&starts.server)?, starts)));
-    let (server, starts) = match asked {
-        Ok(asked) => asked,
-        Err(failure) => return failure.into_response(),
-    };
+) -> Result<Response, Failure> {
+    let Query(starts) = query.map_err(|rejected| bad_query(&rejected))?;
     let starting = Starting {
-        server: &server,
+        server: &address(&starts.server)?,
         has_data: starts.data,
         waited_ms: starts.waited,
     };
-    match clients::boot_role(&admin.context, starting, starts.master.as_deref()).await {
-        Ok(told) => Json(boot(told)).into_response(),
-        Err(error) => failure(&error).into_response(),
-    }
+    let told = admin
+        .context
+        .operations
+        .boot_role(starting, starts.master.as_deref())
+        .await;
+    Ok(Json(boot(told.map_err(|error| failure(&error))?)).into_response())
 }
 
-fn boot(told: clients::Told) -> Boot {
+fn boot(told: Told) -> Boot {
     let (role, of, reason) = match told.role {
         BootRole::Master => ("master", None, None),
         BootRole::ReplicaOf(of) => ("replica", Some(of), None),
@@ -142,25 +139,22 @@ pub(super) async fn drain(
     query: Result<Query<Stops>, QueryRejection>,
     Extension(by): Extension<Signature>,
     headers: HeaderMap,
-) -> Response {
-    let asked = admin.access.may_change(&headers, Role::Operator).and_then(|()| {
-        let Query(stops) = query.map_err(|rejected| bad_query(&rejected))?;
-        Ok((address(&stops.server)?, stops.dry_run))
-    });
-    let (server, dry_run) = match asked {
-        Ok(asked) => asked,
-        Err(failure) => return failure.into_response(),
+) -> Result<Response, Failure> {
+    admin.access.may_change(&headers, Role::Operator)?;
+    let Query(stops) = query.map_err(|rejected| bad_query(&rejected))?;
+    let drained = admin
+        .context
+        .operations
+        .drain(by, &address(&stops.server)?, stops.dry_run)
+        .await;
+    let (master, state) = drained.map_err(|error| failure(&error))?;
+    let answer = Drain {
+        master: master.to_string(),
+        state: state.name().to_owned(),
+        may_stop: state.may_stop(),
+        text: state.to_string(),
     };
-    match clients::drain(&admin.context, by, &server, dry_run).await {
-        Ok((master, state)) => Json(Drain {
-            master: master.to_string(),
-            state: state.name().to_owned(),
-            may_stop: state.may_stop(),
-            text: state.to_string(),
-        })
-        .into_response(),
-        Err(error) => failure(&error).into_response(),
-    }
+    Ok(Json(answer).into_response())
 }
 
 /// Parameters of a downtime.
@@ -191,19 +185,16 @@ pub(super) async fn downtime(
     query: Result<Query<Work>, QueryRejection>,
     Extension(by): Extension<Signature>,
     headers: HeaderMap,
-) -> Response {
-    let asked = admin.access.may_change(&headers, Role::Operator).and_then(|()| {
-        let Query(work) = query.map_err(|rejected| bad_query(&rejected))?;
-        Ok((address(&work.server)?, work.seconds, work.reason))
-    });
-    let (server, seconds, reason) = match asked {
-        Ok(asked) => asked,
-        Err(failure) => return failure.into_response(),
-    };
-    match clients::downtime(&admin.context, by, &server, seconds, reason).await {
-        Ok(()) => changed(Ok(())),
-        Err(error) => failure(&error).into_response(),
-    }
+) -> Result<Response, Failure> {
+    admin.access.may_change(&headers, Role::Operator)?;
+    let Query(work) = query.map_err(|rejected| bad_query(&rejected))?;
+    let done = admin
+        .context
+        .operations
+        .downtime(by, &address(&work.server)?, work.seconds, work.reason)
+        .await;
+    done.map_err(|error| failure(&error))?;
+    Ok(changed(Ok(())))
 }
 
 fn failure(error: &ControlError) -> Failure {

@@ -19,6 +19,7 @@ use crate::acl::{Acl, AclSettings};
 use crate::clock::SharedClock;
 use crate::file::{BindAddress, BufferLimits, Config, StaleReads};
 use crate::net::stream::Stream;
+use crate::operations::Operations;
 use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
 use crate::read::view::NodeView;
@@ -190,6 +191,7 @@ pub struct Context {
     pub view: Arc<NodeView>,
     /// Writes.
     pub control: Arc<dyn Control>,
+    pub(crate) operations: Operations,
     /// Events.
     pub hub: Hub,
     /// Peer connections.
@@ -236,6 +238,13 @@ impl Context {
         let clients = Clients::start();
         let acl = Acl::start(settings.acl.clone(), clients.clone(), Arc::clone(&clock));
         Self {
+            operations: Operations {
+                view: Arc::clone(&view),
+                control: Arc::clone(&control),
+                clock: Arc::clone(&clock),
+                stale_reads: settings.stale_reads,
+                scripts_dir: (!settings.deny_scripts_reconfig).then(|| settings.dir.clone()),
+            },
             view,
             control,
             hub,

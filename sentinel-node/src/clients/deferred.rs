@@ -1,4 +1,4 @@
-//! Requests that wait for something: writes through [`Control`](crate::write::control::Control), and the client table.
+//! Requests that wait for something: operations, and the client table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +12,9 @@ use sentinel_proto::reply::{ErrorReply, members};
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use super::forming;
 use crate::write::control::{ControlError, MembersWrite, Write};
 
-use super::accept_loss;
 use super::context::Context;
-use super::downtime;
-use super::drain;
-use super::hands_off;
 use super::session::Session;
 use crate::connected::ClientInfo;
 
@@ -34,6 +29,8 @@ pub(super) enum Deferred {
     Reset(Vec<MasterName>),
     /// What this server holds is the truth; `None` = the master.
     AcceptLoss(MasterName, Option<HostPort>),
+    AddReplica(MasterName, HostPort),
+    DeclareDestroyed(MasterName, HostPort),
     /// With `true`: nothing is done about them; else that is over.
     Pause(Vec<MasterName>, bool),
     /// Somebody works on it for so many seconds, and says why.
@@ -66,18 +63,11 @@ pub(super) enum ClientsOperation {
 /// Runs a write and words its answer.
 pub(super) async fn run(context: &Context, author: Author, operation: Deferred) -> Frame {
     let by = context.signature(author);
-    let control = &context.control;
-    let mut done = Frame::OK;
-    match &operation {
-        Deferred::CkQuorum(name) | Deferred::Write(Write::Failover(name, _)) => {
-            forming::wait(&context.view, Some(name)).await
-        }
-        Deferred::Write(Write::Commit(_)) => forming::wait(&context.view, None).await,
-        _ => {}
-    }
+    let (operations, mut done) = (&context.operations, Frame::OK);
     let result = match operation {
         Deferred::Discover(name) => return super::switching::answer(context, name.as_deref()).await,
         Deferred::CkQuorum(name) => {
+            operations.await_forming(Some(&name)).await;
             return super::sentinel::ck_quorum(context, name.as_str()).unwrap_or_else(Frame::from);
         }
         Deferred::Monitor(name, address, odown_quorum) => {
@@ -97,25 +87,27 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
                 false => ErrorReply::invalid_host().into(),
             };
         }
-        Deferred::Write(write) => control.change(by, write).await,
+        Deferred::Write(write) => operations.change(by, write).await,
         Deferred::Reset(names) => {
             done = Frame::Integer(i64::try_from(names.len()).unwrap_or(i64::MAX));
-            control.change(by, Command::Reset { masters: names }.into()).await
+            operations.change(by, Command::Reset { masters: names }).await
         }
-        Deferred::AcceptLoss(name, server) => accept_loss::run(context, by, name, server).await,
-        Deferred::Pause(names, on) => hands_off::run(context, by, names, on).await,
+        Deferred::AcceptLoss(name, server) => operations.accept_loss(by, name, server).await,
+        Deferred::AddReplica(name, server) => operations.add_replica(by, name, server).await,
+        Deferred::DeclareDestroyed(name, server) => operations.declare_destroyed(by, name, server).await,
+        Deferred::Pause(names, on) => pause_all(context, by, names, on).await,
         Deferred::Downtime(server, seconds, reason) => {
-            downtime::run(context, by, &server, seconds, reason).await
+            operations.downtime(by, &server, seconds, reason).await
         }
         Deferred::Drain(server) => {
-            return match drain::run(context, by, &server, false).await {
+            return match operations.drain(by, &server, false).await {
                 Ok((_, state)) if state.may_stop() => done,
                 Ok((_, state)) => ErrorReply::raw(format!("TRYAGAIN {state}")).into(),
                 Err(error) => refusal(error).into(),
             };
         }
         Deferred::RemoveSentinel(myid, dry_run) => {
-            let result = control
+            let result = operations
                 .write(by, Write::Members(MembersWrite::Remove { myid, dry_run }))
                 .await;
             return members::removal(result.map_err(refusal));
@@ -131,6 +123,23 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
         Ok(()) => done,
         Err(error) => refusal(error).into(),
     }
+}
+
+/// Tries all masters, and reports the first error.
+async fn pause_all(
+    context: &Context,
+    by: Signature,
+    names: Vec<MasterName>,
+    on: bool,
+) -> Result<(), ControlError> {
+    let mut result = Ok(());
+    for name in names {
+        result = result.and(match on {
+            true => context.operations.pause(by.clone(), name).await,
+            false => context.operations.resume(by.clone(), name).await,
+        });
+    }
+    result
 }
 
 /// The address in the spelling that the group has for it already; a new name has to resolve now.
@@ -175,7 +184,7 @@ async fn monitor(
         ..GroupOptions::with_quorum(odown_quorum)
     };
     context
-        .control
+        .operations
         .change(by, Write::Monitor(master, address, Box::new(options)))
         .await
 }

@@ -17,18 +17,13 @@
 //!
 //! References: networking.c `processInputBuffer`, `clientAcceptHandler`; sentinel.c `sentinelCommand`.
 
-mod accept_loss;
 mod acl;
 mod audit;
-mod boot_role;
 mod connection;
 mod context;
 mod deferred;
 mod dispatch;
 mod downtime;
-mod drain;
-mod forming;
-mod hands_off;
 pub(crate) mod info;
 mod listen;
 mod members;
@@ -36,23 +31,15 @@ mod open_files;
 mod pause;
 mod pool;
 mod rates;
-pub(crate) mod replicas;
 mod sentinel;
 mod session;
-mod set;
 mod sockets;
 mod switching;
 #[cfg(test)]
 mod tests;
 mod thread;
 
-pub(crate) use accept_loss::run as accept_loss;
-pub(crate) use boot_role::{Told, run as boot_role};
 pub use context::{Context, Counters, NoPeers, Settings};
-pub(crate) use downtime::run as downtime;
-pub(crate) use drain::run as drain;
-pub(crate) use hands_off::run as pause;
 pub use listen::{Bound, serve};
 pub use open_files::{OpenFiles, raise_open_files};
-pub(crate) use set::from_pairs as option_changes;
 pub use thread::ClientThread;

@@ -15,18 +15,16 @@ use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
 use sentinel_proto::{HostPort, MasterName, glob};
 
-use super::replicas;
 use crate::read::tuning::Tuning;
 use crate::write::control::{MembersWrite, Write};
 
 use super::audit;
-use super::boot_role;
+
 use super::context::Context;
 use super::deferred::{self, Deferred};
 use super::dispatch::Action;
 use super::downtime;
 use super::members;
-use super::set;
 use crate::file::{Change, Parameters, changes};
 use crate::read::instances::{Reader, master_address};
 
@@ -145,7 +143,9 @@ pub(super) async fn told_role(
         has_data,
         waited_ms,
     };
-    let told = boot_role::run(context, starting, None)
+    let told = context
+        .operations
+        .boot_role(starting, None)
         .await
         .map_err(deferred::refusal)?;
     Ok(match told.role {
@@ -157,7 +157,7 @@ pub(super) async fn told_role(
 
 fn ck_quorum_once_formed(context: &Context, name: &str) -> Result<Action, ErrorReply> {
     let master = known(&reader(context), name)?.name.clone();
-    match super::forming::is_pending(&context.view, Some(&master)) {
+    match context.operations.is_forming(Some(&master)) {
         true => Ok(Action::Control(Deferred::CkQuorum(master))),
         false => ck_quorum(context, name).map(Action::Reply),
     }
@@ -201,10 +201,10 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             Deferred::Write(Write::Failover(name, kind))
         }
         SentinelRequest::AddReplica(master, server) => {
-            Deferred::Write(replicas::add(context, existing(context, &master)?, server))
+            Deferred::AddReplica(existing(context, &master)?, server)
         }
         SentinelRequest::DeclareDestroyed(master, server) => {
-            Deferred::Write(replicas::destroy(context, existing(context, &master)?, server))
+            Deferred::DeclareDestroyed(existing(context, &master)?, server)
         }
         SentinelRequest::AcceptLoss { master, server } => {
             Deferred::AcceptLoss(existing(context, &master)?, server?)
@@ -215,7 +215,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             malformed,
         } => {
             let master = existing(context, &master)?;
-            let changes = set::allowed(context, &pairs)?;
+            let changes = context.operations.option_changes(&pairs)?;
             match malformed {
                 Some(error) => return Err(error),
                 None => Deferred::Write(Command::SetOptions { master, changes }.into()),
@@ -274,10 +274,9 @@ fn named_or_all(context: &Context, name: Option<String>) -> Result<Vec<MasterNam
 }
 
 fn existing(context: &Context, name: &str) -> Result<MasterName, ErrorReply> {
-    let state = context.view.state.load();
-    MasterName::new(name)
-        .ok()
-        .filter(|name| state.groups.contains_key(name))
+    context
+        .operations
+        .master(name)
         .ok_or_else(ErrorReply::no_such_master)
 }
 

@@ -1,9 +1,9 @@
 //! Writes that clients may ask for. RESP and admin requests go through [`Control`], never to an actor directly.
 
-use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use sentinel_core::operation::NoChoice;
 use sentinel_core::replicated::{Command, GroupOptions, Rejection, Signature, State};
+use sentinel_core::requests::Denial;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
@@ -48,6 +48,16 @@ impl From<NoChoice> for ControlError {
             | NoChoice::Coordinated
             | NoChoice::NothingHeld
             | NoChoice::WouldLose(_) => Self::Refused(why.to_string()),
+        }
+    }
+}
+
+impl From<Denial> for ControlError {
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Rejected(Rejection::PlanOpen) => Self::InProgress,
+            Denial::Rejected(rejection) => Self::Rejected(rejection),
+            Denial::Refused(text) => Self::Refused(text),
         }
     }
 }
@@ -127,9 +137,4 @@ pub trait Control: Send + Sync + 'static {
     fn heard(&self, hello: Hello);
     /// Raft status as the field/value pairs of `SENTINEL RAFT STATUS`, in order.
     fn raft_status(&self) -> Vec<(&'static str, String)>;
-
-    /// [`Self::write`], for who only wants to know whether it was done.
-    fn change(&self, by: Signature, write: Write) -> Answer<()> {
-        Box::pin(self.write(by, write).map_ok(drop))
-    }
 }

@@ -14,6 +14,12 @@ use tokio::sync::{Notify, mpsc};
 use super::*;
 use crate::clock::{Clock as _, SystemClock};
 
+impl Proposals {
+    async fn change(&self, by: Signature, write: Write) -> Result<(), ControlError> {
+        self.write(by, write).await.map(drop)
+    }
+}
+
 /// No peer can be reached.
 struct Cut;
 

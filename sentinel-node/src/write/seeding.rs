@@ -122,7 +122,10 @@ async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<Mas
         }
         tokio::time::sleep(RETRY_AFTER).await;
     }
-    tracing::warn!("{}, then restart this sentinel", super::durability::NEEDS_UPGRADE);
+    tracing::warn!(
+        "{}, then restart this sentinel",
+        sentinel_core::requests::DURABILITY_NEEDS_UPGRADE
+    );
     masters
         .iter_mut()
         .for_each(|master| master.options.is_sync = false);

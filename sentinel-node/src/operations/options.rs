@@ -8,30 +8,30 @@ use sentinel_proto::resp::parse_integer;
 
 use crate::file::is_executable;
 
-use super::context::Context;
+use super::Operations;
 
-/// The same for those who name options and values elsewhere than in a command of a client.
-pub(crate) fn from_pairs(
-    context: &Context,
-    pairs: impl IntoIterator<Item = (String, String)>,
-) -> Result<Vec<OptionChange>, ErrorReply> {
-    let pair = |(option, value): (String, String)| SetPair {
-        key: option.to_ascii_lowercase(),
-        option,
-        value,
-        second: None,
-    };
-    let pairs: Vec<SetPair> = pairs.into_iter().map(pair).collect();
-    allowed(context, &pairs)
-}
+impl Operations {
+    /// Reads the arguments of `SENTINEL SET`.
+    pub(crate) fn option_changes(&self, pairs: &[SetPair]) -> Result<Vec<OptionChange>, ErrorReply> {
+        match &self.scripts_dir {
+            Some(dir) => changes(pairs, Some(&|path| is_executable(dir, path))),
+            None => changes(pairs, None),
+        }
+    }
 
-/// Reads all pairs, as far as this sentinel lets its clients set scripts.
-pub(super) fn allowed(context: &Context, pairs: &[SetPair]) -> Result<Vec<OptionChange>, ErrorReply> {
-    let executable: &dyn Fn(&str) -> bool = &|path| is_executable(&context.settings.dir, path);
-    changes(
-        pairs,
-        (!context.settings.deny_scripts_reconfig).then_some(executable),
-    )
+    /// The same for names and values from an HTTP request or a file.
+    pub(crate) fn named_options(
+        &self,
+        pairs: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Vec<OptionChange>, ErrorReply> {
+        let pair = |(option, value): (String, String)| SetPair {
+            key: option.to_ascii_lowercase(),
+            option,
+            value,
+            second: None,
+        };
+        self.option_changes(&pairs.into_iter().map(pair).collect::<Vec<_>>())
+    }
 }
 
 /// Reads all pairs. `scripts` says whether a script path may be set: `None` = denied by

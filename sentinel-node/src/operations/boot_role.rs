@@ -1,0 +1,103 @@
+//! The role that a starting server should take: see [`sentinel_core::boot`].
+
+use sentinel_core::boot::{BootRole, LiveMaster, Running, Starting, boot_role};
+use sentinel_core::history::Position;
+use sentinel_core::replicated::Group;
+use sentinel_proto::{EvidenceClass, HostPort, MasterName};
+
+use crate::read::view::ReportedRole;
+use crate::write::control::ControlError;
+
+use super::Operations;
+use crate::read::instances::Reader;
+
+/// Whose server it is, and what it is to be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Told {
+    pub(crate) master: MasterName,
+    pub(crate) role: BootRole,
+    /// It is new and starts parked, so no master will list it.
+    pub(crate) needs_adding: bool,
+}
+
+impl Operations {
+    /// `master` names the group of a server that is not known yet.
+    pub(crate) async fn boot_role(
+        &self,
+        starting: Starting<'_>,
+        master: Option<&str>,
+    ) -> Result<Told, ControlError> {
+        let is_certain = self.view.freshness.is_certain().await;
+        let reader = self.reader();
+        if reader.state.is_lone() || !is_certain {
+            return Err(ControlError::NoMajority(
+                "this sentinel's state may be out of date: try again, or ask another sentinel".to_owned(),
+            ));
+        }
+        let server = starting.server;
+        let (group, server) = match reader.of_server(server) {
+            Some((group, address)) => (group, address),
+            None => {
+                let named = master.and_then(|name| reader.group(name));
+                (
+                    named.ok_or_else(|| sentinel_core::requests::unknown_server(server))?,
+                    server.clone(),
+                )
+            }
+        };
+        let shown = group
+            .replicas
+            .keys()
+            .filter_map(|replica| Some((replica, may_hold_keys(&reader, group, replica)?)));
+        let shown: Vec<(&HostPort, bool)> = shown.collect();
+        let address = |(replica, _): &(&HostPort, bool)| (*replica).clone();
+        let running = Running {
+            master: live(&reader, group),
+            replicas: shown.iter().map(address).collect(),
+            holding: shown.iter().filter(|(_, holds)| *holds).map(address).collect(),
+            is_left_alone: !reader.state.may_act(&group.name),
+        };
+        let starting = Starting {
+            server: &server,
+            ..starting
+        };
+        let role = boot_role(group, starting, &running);
+        let is_parked = role == BootRole::ReplicaOf(server.clone());
+        Ok(Told {
+            master: group.name.clone(),
+            needs_adding: is_parked && !group.has_server(&server),
+            role: match is_parked {
+                true => BootRole::ReplicaOf(reader.state.parking_address(&server)),
+                false => role,
+            },
+        })
+    }
+}
+
+/// `None` = it does not answer, or has not said yet.
+fn may_hold_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<bool> {
+    let view = reader.instance(group, replica)?;
+    let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
+    let text = view.info_text.as_ref().filter(|_| answers)?;
+    let info = text.report();
+    // Keys are asked for every ten seconds, the offset each second.
+    let has_received = info
+        .offset()
+        .is_some_and(|then| i128::from(view.offset()) > i128::from(then));
+    Some(info.keys > Some(0) || has_received)
+}
+
+fn live(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
+    let view = reader.instance(group, &group.address)?;
+    let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
+    if !answers || view.role != ReportedRole::Master {
+        return None;
+    }
+    let info = view.info_text.as_ref();
+    let id = info.and_then(|text| text.report().replid);
+    let offset = view.offset();
+    Some(LiveMaster {
+        run_id: view.run_id.to_string(),
+        position: id.map(|id| Position { id, offset }),
+    })
+}

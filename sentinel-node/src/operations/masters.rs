@@ -1,0 +1,92 @@
+//! Operations on one replication group.
+
+use sentinel_core::replicated::{Command, LedgerChange, Rejection, Signature};
+use sentinel_core::requests;
+use sentinel_proto::command::FailoverKind;
+use sentinel_proto::{EvidenceClass, HostPort, MasterName};
+
+use super::{Operations, Result};
+use crate::write::control::{ControlError, Write};
+
+impl Operations {
+    /// Stops failovers and repairs on all sentinels. A failover in progress is not interrupted: the pause is refused.
+    pub(crate) async fn pause(&self, by: Signature, master: MasterName) -> Result {
+        let Some(command) = requests::pause(&self.view.state.load_full(), &master)? else {
+            return Ok(());
+        };
+        self.change(by.clone(), command).await?;
+        // A failover may have been opened meanwhile.
+        if let Err(denial) = requests::pause(&self.view.state.load_full(), &master) {
+            self.change(by, Command::Resume { master }).await?;
+            return Err(denial.into());
+        }
+        Ok(())
+    }
+
+    /// Ends a pause, but not a suspension for another cluster.
+    pub(crate) async fn resume(&self, by: Signature, master: MasterName) -> Result {
+        match requests::is_paused(&self.view.state.load_full(), &master)? {
+            true => self.change(by, Command::Resume { master }).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Keeps one server's data, by default the master's, and gives up conflicting writes on the others.
+    pub(crate) async fn accept_loss(
+        &self,
+        by: Signature,
+        master: MasterName,
+        server: Option<HostPort>,
+    ) -> Result {
+        let state = self.view.state.load_full();
+        let group = state
+            .groups
+            .get(&master)
+            .ok_or(ControlError::Rejected(Rejection::NoSuchMaster))?;
+        let report = |server: &HostPort| {
+            let view = self.view.instance(&group.name, server)?;
+            let is_fresh = view.connected && view.class == EvidenceClass::Alive && view.sdown_since.is_none();
+            Some(view.info_text.as_ref().filter(|_| is_fresh)?.report())
+        };
+        let write = match server {
+            _ if group.ledger.is_some() => Write::Override(master, server),
+            Some(target) if !self.view.names.same(&group.address, &target) => Write::Failover(
+                master,
+                FailoverKind::To {
+                    target,
+                    accept_loss: true,
+                },
+            ),
+            _ => requests::keep_masters_data(group, report)?.into(),
+        };
+        self.change(by, write).await
+    }
+
+    /// Introduces a fenced server, which no master would list.
+    pub(crate) async fn add_replica(&self, by: Signature, master: MasterName, server: HostPort) -> Result {
+        let change = LedgerChange::Add(self.as_known(&master, server), self.clock.wall());
+        self.change(by, Command::Ledger(master, Box::new(change))).await
+    }
+
+    pub(crate) async fn declare_destroyed(
+        &self,
+        by: Signature,
+        master: MasterName,
+        server: HostPort,
+    ) -> Result {
+        let change = LedgerChange::Destroy(self.as_known(&master, server));
+        self.change(by, Command::Ledger(master, Box::new(change))).await
+    }
+
+    /// The group's spelling of an address.
+    fn as_known(&self, master: &MasterName, server: HostPort) -> HostPort {
+        let state = self.view.state.load();
+        let group = state
+            .groups
+            .get(master)
+            .filter(|group| !group.has_server(&server));
+        let known =
+            group.and_then(|group| group.servers().find(|known| self.view.names.same(known, &server)));
+        known.cloned().unwrap_or(server)
+    }
+}

@@ -1,0 +1,85 @@
+//! What operators can ask of a sentinel. The Redis port and the admin API parse a request, call one method here, and word the result.
+//!
+//! The rules are in [`sentinel_core::requests`]. This service gives them the committed state and the monitors' reports.
+
+mod boot_role;
+mod masters;
+mod options;
+mod servers;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sentinel_core::replicated::{Command, Signature};
+use sentinel_core::stale::StaleReads;
+use sentinel_proto::MasterName;
+
+pub(crate) use boot_role::Told;
+
+use crate::clock::SharedClock;
+use crate::read::instances::Reader;
+use crate::read::view::NodeView;
+use crate::write::control::{Control, ControlError, Write};
+
+/// Provisioning scripts send commands as soon as the sentinels list each other. Those wait this long for the cluster to form.
+const FORMING_WAIT: Duration = Duration::from_secs(8);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+type Result<T = ()> = std::result::Result<T, ControlError>;
+
+pub(crate) struct Operations {
+    pub(crate) view: Arc<NodeView>,
+    pub(crate) control: Arc<dyn Control>,
+    pub(crate) clock: SharedClock,
+    pub(crate) stale_reads: StaleReads,
+    /// Where scripts run; `None` under `deny-scripts-reconfig`.
+    pub(crate) scripts_dir: Option<PathBuf>,
+}
+
+impl Operations {
+    /// Makes a change that needs no preparation. Returns what there is to say about it, which is usually nothing.
+    pub(crate) async fn write(&self, by: Signature, write: Write) -> Result<String> {
+        match &write {
+            // A reset may be what lets the cluster form.
+            Write::Commit(command) if matches!(**command, Command::Reset { .. }) => {}
+            Write::Commit(_) => self.await_forming(None).await,
+            Write::Failover(master, _) | Write::Override(master, _) => self.await_forming(Some(master)).await,
+            Write::Monitor(..) | Write::Members(_) => {}
+        }
+        self.control.write(by, write).await
+    }
+
+    /// [`Self::write`] without its text.
+    pub(crate) async fn change(&self, by: Signature, write: impl Into<Write>) -> Result {
+        self.write(by, write.into()).await.map(drop)
+    }
+
+    /// Whether this sentinel is about to join a cluster or, given a master, to enable failover for it.
+    pub(crate) fn is_forming(&self, master: Option<&MasterName>) -> bool {
+        let state = self.view.state.load();
+        self.view.members.load().is_forming
+            && master.map_or(state.is_lone(), |name| !state.membership.settled.contains(name))
+    }
+
+    /// Waits, for a bounded time, until that has happened.
+    pub(crate) async fn await_forming(&self, master: Option<&MasterName>) {
+        let formed = async {
+            while self.is_forming(master) {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        };
+        let _ = tokio::time::timeout(FORMING_WAIT, formed).await;
+    }
+
+    /// The name, if such a master is monitored.
+    pub(crate) fn master(&self, name: &str) -> Option<MasterName> {
+        MasterName::new(name)
+            .ok()
+            .filter(|name| self.view.state.load().groups.contains_key(name))
+    }
+
+    fn reader(&self) -> Reader<'_> {
+        Reader::new(&self.view, self.clock.mono(), self.stale_reads)
+    }
+}
