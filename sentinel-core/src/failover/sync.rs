@@ -29,7 +29,7 @@ use crate::data::sync;
 use crate::deadlines::silence_ms;
 use crate::durability::{Ledger, Receipt};
 use crate::operation::{Crash, Operation, OperationResult};
-use crate::quorum::is_seen_serving;
+use crate::quorum::{is_seen_serving, witness};
 use crate::replicated::{Conclusion, LedgerChange, Phase, Plan, PlanCause, PlanOutcome, Step};
 use crate::time::MonoTime;
 
@@ -118,7 +118,11 @@ impl SyncFailover {
             if !ledger.replicas.is_empty() {
                 self.catch_up(cx, plan, ledger, is_serving)?;
             }
-        } else if is_serving && receipts(cx).is_empty() && is_seen_serving(cx.group, cx.soft, cx.now) {
+        } else if receipts(cx).is_empty()
+            && (is_serving && is_seen_serving(cx.group, cx.soft, cx.now)
+                || witness(cx.group, cx.soft, cx.now).is_some())
+        {
+            // The plan may have been committed late, and a replica may have heard from the master since.
             return Err(Stop::Abort(PlanOutcome::MasterReturned));
         }
         self.fence_all(cx, plan, ledger);

@@ -271,7 +271,12 @@ impl Promotion {
             (Operation::ReadRole, _) if reply.is_lost() && self.status == Status::Unknown => {
                 self.backoff.fail(cx.now)
             }
-            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
+            // A replica that is busy with a script would refuse the promotion too.
+(Operation::ReadRole, Refused(_)) if self.status == Status::Unknown => {
+    self.has_refused = true;
+    self.backoff.fail(cx.now);
+}
+(Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
                 if reports_role(reply.role(), reply.report(), ReportedRole::Replica) {
                     self.status = Status::Replica;
                 }
