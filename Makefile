@@ -111,9 +111,9 @@ bench: deps ## Failover time and address queries beside the system's redis-senti
 	@$(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE)) $(UNDER) $(ARGS)
 
 bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync
-	@deploy/install-deps.sh bench tools python
-	$(CARGO) build --release --locked -p sentinel-node
-	@python3 integration/proxy_bench --node $(TARGET)/release/sentinel-node $(ARGS)
+	@deploy/install-deps.sh bench tools
+	$(BUILD) --release --bin bench-proxy
+	@$(TARGET)/release/bench-proxy $(ARGS)
 
 bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@deploy/install-deps.sh bench

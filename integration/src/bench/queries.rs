@@ -52,7 +52,13 @@ pub fn measure(servers: &[Server]) -> Result<Vec<Vec<Queries>>> {
         for _ in 0..ROUNDS {
             for (server, (per_second, cpu_us)) in servers.iter().zip(&mut rounds) {
                 let before = cpu_ns(server.pid)?;
-                per_second.push(ask(server.port, connections, pipeline, requests)?);
+                per_second.push(requests_per_second(
+                    server.port,
+                    connections,
+                    pipeline,
+                    requests,
+                    &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP],
+                )?);
                 let spent = cpu_ns(server.pid)?.saturating_sub(before);
                 cpu_us.push(spent as f64 / 1_000.0 / f64::from(requests));
             }
@@ -86,8 +92,14 @@ pub(crate) fn cpu_ns(pid: u32) -> Result<u64> {
     Ok(sum)
 }
 
-/// Asks the sentinel at `port` for the address of the group, as fast as it answers: answers a second.
-fn ask(port: u16, connections: u32, pipeline: u32, requests: u32) -> Result<f64> {
+/// Runs `redis-benchmark` with these last arguments.
+pub fn requests_per_second(
+    port: u16,
+    connections: u32,
+    pipeline: u32,
+    requests: u32,
+    command: &[&str],
+) -> Result<f64> {
     let program = find_program("redis-benchmark").context("redis-benchmark is not installed")?;
     let output = Command::new(program)
         .args([
@@ -99,7 +111,7 @@ fn ask(port: u16, connections: u32, pipeline: u32, requests: u32) -> Result<f64>
             &pipeline.to_string(),
         ])
         .args(["-n", &requests.to_string(), "--csv"])
-        .args(["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])
+        .args(command)
         .output()
         .context("redis-benchmark")?;
     let text = String::from_utf8_lossy(&output.stdout);

@@ -56,13 +56,7 @@ fn describe(cluster: &Cluster) -> Result<()> {
     }
     let port = cluster.node(0)?.port();
     let master = cluster.master_port()?;
-    println!(
-        "\nfiles and logs: {}",
-        cluster
-            .folder()
-            .map(|path| path.display().to_string())
-            .unwrap_or_default()
-    );
+    println!("\nfiles and logs: {}", cluster.base().display());
     println!("ask:            redis-cli -p {port} SENTINEL GET-MASTER-ADDR-BY-NAME {GROUP}");
     println!("watch:          redis-cli -p {port} PSUBSCRIBE '*'");
     println!("break:          redis-cli -p {master} SHUTDOWN NOSAVE");

@@ -29,7 +29,7 @@ fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
         .lines()
         .filter_map(|line| line.split_once("=/bin/sh -c '")?.1.strip_suffix('\''));
     let mut command = commands.collect::<Vec<_>>().join(" && ");
-    let file = server.config_path();
+    let file = server.file();
     for (shipped, here) in [
         ("$$", "$".to_owned()),
         // Whoever kills the shell leaves nobody behind who asks forever.

@@ -8,18 +8,18 @@ use std::thread::Scope;
 
 use anyhow::{Result, anyhow};
 
+use super::Deployment;
 use super::time::{ms_since, now};
-use super::world::World;
 
 /// One of them: its name, and what it does in a world of its own.
-pub type Case<'a> = (&'a str, &'a (dyn Fn(&mut World) -> Result<()> + Sync));
+pub type Case<'a> = (&'a str, &'a (dyn Fn(&mut Deployment) -> Result<()> + Sync));
 
 /// Runs a test in a world of its own.
 ///
 /// # Panics
 ///
 /// When it fails: that is how a test ends.
-pub fn alone(test: &str, body: &(dyn Fn(&mut World) -> Result<()> + Sync)) {
+pub fn alone(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync)) {
     side_by_side(test, &[(test, body)]);
 }
 
@@ -56,7 +56,7 @@ fn spawn<'scope, 'env>(
 
 fn run(test: &str, (name, body): Case<'_>) -> Result<()> {
     let start = now();
-    let mut world = World::new()?;
+    let mut world = Deployment::new()?;
     let outcome = catch_unwind(AssertUnwindSafe(|| body(&mut world)))
         .unwrap_or_else(|panic| Err(anyhow!("{}", panic_text(&*panic))));
     let took = ms_since(start) / 1000.0;

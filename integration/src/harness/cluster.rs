@@ -1,17 +1,17 @@
 //! One master, two replicas, some sentinels: the deployment of every test.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use tempfile::TempDir;
 
+use super::Daemon;
+use super::deployment::Deployment;
 use super::events::Events;
 use super::http;
-use super::process::tail;
-use super::redis::{Access, RedisServer};
-use super::sentinel::{GROUP, Program, Sentinel, Settings};
+use super::redis::Access;
+use super::sentinel::{GROUP, Program, Settings};
 use super::wait::wait_for;
 
 /// How long a cluster may take to form.
@@ -64,13 +64,10 @@ impl ClusterOptions {
 /// Running processes; all end when this is dropped.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The data servers; the first one was the master at the start.
-    pub servers: Vec<RedisServer>,
-    /// The sentinels.
-    pub nodes: Vec<Sentinel>,
+    /// The first server was the master at the start.
+    deployment: Deployment,
     options: ClusterOptions,
     is_ours: bool,
-    folder: Option<TempDir>,
 }
 
 impl Cluster {
@@ -92,30 +89,26 @@ impl Cluster {
             Some(program) => program.clone(),
             None => Program::from_environment()?,
         };
-        let folder = tempfile::Builder::new()
-            .prefix("sentinel-test-")
-            .tempdir()
-            .context("no folder")?;
-        let base = folder.path();
-        let mut servers = vec![RedisServer::start("redis-0", base, options.access, None)?];
+        let mut deployment = Deployment::new()?;
+        let base = deployment.base();
+        let mut servers = vec![Daemon::start_server("redis-0", base, options.access, None)?];
         let master = servers.first().context("no master")?.port();
         for index in 1..=options.replicas {
             let name = format!("redis-{index}");
-            servers.push(RedisServer::start(&name, base, options.access, Some(master))?);
+            servers.push(Daemon::start_server(&name, base, options.access, Some(master))?);
         }
         let nodes = (0..options.sentinels)
             .map(|index| {
-                let node = Sentinel::prepare(index, program.clone(), base)?;
+                let node = Daemon::sentinel(index, &program, base)?;
                 Ok(node.with_password(options.settings.password.clone()))
             })
             .collect::<Result<Vec<_>>>()?;
         let is_ours = program.is_ours();
+        (deployment.servers, deployment.nodes) = (servers, nodes);
         let cluster = Self {
-            servers,
-            nodes,
+            deployment,
             options,
             is_ours,
-            folder: Some(folder),
         };
         cluster.write_configs()?;
         Ok(cluster)
@@ -127,7 +120,7 @@ impl Cluster {
             let peers: Vec<u16> = self
                 .nodes
                 .iter()
-                .map(Sentinel::port)
+                .map(Daemon::port)
                 .filter(|port| *port != node.port())
                 .collect();
             node.write_config(master, &peers, self.options.access, &self.options.settings)?;
@@ -141,7 +134,7 @@ impl Cluster {
         for node in &mut self.nodes {
             let own = node.port();
             let peers: Vec<u16> = ports.iter().copied().filter(|port| *port != own).collect();
-            node.take_over(program.clone(), &peers)?;
+            node.take_over(program, &peers)?;
         }
         self.is_ours = program.is_ours();
         Ok(())
@@ -222,7 +215,7 @@ impl Cluster {
     }
 
     /// The server that a living sentinel names as the master.
-    pub fn master_server(&self) -> Result<&RedisServer> {
+    pub fn master_server(&self) -> Result<&Daemon> {
         let port = self.master_port()?;
         self.server_at(port)
     }
@@ -239,31 +232,15 @@ impl Cluster {
         Err(last.unwrap_or_else(|| anyhow::anyhow!("no sentinels")))
     }
 
-    /// The server at a port.
-    pub fn server_at(&self, port: u16) -> Result<&RedisServer> {
-        self.servers
-            .iter()
-            .find(|server| server.port() == port)
-            .with_context(|| format!("no server at {port}"))
-    }
-
-    /// The server at a port, to do something to it.
-    pub fn server_at_mut(&mut self, port: u16) -> Result<&mut RedisServer> {
-        self.servers
-            .iter_mut()
-            .find(|server| server.port() == port)
-            .with_context(|| format!("no server at {port}"))
-    }
-
     /// A node, to do something to it.
-    pub fn node_mut(&mut self, index: usize) -> Result<&mut Sentinel> {
+    pub fn node_mut(&mut self, index: usize) -> Result<&mut Daemon> {
         self.nodes
             .get_mut(index)
             .with_context(|| format!("no node {index}"))
     }
 
     /// A node.
-    pub fn node(&self, index: usize) -> Result<&Sentinel> {
+    pub fn node(&self, index: usize) -> Result<&Daemon> {
         self.nodes.get(index).with_context(|| format!("no node {index}"))
     }
 
@@ -278,7 +255,7 @@ impl Cluster {
     /// Ports of all sentinels.
     #[must_use]
     pub fn sentinel_ports(&self) -> Vec<u16> {
-        self.nodes.iter().map(Sentinel::port).collect()
+        self.nodes.iter().map(Daemon::port).collect()
     }
 
     /// Ports of all servers but `master`.
@@ -286,7 +263,7 @@ impl Cluster {
     pub fn ports_but(&self, master: u16) -> Vec<u16> {
         self.servers
             .iter()
-            .map(RedisServer::port)
+            .map(Daemon::port)
             .filter(|port| *port != master)
             .collect()
     }
@@ -320,20 +297,7 @@ impl Cluster {
 
     /// [`Cluster::wait_new_master`] for some nodes only.
     pub fn wait_new_master_at(&self, nodes: &[usize], old: u16, deadline: Duration) -> Result<u16> {
-        wait_for(
-            &format!("nodes {nodes:?} name the same new master"),
-            deadline,
-            || {
-                let mut ports = Vec::new();
-                for index in nodes {
-                    ports.push(self.node(*index)?.master_port()?);
-                }
-                let first = *ports.first().context("no running sentinel")?;
-                ensure!(first != old, "node {:?} still names {old}", nodes.first());
-                ensure!(ports.iter().all(|port| *port == first), "they name {ports:?}");
-                Ok(first)
-            },
-        )
+        self.deployment.wait_new_master(nodes, GROUP, old, deadline)
     }
 
     /// What the cluster was started with.
@@ -360,12 +324,6 @@ impl Cluster {
         );
     }
 
-    /// Folder with all files of the run.
-    #[must_use]
-    pub fn folder(&self) -> Option<&Path> {
-        self.folder.as_ref().map(TempDir::path)
-    }
-
     /// What the sentinels know of the group's data, and the last lines of every log.
     #[must_use]
     pub fn tails(&self, count: usize) -> String {
@@ -376,35 +334,20 @@ impl Cluster {
             .iter()
             .find_map(|node| http::get(node.admin_port(), &path).ok());
         text.extend(known.map(|(_, known)| format!("--- {path}\n{known}\n")));
-        for node in &self.nodes {
-            let log = tail(&node.log_path(), count);
-            let output = tail(&node.output_path(), 15);
-            text.push_str(&format!(
-                "--- sentinel {} (port {})\n{log}\n--- its output\n{output}\n",
-                node.index(),
-                node.port()
-            ));
-        }
-        for server in &self.servers {
-            let log = tail(&server.log_path(), count / 3);
-            text.push_str(&format!(
-                "--- {} (port {})\n{log}\n",
-                server.name(),
-                server.port()
-            ));
-        }
-        text
+        text + &self.deployment.tails(count)
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.nodes.clear();
-        self.servers.clear();
-        if std::env::var_os("SENTINEL_TEST_KEEP").is_some() {
-            if let Some(folder) = self.folder.take() {
-                eprintln!("kept: {}", folder.keep().display());
-            }
-        }
+impl Deref for Cluster {
+    type Target = Deployment;
+
+    fn deref(&self) -> &Deployment {
+        &self.deployment
+    }
+}
+
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut Deployment {
+        &mut self.deployment
     }
 }

@@ -1,5 +1,4 @@
-//! A data server or a sentinel on a file that the test wrote, word for word: where [`super::Cluster`] writes the files
-//! itself, here every line is the test's.
+//! One process with its folder, file and address. `redis.rs` adds what is special to servers, and `sentinel.rs` to sentinels.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::located::PrivateNames;
+use super::names::PrivateNames;
+use super::ports::Port;
 use super::process::{Process, tail};
 use super::redis::{REQUEST_TIMEOUT, info_fields, role_of};
 use super::resp::{Client, Credentials, Value, ask};
@@ -22,7 +22,13 @@ pub struct Daemon {
     ip: String,
     port: u16,
     dir: PathBuf,
+    file: PathBuf,
+    output: PathBuf,
     program: PathBuf,
+    /// Its place among the sentinels.
+    pub(super) index: usize,
+    /// Its port and its admin port, if it has reserved them itself.
+    pub(super) reserved: Vec<Port>,
     /// Given after the name of the file.
     args: Vec<String>,
     credentials: Option<Credentials>,
@@ -32,20 +38,65 @@ pub struct Daemon {
 
 impl Daemon {
     /// Makes the folder `base/name`; starts nothing.
-    pub fn prepare(name: &str, base: &Path, program: &Path, (ip, port): (&str, u16)) -> Result<Self> {
+    pub fn prepare(name: &str, base: &Path, program: &Path, address: (&str, u16)) -> Result<Self> {
         let dir = base.join(name);
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        Ok(Self {
+        Ok(Self::on_file(name, dir.join("process.conf"), program, address))
+    }
+
+    /// It runs in the folder of its file.
+    #[must_use]
+    pub fn on_file(name: &str, file: PathBuf, program: &Path, (ip, port): (&str, u16)) -> Self {
+        let dir = file.parent().unwrap_or(&file).to_owned();
+        Self {
             name: name.to_owned(),
             ip: ip.to_owned(),
             port,
+            output: dir.join("output.log"),
             dir,
+            file,
             program: program.to_owned(),
+            index: 0,
+            reserved: Vec::new(),
             args: Vec::new(),
             credentials: None,
             names: None,
             process: None,
-        })
+        }
+    }
+
+    /// It runs in another folder than that of its file.
+    #[must_use]
+    pub fn in_folder(mut self, folder: &Path) -> Self {
+        (self.dir, self.output) = (folder.to_owned(), folder.join("output.log"));
+        self
+    }
+
+    /// Gives its file another name. Its log has the same stem.
+    #[must_use]
+    pub fn with_file_name(mut self, name: &str) -> Self {
+        self.file.set_file_name(name);
+        self
+    }
+
+    /// For a process without a `logfile` line: what it prints goes to its log.
+    #[must_use]
+    pub fn logging_to_stdout(mut self) -> Self {
+        self.output = self.log_path();
+        self
+    }
+
+    /// Owns its port and an admin port from now on.
+    pub fn with_ports(mut self, port: Port) -> Result<Self> {
+        self.reserved = vec![port, Port::reserve()?];
+        Ok(self)
+    }
+
+    /// Moves it to another IP while it is stopped.
+    pub fn move_to(&mut self, ip: &str) -> Result<()> {
+        self.edit(&format!("bind {}\n", self.ip), &format!("bind {ip}\n"))?;
+        ip.clone_into(&mut self.ip);
+        Ok(())
     }
 
     /// Further arguments, after the file.
@@ -105,15 +156,29 @@ impl Daemon {
 
     /// Starts it.
     pub fn launch(&mut self) -> Result<()> {
+        self.launch_as(&self.args.clone())
+    }
+
+    /// The same with other options, which override the file.
+    pub fn launch_as(&mut self, options: &[String]) -> Result<()> {
+        let args = [&[self.file.display().to_string()], options].concat();
+        self.launch_command(&self.program.clone(), &args)
+    }
+
+    /// Runs any command that ends up as this process.
+    pub fn launch_command(&mut self, program: &Path, args: &[String]) -> Result<()> {
         ensure!(!self.is_running(), "{} is running", self.name);
-        let mut args = vec![self.file().display().to_string()];
-        args.extend_from_slice(&self.args);
         let (program, args) = match &self.names {
-            None => (self.program.clone(), args),
-            Some(names) => names.wrap(&self.program, &args)?,
+            None => (program.to_owned(), args.to_vec()),
+            Some(names) => names.wrap(program, args)?,
         };
-        let output = self.dir.join("output.log");
-        self.process = Some(Process::spawn(&self.name, &program, &args, &self.dir, &output)?);
+        self.process = Some(Process::spawn(
+            &self.name,
+            &program,
+            &args,
+            &self.dir,
+            &self.output,
+        )?);
         Ok(())
     }
 
@@ -125,23 +190,47 @@ impl Daemon {
 
     /// Waits until this very process answers.
     pub fn wait_ping(&mut self) -> Result<()> {
+        self.wait_ping_for(START)
+    }
+
+    /// The same for longer: with hundreds of masters, Redis Sentinel answers nobody for minutes.
+    pub fn wait_ping_for(&mut self, patience: Duration) -> Result<()> {
         let pid = self.process()?.id().to_string();
         let what = format!(
             "process {pid} answers as {} at {}:{}",
             self.name, self.ip, self.port
         );
-        wait_for(&what, START, || {
+        wait_for(&what, patience, || {
             if let Some(status) = self.process()?.exit_status() {
-                // The last look is reported: no use in waiting longer.
-                return Ok(Err(anyhow::anyhow!("{} ended: {status}", self.name)));
+                // There is no use in waiting longer.
+                return Ok(Err(anyhow::anyhow!(
+                    "{} ended: {status}\n{}",
+                    self.name,
+                    tail(&self.output, 20)
+                )));
             }
-            let found = self.info("server")?.get("process_id").cloned();
-            ensure!(
-                found.as_deref() == Some(pid.as_str()),
-                "process {found:?} has its port"
-            );
+            // A test may have denied or renamed INFO.
+            match self
+                .info("server")
+                .ok()
+                .and_then(|mut info| info.remove("process_id"))
+            {
+                Some(found) => ensure!(found == pid, "process {found} has its port"),
+                None => ensure!(self.ask(&["PING"])? == "PONG", "no PONG"),
+            }
             Ok(Ok(()))
         })?
+    }
+
+    /// Kills the process and forgets it.
+    pub fn discard(&mut self) {
+        self.process = None;
+    }
+
+    /// Whether it was started and not discarded, even if it has ended by itself.
+    #[must_use]
+    pub fn is_started(&self) -> bool {
+        self.process.is_some()
     }
 
     /// SIGTERM, and its orderly end.
@@ -210,13 +299,25 @@ impl Daemon {
     /// Its configuration file.
     #[must_use]
     pub fn file(&self) -> PathBuf {
-        self.dir.join("process.conf")
+        self.file.clone()
     }
 
-    /// Path of its log; the file has to name it: `logfile process.log`.
+    /// Path of its log, which its file must name.
     #[must_use]
     pub fn log_path(&self) -> PathBuf {
-        self.dir.join("process.log")
+        self.file.with_extension("log")
+    }
+
+    /// What it printed to stdout and stderr.
+    #[must_use]
+    pub fn output_path(&self) -> PathBuf {
+        self.output.clone()
+    }
+
+    /// The program that it runs.
+    #[must_use]
+    pub fn program(&self) -> &Path {
+        &self.program
     }
 
     /// A new connection, logged in.
@@ -237,6 +338,14 @@ impl Daemon {
     /// One command on a connection of its own.
     pub fn command(&self, words: &[&str]) -> Result<Value> {
         self.client()?.command(words)
+    }
+
+    /// The same with the reply as text, and an error with its `-`.
+    pub fn ask(&self, words: &[&str]) -> Result<String> {
+        let mut client = self.client()?;
+        client.set_read_timeout(Some(Duration::from_secs(5)))?;
+        let reply = client.command(words)?;
+        Ok(reply.text().unwrap_or_else(|_| reply.to_string()))
     }
 
     /// A command that must be answered OK.
@@ -283,7 +392,7 @@ impl Daemon {
     #[must_use]
     pub fn tails(&self, count: usize) -> String {
         let log = tail(&self.log_path(), count);
-        let output = tail(&self.dir.join("output.log"), 10);
+        let output = tail(&self.output, 10);
         format!("--- {} ({}:{})\n{log}\n{output}\n", self.name, self.ip, self.port)
     }
 }

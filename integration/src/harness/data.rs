@@ -73,7 +73,7 @@ pub fn save(cluster: &Cluster, port: u16) -> Result<()> {
 
 /// Removes the snapshot of a server that is not running.
 pub fn remove_snapshot(cluster: &Cluster, port: u16) -> Result<()> {
-    let dump = cluster.server_at(port)?.config_path().with_file_name("dump.rdb");
+    let dump = cluster.server_at(port)?.file().with_file_name("dump.rdb");
     if dump.exists() {
         std::fs::remove_file(&dump).with_context(|| format!("cannot remove {}", dump.display()))?;
     }
@@ -91,7 +91,7 @@ pub struct Stranger {
 impl Stranger {
     /// Makes a database of `count` keys in a folder of this name, and ends its server again.
     pub fn prepare(cluster: &Cluster, name: &str, count: i64) -> Result<PathBuf> {
-        let dir = cluster.folder().context("no folder")?.join(name);
+        let dir = cluster.base().join(name);
         std::fs::create_dir_all(&dir)?;
         let port = Port::reserve()?;
         let mut stranger = Self::start(&dir, port.number(), None)?;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::redis::RedisServer;
+use super::Daemon;
 
 /// See the module's description.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub enum Fate {
 
 impl Fate {
     /// Of the server's last process.
-    pub fn of(server: &RedisServer) -> Result<Self> {
+    pub fn of(server: &Daemon) -> Result<Self> {
         Ok(Self::in_log(&std::fs::read_to_string(server.log_path())?))
     }
 

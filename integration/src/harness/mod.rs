@@ -1,6 +1,5 @@
 //! Processes, ports, waiting and the small clients that tests are made of.
 
-mod asks;
 pub mod boot_role;
 pub mod browser;
 pub mod cases;
@@ -10,19 +9,19 @@ pub mod cluster;
 pub mod conditions;
 pub mod daemon;
 pub mod data;
+pub mod deployment;
 pub mod driver;
 pub mod events;
 pub mod fate;
 pub mod http;
 pub mod latency;
 pub mod libraries;
-pub mod located;
-pub mod located_group;
-pub mod lone;
 pub mod members;
+pub mod names;
 pub mod observer;
 pub mod ports;
 pub mod process;
+pub mod proxy;
 pub mod redis;
 pub mod relay;
 pub mod resp;
@@ -31,8 +30,9 @@ pub mod sentinel;
 pub mod time;
 pub mod wait;
 pub mod watch;
-pub mod world;
 pub mod writer;
 
 pub use cluster::{Cluster, ClusterOptions};
+pub use daemon::Daemon;
+pub use deployment::Deployment;
 pub use scenario::{runs, scenario};

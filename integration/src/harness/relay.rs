@@ -1,41 +1,90 @@
-//! A relay in front of a data server, that renames words of what the server says: to clients the server is one that does not
-//! say them, as Pika and Redis 2.6 do not say some fields of INFO.
+//! A TCP relay that can partition senders, and lets a test delay, drop, record or rewrite what passes through.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{self, Read as _, Write as _};
+use std::net::{IpAddr, Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use super::ports::Port;
+use super::time::pause_ms;
 
-/// Words of a server's answers, and what stands there instead: as long, so that no length has to be changed.
-pub type Renames = &'static [(&'static str, &'static str)];
+/// One direction of one connection.
+#[derive(Debug, Clone, Copy)]
+pub struct Link {
+    /// Counts the accepted connections, from 0.
+    pub number: usize,
+    /// The last byte of the client's IP, `127.0.0.<host>`.
+    pub host: usize,
+    /// The bytes go from the client to the server.
+    pub is_request: bool,
+}
 
-/// Relays to a server at another port of 127.0.0.1, until the process ends.
-#[derive(Debug)]
+/// What to do with the bytes that have arrived.
+#[derive(Debug, Clone, Copy)]
+pub enum Verdict {
+    /// Forwards so many of them. The rest is shown again with the next bytes.
+    Forward(usize),
+    /// Asks again in a moment.
+    Delay,
+}
+
+type Filter = dyn Fn(Link, &mut Vec<u8>) -> Verdict + Send + Sync;
+
+struct Shared {
+    target: String,
+    filter: Box<Filter>,
+    is_cut: [AtomicBool; 256],
+    accepted: AtomicUsize,
+    is_closed: AtomicBool,
+}
+
+/// Listens on 127.0.0.1 until it is dropped.
 pub struct Relay {
     port: Port,
+    shared: Arc<Shared>,
 }
 
 impl Relay {
-    /// Listens; a connection is made to the server for each that is accepted, and closed with it.
-    pub fn start(server: u16, renames: Renames) -> Result<Self> {
-        ensure!(
-            renames.iter().all(|(from, to)| from.len() == to.len()),
-            "{renames:?}"
-        );
-        let port = Port::reserve()?;
+    /// Connects to `target`, a `host:port`, for each client.
+    pub fn start(
+        target: String,
+        filter: impl Fn(Link, &mut Vec<u8>) -> Verdict + Send + Sync + 'static,
+    ) -> Result<Self> {
+        Self::start_at(Port::reserve()?, target, filter)
+    }
+
+    /// The same on a port that others already know.
+    pub fn start_at(
+        port: Port,
+        target: String,
+        filter: impl Fn(Link, &mut Vec<u8>) -> Verdict + Send + Sync + 'static,
+    ) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", port.number())).context("cannot bind a relay")?;
+        let shared = Arc::new(Shared {
+            target,
+            filter: Box::new(filter),
+            is_cut: std::array::from_fn(|_| AtomicBool::new(false)),
+            accepted: AtomicUsize::new(0),
+            is_closed: AtomicBool::new(false),
+        });
+        let relay = Self {
+            port,
+            shared: Arc::clone(&shared),
+        };
         thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                // A server that is dead: the client's connection closes.
-                if let Ok(server) = TcpStream::connect(("127.0.0.1", server)) {
-                    thread::spawn(move || relay(client, server, renames));
-                }
+            for client in listener
+                .incoming()
+                .flatten()
+                .take_while(|_| !shared.is_closed.load(SeqCst))
+            {
+                let (shared, number) = (Arc::clone(&shared), shared.accepted.fetch_add(1, SeqCst));
+                thread::spawn(move || shared.serve(&client, number));
             }
         });
-        Ok(Self { port })
+        Ok(relay)
     }
 
     /// Where it listens.
@@ -43,77 +92,84 @@ impl Relay {
     pub fn port(&self) -> u16 {
         self.port.number()
     }
-}
 
-fn relay(client: TcpStream, server: TcpStream, renames: Renames) {
-    let (Ok(back), Ok(there)) = (client.try_clone(), server.try_clone()) else {
-        return;
-    };
-    thread::spawn(move || copy(client, there, &[]));
-    copy(server, back, renames);
-}
+    /// The same as `host:port`.
+    #[must_use]
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port())
+    }
 
-/// Until one side ends; then both do.
-fn copy(mut from: TcpStream, mut to: TcpStream, renames: Renames) {
-    let mut buffer = vec![0; 64 * 1024];
-    let mut held = Vec::new();
-    while let Ok(count) = from.read(&mut buffer) {
-        if count == 0 {
-            break;
-        }
-        held.extend_from_slice(&buffer[..count]);
-        for (word, other) in renames {
-            rename(&mut held, word.as_bytes(), other.as_bytes());
-        }
-        // What may be the beginning of a word waits for the rest of it.
-        let keep = renames
+    /// The number of connections so far.
+    #[must_use]
+    pub fn accepted(&self) -> usize {
+        self.shared.accepted.load(SeqCst)
+    }
+
+    /// Cuts these [`Link::host`]s off. Like a real partition, this delays bytes and closes nothing.
+    pub fn cut(&self, hosts: &[usize]) {
+        hosts
             .iter()
-            .map(|(word, _)| begun(&held, word.as_bytes()))
-            .max()
-            .unwrap_or(0);
-        let rest = held.split_off(held.len() - keep);
-        if to.write_all(&held).is_err() {
-            break;
-        }
-        held = rest;
+            .for_each(|host| self.shared.is_cut[*host].store(true, SeqCst));
     }
-    // Whoever is gone already needs no notice.
-    let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
-}
 
-fn rename(text: &mut [u8], word: &[u8], other: &[u8]) {
-    let last = text.len().saturating_sub(word.len().saturating_sub(1));
-    for at in 0..last {
-        if text[at..].starts_with(word) {
-            text[at..at + word.len()].copy_from_slice(other);
-        }
+    /// Ends all cuts.
+    pub fn heal(&self) {
+        self.shared.is_cut.iter().for_each(|cut| cut.store(false, SeqCst));
     }
 }
 
-/// How many bytes at the end of `text` are the beginning of `word`.
-fn begun(text: &[u8], word: &[u8]) -> usize {
-    (1..word.len())
-        .rev()
-        .find(|count| text.ends_with(&word[..*count]))
-        .unwrap_or(0)
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.shared.is_closed.store(true, SeqCst);
+        // Wakes the accepting thread.
+        let _ = TcpStream::connect(self.address());
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl Shared {
+    fn serve(&self, client: &TcpStream, number: usize) -> io::Result<()> {
+        let IpAddr::V4(ip) = client.peer_addr()?.ip() else {
+            return Ok(());
+        };
+        let link = |is_request| Link {
+            number,
+            host: ip.octets()[3].into(),
+            is_request,
+        };
+        self.await_passage(link(true), &mut Vec::new());
+        let server = TcpStream::connect(&self.target)?;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
+        thread::scope(|scope| {
+            scope.spawn(|| self.copy(link(true), client, &server, Shutdown::Write));
+            self.copy(link(false), &server, client, Shutdown::Both);
+        });
+        Ok(())
+    }
 
-    #[test]
-    fn words_are_renamed_also_where_they_come_in_parts() {
-        let mut text = b"a key:1 key:2".to_vec();
-        rename(&mut text, b"key:", b"xey:");
-        assert_eq!(text, b"a xey:1 xey:2");
-        assert_eq!(
-            (
-                begun(b"a ke", b"key:"),
-                begun(b"a kex", b"key:"),
-                begun(b"key:", b"key:")
-            ),
-            (2, 0, 0)
-        );
+    /// Returns how many bytes to forward.
+    fn await_passage(&self, link: Link, bytes: &mut Vec<u8>) -> usize {
+        while !self.is_closed.load(SeqCst) {
+            if !self.is_cut[link.host].load(SeqCst)
+                && let Verdict::Forward(count) = (self.filter)(link, bytes)
+            {
+                return count;
+            }
+            pause_ms(20);
+        }
+        bytes.len()
+    }
+
+    fn copy(&self, link: Link, mut from: &TcpStream, mut to: &TcpStream, end: Shutdown) {
+        let (mut buffer, mut held) = (vec![0; 64 * 1024], Vec::new());
+        loop {
+            let read = from.read(&mut buffer).unwrap_or(0);
+            held.extend_from_slice(&buffer[..read]);
+            let count = self.await_passage(link, &mut held);
+            if read == 0 || to.write_all(held.drain(..count).as_slice()).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(end);
     }
 }

@@ -107,6 +107,7 @@ pub struct Credentials {
 pub struct Client {
     stream: TcpStream,
     reader: BufReader<TcpStream>,
+    port: u16,
 }
 
 impl Client {
@@ -124,7 +125,13 @@ impl Client {
         stream.set_read_timeout(Some(timeout)).context("read timeout")?;
         stream.set_write_timeout(Some(timeout)).context("write timeout")?;
         let reader = BufReader::new(stream.try_clone().context("cannot clone the stream")?);
-        Ok(Self { stream, reader })
+        Ok(Self { stream, reader, port })
+    }
+
+    /// The server's port.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
     }
 
     /// Connects and authenticates.

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::daemon::Daemon;
 use super::members::Members;
 use super::ports::Port;
-use super::process::{Process, find_program};
-use super::redis::{Access, REQUEST_TIMEOUT};
+use super::process::find_program;
+use super::redis::Access;
 use super::resp::{Client, Credentials, Value};
-use super::wait::wait_for;
 
 /// Name of the group that tests monitor.
 pub const GROUP: &str = "redis-master-node";
@@ -61,7 +60,16 @@ impl Program {
         matches!(self, Self::Ours(_))
     }
 
-    pub(crate) fn path(&self) -> Result<PathBuf> {
+    /// The `sentinel-node` under test.
+    pub fn ours() -> Result<PathBuf> {
+        match Self::from_environment()? {
+            Self::Ours(path) => Ok(path),
+            Self::Stock => bail!("this test needs sentinel-node: unset SENTINEL_PROGRAM"),
+        }
+    }
+
+    /// The binary.
+    pub fn path(&self) -> Result<PathBuf> {
         match self {
             Self::Ours(path) => Ok(path.clone()),
             Self::Stock => find_program("redis-sentinel").context("redis-sentinel is not installed"),
@@ -86,39 +94,45 @@ pub struct Settings {
     pub extra: Vec<String>,
 }
 
-/// One sentinel process.
-#[derive(Debug)]
-pub struct Sentinel {
-    index: usize,
-    program: Program,
-    port: Port,
-    admin_port: Port,
-    dir: PathBuf,
-    password: Option<String>,
-    process: Option<Process>,
-}
-
-impl Sentinel {
-    /// Reserves ports and a folder.
-    pub fn prepare(index: usize, program: Program, base: &Path) -> Result<Self> {
-        let dir = base.join(format!("sentinel-{index}"));
-        std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        Ok(Self {
-            index,
-            program,
-            port: Port::reserve()?,
-            admin_port: Port::reserve()?,
-            dir,
-            password: None,
-            process: None,
-        })
+impl Daemon {
+    /// A sentinel with its ports and folder, but no file yet.
+    pub fn sentinel(index: usize, program: &Program, base: &Path) -> Result<Self> {
+        let port = Port::reserve()?;
+        let mut node = Self::prepare(
+            &format!("sentinel-{index}"),
+            base,
+            &program.path()?,
+            ("127.0.0.1", port.number()),
+        )?;
+        node.index = index;
+        node.with_file_name("sentinel.conf").with_ports(port)
     }
 
-    /// Connections of tests use `requirepass` of the file.
+    /// Starts one sentinel with any command line, and waits until it answers on `port`.
+    pub fn run(program: &Path, args: &[String], folder: &Path, file: PathBuf, port: u16) -> Result<Self> {
+        let mut node = Self::on_file("sentinel", file, program, ("127.0.0.1", port)).in_folder(folder);
+        node.launch_command(program, args)?;
+        node.wait_ping()?;
+        Ok(node)
+    }
+
+    /// Starts our node on this text, as `sentinel.conf` in `folder`.
+    pub fn on_text(folder: &Path, text: &str, port: u16) -> Result<Self> {
+        let file = folder.join("sentinel.conf");
+        std::fs::write(&file, text)?;
+        Self::run(
+            &Program::ours()?,
+            &[file.display().to_string()],
+            folder,
+            file,
+            port,
+        )
+    }
+
+    /// The test logs in with this `requirepass`.
     #[must_use]
-    pub fn with_password(mut self, password: Option<String>) -> Self {
-        self.password = password;
-        self
+    pub fn with_password(self, password: Option<String>) -> Self {
+        self.with_credentials(password.map(|password| Credentials { user: None, password }))
     }
 
     /// Writes `sentinel.conf`. `peers` are the ports of all other sentinels.
@@ -132,7 +146,7 @@ impl Sentinel {
         let mut text = format!(
             "port {}\ndir {}\nlogfile sentinel.log\nsentinel monitor {GROUP} 127.0.0.1 {master} {}\n",
             self.port(),
-            self.dir.display(),
+            self.dir().display(),
             settings.odown_quorum
         );
         if let Some(credentials) = access.credentials() {
@@ -153,7 +167,7 @@ impl Sentinel {
             settings.failover_timeout_ms
         )
         .context("config")?;
-        if self.program.is_ours() {
+        if !self.program().ends_with("redis-sentinel") {
             for peer in peers {
                 writeln!(text, "sentinel peer 127.0.0.1 {peer}").context("config")?;
             }
@@ -175,81 +189,20 @@ impl Sentinel {
         for line in &settings.extra {
             writeln!(text, "{line}").context("config")?;
         }
-        std::fs::write(self.config_path(), text).context("cannot write sentinel.conf")
+        self.write(&text)
     }
 
     /// The next start runs `program` on the present file, with the lines that only our node knows after it.
-    pub fn take_over(&mut self, program: Program, peers: &[u16]) -> Result<()> {
+    pub fn take_over(&mut self, program: &Program, peers: &[u16]) -> Result<()> {
         ensure!(!self.is_running(), "node {} is running", self.index);
-        let path = self.config_path();
+        let path = self.file();
         let mut text = std::fs::read_to_string(&path).context("cannot read sentinel.conf")?;
         for peer in peers {
             writeln!(text, "sentinel peer 127.0.0.1 {peer}").context("config")?;
         }
         writeln!(text, "admin-port {}", self.admin_port()).context("config")?;
         std::fs::write(path, text).context("cannot write sentinel.conf")?;
-        self.program = program;
-        Ok(())
-    }
-
-    /// The next start runs `program`, on the same file and data.
-    pub fn run_from_now_on(&mut self, program: Program) -> Result<()> {
-        ensure!(!self.is_running(), "node {} is running", self.index);
-        self.program = program;
-        Ok(())
-    }
-
-    /// Replaces text in the configuration file, as an operator with an editor does.
-    pub fn edit_config(&self, from: &str, to: &str) -> Result<()> {
-        let path = self.config_path();
-        let text = std::fs::read_to_string(&path).context("cannot read sentinel.conf")?;
-        ensure!(
-            text.contains(from),
-            "sentinel.conf of node {} does not contain {from:?}",
-            self.index
-        );
-        std::fs::write(&path, text.replace(from, to)).context("cannot write sentinel.conf")
-    }
-
-    /// Starts the process without waiting for it.
-    pub fn launch(&mut self) -> Result<()> {
-        ensure!(!self.is_running(), "node {} is running", self.index);
-        let name = format!("sentinel-{}", self.index);
-        let args = [self.config_path().display().to_string()];
-        let output = self.dir.join("output.log");
-        self.process = Some(Process::spawn(
-            &name,
-            &self.program.path()?,
-            &args,
-            &self.dir,
-            &output,
-        )?);
-        Ok(())
-    }
-
-    /// Starts the process and waits until it answers.
-    pub fn start(&mut self) -> Result<()> {
-        self.launch()?;
-        self.wait_ping()
-    }
-
-    /// Waits until it answers PING.
-    pub fn wait_ping(&mut self) -> Result<()> {
-        self.wait_ping_for(Duration::from_secs(30))
-    }
-
-    /// Waits so long until it answers PING: a stock sentinel writes its file for each server and each sentinel that it finds,
-    /// and with hundreds of masters answers nobody for minutes.
-    pub fn wait_ping_for(&mut self, patience: Duration) -> Result<()> {
-        let what = format!("sentinel {} answers PING", self.index);
-        wait_for(&what, patience, || {
-            if let Some(status) = self.process.as_mut().and_then(Process::exit_status) {
-                bail!("it ended: {status}");
-            }
-            let reply = self.command(&["PING"])?;
-            ensure!(reply.text()? == "PONG", "PING was answered {reply}");
-            Ok(())
-        })
+        self.set_program(&program.path()?, &[])
     }
 
     /// Place in the cluster, from 0.
@@ -258,104 +211,15 @@ impl Sentinel {
         self.index
     }
 
-    /// Port for clients and peers.
-    #[must_use]
-    pub fn port(&self) -> u16 {
-        self.port.number()
-    }
-
-    /// Port of the admin RPC.
+    /// The port of the admin API; 0 if it has none.
     #[must_use]
     pub fn admin_port(&self) -> u16 {
-        self.admin_port.number()
-    }
-
-    /// Its configuration file.
-    #[must_use]
-    pub fn config_path(&self) -> PathBuf {
-        self.dir.join("sentinel.conf")
-    }
-
-    /// Its folder (`dir` of the configuration).
-    #[must_use]
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
-    /// Its log.
-    #[must_use]
-    pub fn log_path(&self) -> PathBuf {
-        self.dir.join("sentinel.log")
-    }
-
-    /// What it printed to stdout and stderr.
-    #[must_use]
-    pub fn output_path(&self) -> PathBuf {
-        self.dir.join("output.log")
-    }
-
-    /// The process.
-    pub fn process(&mut self) -> Result<&mut Process> {
-        let index = self.index;
-        self.process
-            .as_mut()
-            .with_context(|| format!("node {index} was never started"))
-    }
-
-    /// Whether the process lives (a stopped one does).
-    pub fn is_running(&mut self) -> bool {
-        self.process
-            .as_mut()
-            .is_some_and(|process| process.exit_status().is_none())
-    }
-
-    /// A new connection, authenticated where the sentinels have a password.
-    pub fn client(&self) -> Result<Client> {
-        let credentials = self
-            .password
-            .clone()
-            .map(|password| Credentials { user: None, password });
-        Client::connect_as(self.port(), REQUEST_TIMEOUT, credentials.as_ref())
-    }
-
-    /// One command on a connection of its own.
-    pub fn command(&self, words: &[&str]) -> Result<Value> {
-        self.client()?.command(words)
-    }
-
-    /// `SENTINEL MASTER` as a map.
-    pub fn master(&self) -> Result<BTreeMap<String, String>> {
-        self.command(&["SENTINEL", "MASTER", GROUP])?.pairs()
-    }
-
-    /// Port that `SENTINEL GET-MASTER-ADDR-BY-NAME` answers.
-    pub fn master_port(&self) -> Result<u16> {
-        master_port(&mut self.client()?)
-    }
-
-    /// The line `master0:` of `INFO sentinel`, without that prefix.
-    pub fn info_line(&self) -> Result<String> {
-        let text = self.command(&["INFO", "sentinel"])?.text()?;
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("master0:"))
-            .context("no line master0:")?;
-        Ok(line.trim_end().to_owned())
-    }
-
-    /// `SENTINEL MYID`.
-    pub fn myid(&self) -> Result<String> {
-        self.command(&["SENTINEL", "MYID"])?.text()
+        self.reserved.get(1).map_or(0, Port::number)
     }
 
     /// `SENTINEL RAFT STATUS` as a map.
     pub fn raft_status(&self) -> Result<BTreeMap<String, String>> {
         self.command(&["SENTINEL", "RAFT", "STATUS"])?.pairs()
-    }
-
-    /// `SENTINEL RAFT MEMBERS`.
-    pub fn members(&self) -> Result<Members> {
-        Members::ask(&mut self.client()?)
     }
 
     /// The messages of its log (without process id, time and level), in order.
@@ -375,6 +239,118 @@ impl Sentinel {
             .iter()
             .filter(|message| message.starts_with(prefix))
             .count())
+    }
+
+    /// `SENTINEL MASTER` of [`GROUP`].
+    pub fn master(&self) -> Result<BTreeMap<String, String>> {
+        self.master_of(GROUP)
+    }
+
+    /// The port of its master.
+    pub fn master_port(&self) -> Result<u16> {
+        self.master_port_of(GROUP)
+    }
+
+    /// Its line of `INFO sentinel`.
+    pub fn info_line(&self) -> Result<String> {
+        self.info_line_of(GROUP)
+    }
+
+    /// `SENTINEL GET-MASTER-ADDR-BY-NAME` as `host port`.
+    pub fn master_address(&self, name: &str) -> Result<String> {
+        let reply = self.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
+        Ok(reply
+            .array()?
+            .iter()
+            .map(Value::text)
+            .collect::<Result<Vec<_>>>()?
+            .join(" "))
+    }
+
+    /// `SENTINEL RAFT MEMBERS`.
+    pub fn members(&self) -> Result<Members> {
+        Members::ask(&mut self.client()?)
+    }
+
+    /// Its group acts on `name`, as far as it knows.
+    pub fn acts_on(&self, name: &str) -> Result<()> {
+        self.members()?
+            .acts_on(name)
+            .with_context(|| format!("{} does not say that its group acts", self.name()))
+    }
+
+    /// The line of `INFO sentinel` about `name`.
+    pub fn info_line_of(&self, name: &str) -> Result<String> {
+        let info = self.info("sentinel")?;
+        let start = format!("name={name},");
+        let line = info.values().find(|line| line.starts_with(&start));
+        line.cloned()
+            .with_context(|| format!("no {name} in INFO sentinel: {info:?}"))
+    }
+
+    /// One field of that line.
+    pub fn info_field(&self, name: &str, field: &str) -> Result<String> {
+        let line = self.info_line_of(name)?;
+        let start = format!("{field}=");
+        let value = line.split(',').find_map(|part| part.strip_prefix(&start));
+        value
+            .map(str::to_owned)
+            .with_context(|| format!("no {field} in {line}"))
+    }
+
+    /// That line says all of this.
+    pub fn info_says(&self, name: &str, wanted: &str) -> Result<()> {
+        let line = self.info_line_of(name)?;
+        let has = |part: &str| line.split(',').any(|found| found == part);
+        ensure!(
+            wanted.split(',').all(has),
+            "{} says {line} instead of {wanted}",
+            self.name()
+        );
+        Ok(())
+    }
+
+    /// `SENTINEL MASTER` as a map.
+    pub fn master_of(&self, name: &str) -> Result<BTreeMap<String, String>> {
+        self.command(&["SENTINEL", "MASTER", name])?.pairs()
+    }
+
+    /// One number of it.
+    pub fn master_number(&self, name: &str, field: &str) -> Result<u64> {
+        let master = self.master_of(name)?;
+        let value = master.get(field).with_context(|| format!("no {field}"))?;
+        value.parse().with_context(|| format!("{field} {value}"))
+    }
+
+    /// Port that `SENTINEL GET-MASTER-ADDR-BY-NAME` answers.
+    pub fn master_port_of(&self, name: &str) -> Result<u16> {
+        let reply = self.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?;
+        let port = reply.array()?.get(1).context("no port in the answer")?.text()?;
+        port.parse().with_context(|| format!("bad port {port:?}"))
+    }
+
+    /// `SENTINEL REPLICAS` or `SENTINEL SENTINELS` as maps.
+    pub fn instances(&self, what: &str, name: &str) -> Result<Vec<BTreeMap<String, String>>> {
+        let reply = self.command(&["SENTINEL", what, name])?;
+        reply.array()?.iter().map(Value::pairs).collect()
+    }
+
+    /// Addresses (`ip:port`) of these, in order.
+    pub fn addresses(&self, what: &str, name: &str) -> Result<Vec<String>> {
+        let field =
+            |instance: &BTreeMap<String, String>, key: &str| instance.get(key).cloned().unwrap_or_default();
+        let mut found: Vec<String> = self
+            .instances(what, name)?
+            .iter()
+            .map(|instance| format!("{}:{}", field(instance, "ip"), field(instance, "port")))
+            .collect();
+        found.sort();
+        Ok(found)
+    }
+
+    /// `SENTINEL MYID`.
+    pub fn myid(&self) -> Result<String> {
+        self.command(&["SENTINEL", "MYID"])?.text()
     }
 }
 

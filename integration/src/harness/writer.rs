@@ -1,5 +1,4 @@
-//! A client that writes unique numbers to whatever the sentinels name as the master, and remembers which
-//! writes were acknowledged: after a failover it tells which of them are gone.
+//! A client that adds unique numbers to a set on the master, and remembers which writes were acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
-use super::resp::{Client, Credentials};
+use super::resp::{Client, Credentials, Value};
 use super::sentinel::master_port;
-use super::time::{now, pause, pause_ms};
+use super::time::{now, pause};
 
 /// Key of the set that holds the numbers.
 const KEY: &str = "acknowledged";
@@ -26,38 +25,62 @@ pub struct Write {
     pub number: u64,
     /// When the acknowledgement was read.
     pub at: Instant,
-    /// Port of the server that acknowledged it.
+    /// The port of the server that acknowledged it.
     pub port: u16,
 }
 
 /// What the writer saw.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Written {
     /// Acknowledged writes, in order.
     pub acknowledged: Vec<Write>,
     /// Requests that failed or were refused.
     pub errors: u64,
+    /// How many of the first writes were given up.
+    written_off: usize,
+    /// When the writer started and stopped.
+    span: Vec<Instant>,
 }
 
 impl Written {
     /// Acknowledged numbers that the server at `port` does not have.
     pub fn missing(&self, port: u16, credentials: Option<&Credentials>) -> Result<Vec<u64>> {
-        let mut client = Client::connect_as(port, Duration::from_secs(10), credentials)?;
-        let mut present = BTreeSet::new();
-        for member in client.command(&["SMEMBERS", KEY])?.array()? {
-            present.insert(
-                member
-                    .text()?
-                    .parse::<u64>()
-                    .context("a member that is not a number")?,
-            );
-        }
+        let lost = self.lost(&mut Client::connect_as(
+            port,
+            Duration::from_secs(10),
+            credentials,
+        )?)?;
+        Ok(lost.iter().map(|write| write.number).collect())
+    }
+
+    /// Acknowledged writes that this server does not have.
+    pub fn lost(&self, server: &mut Client) -> Result<Vec<Write>> {
+        let members = server.command(&["SMEMBERS", KEY])?;
+        let present: BTreeSet<String> = members.array()?.iter().map(Value::text).collect::<Result<_>>()?;
         Ok(self
             .acknowledged
             .iter()
-            .map(|write| write.number)
-            .filter(|n| !present.contains(n))
+            .skip(self.written_off)
+            .filter(|write| !present.contains(&write.number.to_string()))
+            .copied()
             .collect())
+    }
+
+    /// The sum of all times without an acknowledgement that are longer than `least`, from start to stop.
+    #[must_use]
+    pub fn outage(&self, least: Duration) -> Duration {
+        let mut times: Vec<Instant> = self
+            .acknowledged
+            .iter()
+            .map(|write| write.at)
+            .chain(self.span.clone())
+            .collect();
+        times.sort_unstable();
+        times
+            .windows(2)
+            .map(|pair| pair[1] - pair[0])
+            .filter(|gap| *gap > least)
+            .sum()
     }
 
     /// Longest time between two acknowledgements that follow each other.
@@ -86,35 +109,76 @@ impl Written {
     }
 }
 
-/// The running writer.
-#[derive(Debug)]
+/// Writes until it is stopped or dropped.
+#[derive(Debug, Default)]
 pub struct Writer {
-    stop: Arc<AtomicBool>,
-    count: Arc<AtomicU64>,
-    thread: Option<JoinHandle<Written>>,
+    shared: Arc<(AtomicBool, tokio::sync::watch::Sender<Written>)>,
+    thread: Option<JoinHandle<()>>,
 }
 
 impl Writer {
-    /// Starts writing every `every` to the master that the sentinels at `sentinels` name.
+    /// Writes to the master that the sentinels at these ports name.
     #[must_use]
     pub fn start(sentinels: Vec<u16>, every: Duration, credentials: Option<Credentials>) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let count = Arc::new(AtomicU64::new(0));
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&count));
-        let thread = std::thread::spawn(move || {
-            write_until(&stopped, &counted, &sentinels, every, credentials.as_ref())
-        });
-        Self {
-            stop,
-            count,
-            thread: Some(thread),
-        }
+        let find = move |sentinel: &u16| {
+            let port = master_port(&mut Client::connect(*sentinel, Duration::from_millis(300)).ok()?).ok()?;
+            let mut master =
+                Client::connect_as(port, Duration::from_millis(1_500), credentials.as_ref()).ok()?;
+            (super::redis::role_of(&mut master).ok()? == "master").then_some(master)
+        };
+        Self::through(
+            move || sentinels.iter().find_map(&find).context("no master"),
+            every,
+            |_| Ok(true),
+        )
     }
 
-    /// Acknowledged so far.
+    /// Writes on connections from `connect`, and takes a new one after each failure. A write counts if `confirm` then agrees.
+    #[must_use]
+    pub fn through(
+        mut connect: impl FnMut() -> Result<Client> + Send + 'static,
+        every: Duration,
+        confirm: fn(&mut Client) -> Result<bool>,
+    ) -> Self {
+        let mut writer = Self::default();
+        let shared = Arc::clone(&writer.shared);
+        shared.1.send_modify(|written| written.span.push(now()));
+        writer.thread = Some(std::thread::spawn(move || {
+            let (is_stopped, written) = &*shared;
+            let mut connection = None;
+            while !is_stopped.load(Ordering::Relaxed) {
+                let was_connected = connection.is_some();
+                if let Some(mut client) = connection.take().or_else(|| connect().ok()) {
+                    match write(&mut client, confirm) {
+                        Ok(write) => {
+                            written.send_modify(|written| written.acknowledged.push(write));
+                            connection = Some(client);
+                        }
+                        Err(_) => written.send_modify(|written| written.errors += 1),
+                    }
+                }
+                // Like a client library, it looks for the master at once when its connection fails.
+                match connection {
+                    Some(_) => pause(every),
+                    None if was_connected => {}
+                    None => pause(every.max(Duration::from_millis(2))),
+                }
+            }
+            written.send_modify(|written| written.span.push(now()));
+        }));
+        writer
+    }
+
+    /// The number of acknowledged writes.
     #[must_use]
     pub fn acknowledged(&self) -> u64 {
-        self.count.load(Ordering::Relaxed)
+        self.shared.1.borrow().acknowledged.len() as u64
+    }
+
+    /// What it has seen so far.
+    #[must_use]
+    pub fn written(&self) -> Written {
+        self.shared.1.borrow().clone()
     }
 
     /// Waits until `more` further writes are acknowledged.
@@ -129,67 +193,38 @@ impl Writer {
 
     /// Ends it and hands over what it saw.
     pub fn stop(mut self) -> Result<Written> {
-        self.stop.store(true, Ordering::Relaxed);
-        let thread = self.thread.take().context("the writer has ended")?;
-        thread.join().map_err(|_| anyhow!("the writer panicked"))
+        self.finish()
+    }
+
+    /// The same in place.
+    pub fn finish(&mut self) -> Result<Written> {
+        self.shared.0.store(true, Ordering::Relaxed);
+        let thread = self.thread.take().context("the writer is not running")?;
+        thread.join().map_err(|_| anyhow!("the writer panicked"))?;
+        Ok(self.written())
+    }
+
+    /// The operator is discarding all data on purpose, so the writes so far do not count as lost.
+    pub fn write_off(&self) {
+        self.shared
+            .1
+            .send_modify(|written| written.written_off = written.acknowledged.len());
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+        let _ = self.finish();
     }
 }
 
-fn write_until(
-    stop: &AtomicBool,
-    count: &AtomicU64,
-    sentinels: &[u16],
-    every: Duration,
-    credentials: Option<&Credentials>,
-) -> Written {
-    let mut written = Written::default();
-    let mut connection: Option<(u16, Client)> = None;
-    while !stop.load(Ordering::Relaxed) {
-        if connection.is_none() {
-            connection = find_master(sentinels, credentials);
-        }
-        let Some((port, client)) = &mut connection else {
-            pause_ms(2);
-            continue;
-        };
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        match client.command(&["SADD", KEY, &number.to_string()]) {
-            Ok(reply) if reply.error().is_none() => {
-                written.acknowledged.push(Write {
-                    number,
-                    at: now(),
-                    port: *port,
-                });
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-            Ok(_) | Err(_) => {
-                written.errors += 1;
-                connection = None;
-                // As a client library: it looks for the master at once.
-                continue;
-            }
-        }
-        pause(every);
-    }
-    written
-}
-
-fn find_master(sentinels: &[u16], credentials: Option<&Credentials>) -> Option<(u16, Client)> {
-    let timeout = Duration::from_millis(1500);
-    sentinels.iter().find_map(|sentinel| {
-        let mut client = Client::connect(*sentinel, Duration::from_millis(300)).ok()?;
-        let port = master_port(&mut client).ok()?;
-        let mut master = Client::connect_as(port, timeout, credentials).ok()?;
-        let role = super::redis::role_of(&mut master).ok()?;
-        (role == "master").then_some((port, master))
+fn write(client: &mut Client, confirm: fn(&mut Client) -> Result<bool>) -> Result<Write> {
+    let number = NEXT.fetch_add(1, Ordering::Relaxed);
+    client.command(&["SADD", KEY, &number.to_string()])?.text()?;
+    anyhow::ensure!(confirm(client)?, "unconfirmed");
+    Ok(Write {
+        number,
+        at: now(),
+        port: client.port(),
     })
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::deployment::{ALL, Deployment, Persistence, Setup};
 use super::operations as op;
 use super::stalls::stall;
+use super::topology::{ALL, Persistence, Setup, Topology};
 use crate::harness::conditions::Conditions;
 use crate::harness::redis::info_fields;
 use crate::harness::runs;
@@ -24,13 +24,13 @@ pub(super) fn setup(conditions: &str) -> Result<Setup> {
     })
 }
 
-pub(super) fn deployed(setup: Setup, steps: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
-    let mut d = Deployment::start(setup, &Program::from_environment()?)?;
+pub(super) fn deployed(setup: Setup, steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
+    let mut d = Topology::start(setup, &Program::from_environment()?)?;
     let outcome = d.await_voters().and_then(|()| steps(&mut d));
     outcome.and_then(|()| recovers(&mut d)).with_context(|| d.logs())
 }
 
-fn recovers(d: &mut Deployment) -> Result<()> {
+fn recovers(d: &mut Topology) -> Result<()> {
     d.settle();
     ensure!(
         !d.is_stuck && d.writable_masters() == 1,
@@ -40,28 +40,28 @@ fn recovers(d: &mut Deployment) -> Result<()> {
 }
 
 pub(super) fn loses_nothing(
-    d: &mut Deployment,
-    operation: impl FnOnce(&mut Deployment) -> Result<()>,
+    d: &mut Topology,
+    operation: impl FnOnce(&mut Topology) -> Result<()>,
 ) -> Result<()> {
     let old = d.master()?;
     operation(d)?;
     recovers(d)?;
     ensure!(d.master()? != old, "the master has not changed");
-    let lost = d.client.finish()?.missing_on(&mut d.connect(d.master()?)?)?;
+    let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
     d.start_client();
     ensure!(lost == 0, "{lost} writes are lost");
     Ok(())
 }
 
 /// One field of each member, as a sentinel reports it.
-fn of_members(d: &Deployment, sentinel: usize, field: &str) -> Result<Vec<serde_json::Value>> {
+fn of_members(d: &Topology, sentinel: usize, field: &str) -> Result<Vec<serde_json::Value>> {
     let members: serde_json::Value = serde_json::from_str(&d.http(sentinel, "/v1/members")?.1)?;
     let members = members["members"].as_array().context("no members")?;
     Ok(members.iter().map(|member| member[field].clone()).collect())
 }
 
 /// No election, no failover, and no sentinel that is not ready or names no master.
-fn stays_calm(d: &Deployment) -> Result<()> {
+fn stays_calm(d: &Topology) -> Result<()> {
     let look = |sentinel| {
         let (status, body) = d.http(sentinel, "/readyz")?;
         ensure!(status == 200, "sentinel {sentinel}: {body}");
@@ -137,7 +137,7 @@ fn a_hung_disk_is_reported_and_its_sentinel_gives_up_the_lead() -> Result<()> {
         op::crash_master(d)?;
         recovers(d)?;
 
-        d.sentinels[other] = None;
+        d.kill_sentinels(&[other]);
         d.wait("the last healthy sentinel says that it cannot commit", || {
             ensure!(d.http(one, "/readyz")?.0 == 503 && d.order(one, "CKQUORUM", &[]).is_err());
             let why = d.cli(one, &["why"], 2)?;
@@ -153,7 +153,7 @@ fn a_hung_disk_is_reported_and_its_sentinel_gives_up_the_lead() -> Result<()> {
 
 #[test]
 fn a_slow_link_that_prevents_commits_is_named() -> Result<()> {
-    let mut d = Deployment::without_sentinels(setup("rtt=1000")?, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(setup("rtt=1000")?, &Program::from_environment()?)?;
     for sentinel in ALL {
         d.write_sentinel_file(sentinel, 0)?;
         d.start_sentinel(sentinel)?;
@@ -201,12 +201,12 @@ fn a_planned_failover_keeps_the_writes_that_a_stalled_master_accepts() -> Result
 /// How every server must start under `durability sync`.
 pub(super) const PARKED: &str = "replicaof 127.0.0.1 0\n";
 
-pub(super) fn enable_sync(d: &mut Deployment) -> Result<()> {
+pub(super) fn enable_sync(d: &mut Topology) -> Result<()> {
     d.order(0, "SET", &["durability", "sync"])?;
     await_sync(d)
 }
 
-pub(super) fn await_sync(d: &Deployment) -> Result<()> {
+pub(super) fn await_sync(d: &Topology) -> Result<()> {
     d.wait("durability sync is healthy", || {
         d.running_sentinels().try_for_each(|sentinel| {
             let why: serde_json::Value = serde_json::from_str(

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use super::deployment::{ALL, Deployment, Network, Setup};
 use super::operations::{self as op, Operation};
+use super::topology::{ALL, Network, Setup, Topology};
 use crate::harness::client_runtime::{self, Runtime, script};
 use crate::harness::process::{Process, find_program, tail};
 use crate::harness::sentinel::{GROUP, Program};
@@ -95,7 +95,7 @@ struct Framework {
 }
 
 impl Framework {
-    fn new(name: &'static str, d: &Deployment) -> Result<Self> {
+    fn new(name: &'static str, d: &Topology) -> Result<Self> {
         let (runtime, file) = match name {
             "bullmq" => (client_runtime::node_in("node-jobs", &NODE)?, "jobs/bullmq.js"),
             _ => (
@@ -212,14 +212,14 @@ fn count_errors(network: &Network, words: &[&str], is_over: &AtomicBool) -> usiz
 
 /// Runs `steps` beside a blocked client and a writer, and returns their `-UNBLOCKED` and `-READONLY` replies.
 pub(super) fn errors_during(
-    d: &mut Deployment,
-    steps: impl FnOnce(&mut Deployment) -> Result<()>,
+    d: &mut Topology,
+    steps: impl FnOnce(&mut Topology) -> Result<()>,
 ) -> Result<usize> {
     let (network, is_over) = (&*d.network.clone(), &AtomicBool::new(false));
     std::thread::scope(|scope| {
         let clients = [["BLPOP", "nothing", "2"], ["SET", "plain", "1"]]
             .map(|words| scope.spawn(move || count_errors(network, &words, is_over)));
-        let is_blocked = |d: &Deployment| {
+        let is_blocked = |d: &Topology| {
             let clients = d.connect(d.master()?)?.command(&["CLIENT", "LIST"])?.text()?;
             ensure!(clients.contains("cmd=blpop"));
             Ok(())
@@ -235,7 +235,7 @@ pub(super) fn errors_during(
 
 /// Runs one scenario. An error means that its steps could not be carried out.
 pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Result<JobOutcome> {
-    let mut d = Deployment::start(setup, program)?;
+    let mut d = Topology::start(setup, program)?;
     let mut frameworks = Vec::new();
     for name in FRAMEWORKS {
         frameworks.push(Framework::new(name, &d)?);

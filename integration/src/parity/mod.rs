@@ -1,9 +1,7 @@
 //! `make parity`: the same operations on real servers, once under our sentinels and once under Redis Sentinel.
 
-mod client;
 #[cfg(test)]
 mod conditions_tests;
-mod deployment;
 mod jobs;
 mod operations;
 mod scenarios;
@@ -14,6 +12,7 @@ mod stalls;
 #[cfg(test)]
 mod surroundings_tests;
 mod timing;
+mod topology;
 #[cfg(test)]
 mod upgrade_tests;
 mod upkeep;
@@ -28,12 +27,12 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
 use crate::harness::sentinel::Program;
-use deployment::Deployment;
-pub use deployment::{Persistence, Setup};
 pub use jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, run_jobs};
 pub use scenarios::{SCENARIOS, Scenario};
 pub use sidecars::{Chart, Scripts};
 pub use timing::{Timing, time_failovers};
+use topology::Topology;
+pub use topology::{Persistence, Setup};
 
 /// Asynchronous replication can lose this many writes in flight under either sentinel.
 const IN_FLIGHT: usize = 3;
@@ -127,7 +126,7 @@ pub fn run_random(setup: Setup, program: &Program, seed: u64, count: usize) -> R
             eprintln!("seed {seed}, step {step}: {name}");
             operation(deployment).context(*name)?;
             deployment.settle();
-            deployment.client.next_step();
+            deployment.steps.push(crate::harness::time::now());
             if deployment.is_stuck {
                 break;
             }
@@ -139,9 +138,9 @@ pub fn run_random(setup: Setup, program: &Program, seed: u64, count: usize) -> R
 fn measure(
     setup: Setup,
     program: &Program,
-    operation: impl FnOnce(&mut Deployment) -> Result<()>,
+    operation: impl FnOnce(&mut Topology) -> Result<()>,
 ) -> Result<Outcome> {
-    let mut deployment = Deployment::start(setup, program)?;
+    let mut deployment = Topology::start(setup, program)?;
     operation(&mut deployment).with_context(|| deployment.logs())?;
     deployment.settle();
     let needs_operator = deployment.is_stuck;
@@ -149,14 +148,19 @@ fn measure(
     // Sentinels that still disagree are a result, which `needs_operator` records.
     let master = deployment.master().or_else(|_| deployment.network.master_at(0))?;
     let masters = deployment.writable_masters();
-    let missing = ledger.missing_by_step(&mut deployment.connect(master)?)?;
+    let mut missing = std::collections::BTreeMap::<usize, usize>::new();
+    for write in ledger.lost(&mut deployment.connect(master)?)? {
+        *missing
+            .entry(deployment.steps.partition_point(|end| *end < write.at))
+            .or_default() += 1;
+    }
     deployment.kill(master)?;
     let fails_over = deployment.await_failover(master);
     Ok(Outcome {
         masters,
         lost: missing.values().sum(),
         lossy_steps: missing.values().filter(|lost| **lost > IN_FLIGHT).count(),
-        outage_s: ledger.outage_ms / 1_000.0,
+        outage_s: ledger.outage(std::time::Duration::from_millis(250)).as_secs_f64(),
         needs_operator,
         fails_over,
     })

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use super::deployment::{ALL, Deployment, OUTSIDER, Persistence};
 use super::stalls::stall;
+use super::topology::{ALL, OUTSIDER, Persistence, Topology};
 use crate::harness::time::{now, pause_ms};
 
-pub(super) type Operation = fn(&mut Deployment) -> Result<()>;
+pub(super) type Operation = fn(&mut Topology) -> Result<()>;
 
 /// Operations that the random mode chains. Each leaves all processes running.
 pub(super) const ORDINARY: [(&str, Operation); 14] = [
@@ -31,20 +31,20 @@ pub(super) const ORDINARY: [(&str, Operation); 14] = [
     ("everything restarts", restart_everything),
 ];
 
-pub(super) fn crash_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn crash_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.kill(master)?;
     d.await_failover(master);
     d.start_server(master)
 }
 
-pub(super) fn restart_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn restart_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.stop(master)?;
     d.start_server(master)
 }
 
-pub(super) fn hang_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn hang_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.process(master)?.freeze()?;
     d.await_failover(master);
@@ -52,7 +52,7 @@ pub(super) fn hang_master(d: &mut Deployment) -> Result<()> {
 }
 
 /// A script that has written cannot be killed.
-pub(super) fn run_endless_script(d: &mut Deployment) -> Result<()> {
+pub(super) fn run_endless_script(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     let mut client = d.connect(master)?;
     client.send(&["EVAL", "redis.call('set', 'x', 1) while true do end", "0"])?;
@@ -61,7 +61,7 @@ pub(super) fn run_endless_script(d: &mut Deployment) -> Result<()> {
     d.start_server(master)
 }
 
-pub(super) fn restart_master_stale(d: &mut Deployment) -> Result<()> {
+pub(super) fn restart_master_stale(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["SAVE"])?;
     d.settle();
@@ -69,27 +69,27 @@ pub(super) fn restart_master_stale(d: &mut Deployment) -> Result<()> {
     d.start_server(master)
 }
 
-pub(super) fn replace_master_volume(d: &mut Deployment) -> Result<()> {
+pub(super) fn replace_master_volume(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.kill(master)?;
     d.wipe(master)?;
     d.start_from_template(master, None)
 }
 
-pub(super) fn replace_replica_volume(d: &mut Deployment) -> Result<()> {
+pub(super) fn replace_replica_volume(d: &mut Topology) -> Result<()> {
     let [master, replica, _] = d.roles()?;
     d.kill(replica)?;
     d.wipe(replica)?;
     d.start_from_template(replica, Some(master))
 }
 
-pub(super) fn restart_replica_as_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn restart_replica_as_master(d: &mut Topology) -> Result<()> {
     let [_, replica, _] = d.roles()?;
     d.stop(replica)?;
     d.start_from_template(replica, None)
 }
 
-pub(super) fn crash_loop(d: &mut Deployment) -> Result<()> {
+pub(super) fn crash_loop(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.stop(master)?;
     d.await_failover(master);
@@ -100,7 +100,7 @@ pub(super) fn crash_loop(d: &mut Deployment) -> Result<()> {
     d.start_from_template(master, None)
 }
 
-pub(super) fn upgrade_master_to_valkey(d: &mut Deployment) -> Result<()> {
+pub(super) fn upgrade_master_to_valkey(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.stop(master)?;
     d.await_failover(master);
@@ -108,7 +108,7 @@ pub(super) fn upgrade_master_to_valkey(d: &mut Deployment) -> Result<()> {
     d.start_server(master)
 }
 
-pub(super) fn rolling_restart(d: &mut Deployment) -> Result<()> {
+pub(super) fn rolling_restart(d: &mut Topology) -> Result<()> {
     for server in d.roles()?.into_iter().rev() {
         if server == d.master()? {
             sentinel_failover(d)?;
@@ -120,13 +120,13 @@ pub(super) fn rolling_restart(d: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn rolling_upgrade(d: &mut Deployment) -> Result<()> {
+pub(super) fn rolling_upgrade(d: &mut Topology) -> Result<()> {
     d.setup.server = Some("redis-8");
     rolling_restart(d)
 }
 
 /// The inventory still names the first server as the master, although there has been a failover.
-pub(super) fn rerun_playbook(d: &mut Deployment) -> Result<()> {
+pub(super) fn rerun_playbook(d: &mut Topology) -> Result<()> {
     crash_master(d)?;
     for server in ALL {
         d.settle();
@@ -137,13 +137,13 @@ pub(super) fn rerun_playbook(d: &mut Deployment) -> Result<()> {
 }
 
 /// Asks a follower if there is one, because it needs more round trips than the Raft leader.
-pub(super) fn request_failover(d: &Deployment) -> Result<()> {
+pub(super) fn request_failover(d: &Topology) -> Result<()> {
     d.wait("the failover is accepted", || {
         d.order(d.follower()?, "FAILOVER", &[])
     })
 }
 
-pub(super) fn sentinel_failover(d: &mut Deployment) -> Result<()> {
+pub(super) fn sentinel_failover(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     request_failover(d)?;
     d.await_failover(master);
@@ -151,7 +151,7 @@ pub(super) fn sentinel_failover(d: &mut Deployment) -> Result<()> {
 }
 
 /// The request is made once, and must be accepted.
-fn failover_while_stalled(d: &mut Deployment, servers: &[usize]) -> Result<()> {
+fn failover_while_stalled(d: &mut Topology, servers: &[usize]) -> Result<()> {
     let master = d.master()?;
     servers
         .iter()
@@ -161,24 +161,24 @@ fn failover_while_stalled(d: &mut Deployment, servers: &[usize]) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn failover_while_replicas_stall(d: &mut Deployment) -> Result<()> {
+pub(super) fn failover_while_replicas_stall(d: &mut Topology) -> Result<()> {
     failover_while_stalled(d, &d.roles()?[1..])
 }
 
-pub(super) fn failover_while_master_stalls(d: &mut Deployment) -> Result<()> {
+pub(super) fn failover_while_master_stalls(d: &mut Topology) -> Result<()> {
     failover_while_stalled(d, &[d.master()?])
 }
 
 /// Returns the sentinel that was killed, and when. If a disk hangs, its sentinel dies instead, so that a majority remains.
-pub(super) fn kill_master_and_raft_leader(d: &mut Deployment) -> Result<(usize, Instant)> {
+pub(super) fn kill_master_and_raft_leader(d: &mut Topology) -> Result<(usize, Instant)> {
     let (master, sentinel) = (d.master()?, d.hung.take().unwrap_or_else(|| d.raft_leader()));
     let killed = now();
-    d.sentinels[sentinel] = None;
+    d.kill_sentinels(&[sentinel]);
     d.kill(master)?;
     Ok((sentinel, killed))
 }
 
-pub(super) fn crash_master_and_raft_leader(d: &mut Deployment) -> Result<()> {
+pub(super) fn crash_master_and_raft_leader(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     let (sentinel, _) = kill_master_and_raft_leader(d)?;
     d.await_failover(master);
@@ -186,14 +186,14 @@ pub(super) fn crash_master_and_raft_leader(d: &mut Deployment) -> Result<()> {
     d.start_server(master)
 }
 
-pub(super) fn server_failover(d: &mut Deployment) -> Result<()> {
+pub(super) fn server_failover(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["FAILOVER"])?;
     d.await_failover(master);
     Ok(())
 }
 
-pub(super) fn stuck_server_failover(d: &mut Deployment) -> Result<()> {
+pub(super) fn stuck_server_failover(d: &mut Topology) -> Result<()> {
     let [master, replica, _] = d.roles()?;
     d.process(replica)?.freeze()?;
     d.tell(master, &["SET", "unreplicated", "1"])?;
@@ -208,42 +208,42 @@ pub(super) fn stuck_server_failover(d: &mut Deployment) -> Result<()> {
     d.start_server(replica)
 }
 
-pub(super) fn manual_switchover(d: &mut Deployment) -> Result<()> {
+pub(super) fn manual_switchover(d: &mut Topology) -> Result<()> {
     let [master, new, other] = d.roles()?;
     d.tell(new, &["REPLICAOF", "NO", "ONE"])?;
     d.replicate(master, new)?;
     d.replicate(other, new)
 }
 
-pub(super) fn accidental_promotion(d: &mut Deployment) -> Result<()> {
+pub(super) fn accidental_promotion(d: &mut Topology) -> Result<()> {
     d.tell(d.roles()?[1], &["REPLICAOF", "NO", "ONE"])
 }
 
-pub(super) fn promotion_with_writes(d: &mut Deployment) -> Result<()> {
+pub(super) fn promotion_with_writes(d: &mut Topology) -> Result<()> {
     accidental_promotion(d)?;
     d.tell(d.roles()?[1], &["SET", "only-here", "1"])
 }
 
-pub(super) fn chain_replicas(d: &mut Deployment) -> Result<()> {
+pub(super) fn chain_replicas(d: &mut Topology) -> Result<()> {
     let [_, one, other] = d.roles()?;
     d.replicate(other, one)
 }
 
-pub(super) fn reset_sentinels(d: &mut Deployment) -> Result<()> {
+pub(super) fn reset_sentinels(d: &mut Topology) -> Result<()> {
     ALL.into_iter()
         .try_for_each(|sentinel| d.network.ask(sentinel, "RESET", &[]).map(drop))
 }
 
-pub(super) fn restart_sentinels(d: &mut Deployment) -> Result<()> {
-    d.sentinels = Default::default();
+pub(super) fn restart_sentinels(d: &mut Topology) -> Result<()> {
+    d.kill_all_sentinels();
     ALL.into_iter()
         .try_for_each(|sentinel| d.start_sentinel(sentinel))
 }
 
 /// Stops everything, does something, and starts the servers, master first, and then the sentinels.
-fn while_stopped(d: &mut Deployment, change: Operation) -> Result<()> {
+fn while_stopped(d: &mut Topology, change: Operation) -> Result<()> {
     let servers = d.roles()?;
-    d.sentinels = Default::default();
+    d.kill_all_sentinels();
     servers.into_iter().try_for_each(|server| d.stop(server))?;
     if d.setup.persistence == Persistence::None {
         d.client.write_off();
@@ -255,27 +255,27 @@ fn while_stopped(d: &mut Deployment, change: Operation) -> Result<()> {
     restart_sentinels(d)
 }
 
-pub(super) fn restart_everything(d: &mut Deployment) -> Result<()> {
+pub(super) fn restart_everything(d: &mut Topology) -> Result<()> {
     while_stopped(d, |_| Ok(()))
 }
 
-pub(super) fn swap_ips(d: &mut Deployment) -> Result<()> {
+pub(super) fn swap_ips(d: &mut Topology) -> Result<()> {
     while_stopped(d, |d| d.rotate_ips())
 }
 
-pub(super) fn swap_ips_under_sentinels(d: &mut Deployment) -> Result<()> {
+pub(super) fn swap_ips_under_sentinels(d: &mut Topology) -> Result<()> {
     ALL.into_iter().try_for_each(|server| d.stop(server))?;
     d.rotate_ips()?;
     ALL.into_iter().try_for_each(|server| d.start_server(server))
 }
 
 /// After a failover, everything is redeployed with a third server as the master.
-pub(super) fn redeploy_with_another_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn redeploy_with_another_master(d: &mut Topology) -> Result<()> {
     crash_master(d)?;
     d.settle();
     let old = d.master()?;
     let servers = [ALL.len() - old, 0, old];
-    d.sentinels = Default::default();
+    d.kill_all_sentinels();
     servers.into_iter().rev().try_for_each(|server| d.stop(server))?;
     for server in servers {
         d.start_from_template(server, (server != servers[0]).then_some(servers[0]))?;
@@ -285,7 +285,7 @@ pub(super) fn redeploy_with_another_master(d: &mut Deployment) -> Result<()> {
 }
 
 /// All servers lose power. The replica with the oldest snapshot returns long before the others.
-pub(super) fn power_loss(d: &mut Deployment) -> Result<()> {
+pub(super) fn power_loss(d: &mut Topology) -> Result<()> {
     let [master, stale, other] = d.roles()?;
     d.tell(stale, &["SAVE"])?;
     d.settle();
@@ -299,7 +299,7 @@ pub(super) fn power_loss(d: &mut Deployment) -> Result<()> {
     d.start_server(other)
 }
 
-pub(super) fn lose_master_and_replica(d: &mut Deployment) -> Result<()> {
+pub(super) fn lose_master_and_replica(d: &mut Topology) -> Result<()> {
     let [master, replica, _] = d.roles()?;
     d.kill(replica)?;
     crash_master(d)?;
@@ -307,18 +307,18 @@ pub(super) fn lose_master_and_replica(d: &mut Deployment) -> Result<()> {
 }
 
 /// Starts the outside server, and leaves a snapshot of its data in its directory.
-fn start_outsider(d: &mut Deployment) -> Result<()> {
+fn start_outsider(d: &mut Topology) -> Result<()> {
     d.start_from_template(OUTSIDER, None)?;
     d.tell(OUTSIDER, &["SET", "theirs", "1"])?;
     d.tell(OUTSIDER, &["SAVE"])
 }
 
-fn copy_outsiders_snapshot(d: &Deployment, server: usize) -> Result<()> {
+fn copy_outsiders_snapshot(d: &Topology, server: usize) -> Result<()> {
     std::fs::copy(d.dir(OUTSIDER).join("dump.rdb"), d.dir(server).join("dump.rdb"))?;
     Ok(())
 }
 
-pub(super) fn restore_everywhere(d: &mut Deployment) -> Result<()> {
+pub(super) fn restore_everywhere(d: &mut Topology) -> Result<()> {
     start_outsider(d)?;
     let servers = d.roles()?;
     for server in servers.into_iter().rev() {
@@ -334,7 +334,7 @@ pub(super) fn restore_everywhere(d: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn import_by_replication(d: &mut Deployment) -> Result<()> {
+pub(super) fn import_by_replication(d: &mut Topology) -> Result<()> {
     start_outsider(d)?;
     let master = d.master()?;
     d.replicate(master, OUTSIDER)?;
@@ -347,13 +347,12 @@ pub(super) fn import_by_replication(d: &mut Deployment) -> Result<()> {
 }
 
 /// An unrelated server takes the master's address. Too few sentinels run to agree, so an operator forces the failover.
-pub(super) fn unrelated_server_at_master(d: &mut Deployment) -> Result<()> {
-    let set_quorum = |d: &Deployment, value| {
-        (0..2).try_for_each(|s| d.network.ask(s, "SET", &["quorum", value]).map(drop))
-    };
+pub(super) fn unrelated_server_at_master(d: &mut Topology) -> Result<()> {
+    let set_quorum =
+        |d: &Topology, value| (0..2).try_for_each(|s| d.network.ask(s, "SET", &["quorum", value]).map(drop));
     start_outsider(d)?;
     set_quorum(d, "3")?;
-    d.sentinels[2] = None;
+    d.kill_sentinels(&[2]);
     let master = d.master()?;
     d.kill(master)?;
     copy_outsiders_snapshot(d, master)?;
@@ -365,7 +364,7 @@ pub(super) fn unrelated_server_at_master(d: &mut Deployment) -> Result<()> {
     set_quorum(d, "2")
 }
 
-pub(super) fn fill_master_disk(d: &mut Deployment) -> Result<()> {
+pub(super) fn fill_master_disk(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.wipe(master)?;
     std::fs::create_dir(d.dir(master).join("dump.rdb"))?;
@@ -377,7 +376,7 @@ pub(super) fn fill_master_disk(d: &mut Deployment) -> Result<()> {
     d.start_server(master)
 }
 
-pub(super) fn hang_full_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn hang_full_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["CONFIG", "SET", "maxmemory", "1"])?;
     hang_master(d)?;
@@ -386,7 +385,7 @@ pub(super) fn hang_full_master(d: &mut Deployment) -> Result<()> {
 }
 
 /// Clients take every free connection of the replicas until the failover is over.
-pub(super) fn crash_at_maxclients(d: &mut Deployment) -> Result<()> {
+pub(super) fn crash_at_maxclients(d: &mut Topology) -> Result<()> {
     let [master, replicas @ ..] = d.roles()?;
     let network = std::sync::Arc::clone(&d.network);
     let mut held = Vec::new();
@@ -429,7 +428,7 @@ pub(super) fn crash_at_maxclients(d: &mut Deployment) -> Result<()> {
 }
 
 /// The manual's procedure for restoring an older snapshot on the master alone. Redis Sentinel rejects the two options.
-pub(super) fn restore_on_master(d: &mut Deployment) -> Result<()> {
+pub(super) fn restore_on_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["SAVE"])?;
     d.tell(master, &["SET", "mistake", "1"])?;

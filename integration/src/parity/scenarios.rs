@@ -1,7 +1,7 @@
 //! Which operation runs on which servers.
 
-use super::deployment::{Persistence as P, Setup};
 use super::operations::{self as op, Operation};
+use super::topology::{Persistence as P, Setup};
 use super::upkeep;
 
 use crate::harness::conditions::Conditions;

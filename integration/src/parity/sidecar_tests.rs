@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 
 use super::conditions_tests::{await_sync, deployed, enable_sync, setup};
-use super::deployment::{ALL, Deployment, OUTSIDER, Persistence, Setup};
+use super::topology::{ALL, OUTSIDER, Persistence, Setup, Topology};
 use super::{SCENARIOS, operations as op, run};
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::wait::holds_for;
@@ -51,7 +51,7 @@ fn a_rolling_update_replaces_the_image_of_redis_sentinel() -> Result<()> {
         scripts: super::Scripts::Bitnami,
         has_sentinel_volume: false,
     });
-    let mut d = Deployment::start(
+    let mut d = Topology::start(
         Setup {
             chart,
             has_names: true,
@@ -67,9 +67,9 @@ fn a_rolling_update_replaces_the_image_of_redis_sentinel() -> Result<()> {
     super::conditions_tests::loses_nothing(&mut d, op::sentinel_failover).with_context(|| d.logs())
 }
 
-fn lose_two_directories(d: &mut Deployment) -> Result<()> {
+fn lose_two_directories(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
-    (d.sentinels[1], d.sentinels[2]) = (None, None);
+    d.kill_sentinels(&[1, 2]);
     d.start_fresh(1, master)?;
     d.start_fresh(2, master)
 }
@@ -92,7 +92,7 @@ fn an_automatic_recovery_keeps_the_settings_and_is_reported() -> Result<()> {
     })
 }
 
-fn needs_recover(d: &mut Deployment) -> Result<()> {
+fn needs_recover(d: &mut Topology) -> Result<()> {
     let old = d.raft_status(0)?["gid"].clone();
     lose_two_directories(d)?;
     d.wait("the newcomer answers", || d.raft_status(1).map(drop))?;
@@ -142,7 +142,7 @@ fn sync_is_degraded_until_every_voter_has_it_and_prevents_a_recovery() -> Result
 #[test]
 fn without_a_majority_the_master_is_named_until_it_is_seen_to_be_replaced() -> Result<()> {
     deployed(quick()?, |d| {
-        let names = |d: &Deployment, expected: Option<usize>| {
+        let names = |d: &Topology, expected: Option<usize>| {
             d.wait("the answer", || {
                 let status = d.http(0, "/readyz")?.0;
                 ensure!(
@@ -152,7 +152,7 @@ fn without_a_majority_the_master_is_named_until_it_is_seen_to_be_replaced() -> R
                 Ok(())
             })
         };
-        (d.sentinels[1], d.sentinels[2]) = (None, None);
+        d.kill_sentinels(&[1, 2]);
         d.stop(0)?;
         d.stop(2)?;
         d.start_from_template(2, None)?;
@@ -205,15 +205,15 @@ fn a_recovery_adopts_the_master_of_a_failover_that_the_survivor_missed() -> Resu
 }
 
 /// The two others lose their directories, and the survivor starts before their replacements.
-fn lose_two_directories_before(d: &mut Deployment, survivor: usize, master: usize) -> Result<()> {
-    d.sentinels = Default::default();
+fn lose_two_directories_before(d: &mut Topology, survivor: usize, master: usize) -> Result<()> {
+    d.kill_all_sentinels();
     d.start_sentinel(survivor)?;
     ALL.into_iter()
         .filter(|other| *other != survivor)
         .try_for_each(|other| d.start_fresh(other, master))
 }
 
-fn append(d: &Deployment, sentinel: usize, lines: &str) -> Result<()> {
+fn append(d: &Topology, sentinel: usize, lines: &str) -> Result<()> {
     let file = d.file("sentinel", sentinel, "conf");
     Ok(std::fs::write(&file, std::fs::read_to_string(&file)? + lines)?)
 }
@@ -221,7 +221,7 @@ fn append(d: &Deployment, sentinel: usize, lines: &str) -> Result<()> {
 #[test]
 fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<()> {
     deployed(quick()?, |d| {
-        let text = |d: &Deployment, sentinel| std::fs::read_to_string(d.file("sentinel", sentinel, "conf"));
+        let text = |d: &Topology, sentinel| std::fs::read_to_string(d.file("sentinel", sentinel, "conf"));
         let plain = text(d, 1)?;
         d.stop_sentinel(0)?;
         std::fs::remove_dir_all(d.volume(0))?;
@@ -242,7 +242,7 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
             "the switch was not saved"
         );
         d.start_sentinel(0)?;
-        let is_rewritten = |d: &Deployment, line: &str| {
+        let is_rewritten = |d: &Topology, line: &str| {
             d.wait("the file is rewritten", || {
                 let text = text(d, 0)?;
                 ensure!(
@@ -275,7 +275,7 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
 
 #[test]
 fn the_last_redis_sentinel_follows_a_switch_as_redis_sentinel_lets_it() -> Result<()> {
-    let mut d = Deployment::start(quick()?, &Program::Stock)?;
+    let mut d = Topology::start(quick()?, &Program::Stock)?;
     d.program = Program::from_environment()?;
     d.stop_sentinel(0)?;
     d.start_sentinel(0)?;
@@ -306,7 +306,7 @@ fn the_last_redis_sentinel_follows_a_switch_as_redis_sentinel_lets_it() -> Resul
 }
 
 /// Starts a server with the line that `boot-role` prints.
-fn boot(d: &mut Deployment, server: usize) -> Result<()> {
+fn boot(d: &mut Topology, server: usize) -> Result<()> {
     let (address, dir) = (
         format!("{}:{}", d.network.host(server), d.network.port()),
         d.dir(server).display().to_string(),
@@ -331,7 +331,7 @@ fn boot(d: &mut Deployment, server: usize) -> Result<()> {
 
 /// Server 0 is behind, or empty, when new sentinels make it the master.
 fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
-    let mut d = Deployment::start(
+    let mut d = Topology::start(
         Setup {
             persistence: Persistence::Aof,
             ..quick()?
@@ -343,10 +343,10 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     d.settle();
     let ledger = d.client.finish()?;
     d.wait("both have every write", || {
-        ensure!(ledger.missing_on(&mut d.connect(1)?)? + ledger.missing_on(&mut d.connect(2)?)? == 0);
+        ensure!(ledger.lost(&mut d.connect(1)?)?.len() + ledger.lost(&mut d.connect(2)?)?.len() == 0);
         Ok(())
     })?;
-    d.sentinels = Default::default();
+    d.kill_all_sentinels();
     d.stop(1)?;
     d.stop(2)?;
     if is_empty {
@@ -368,7 +368,7 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
         d.order(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])
     })?;
     d.wait("the first master has the chosen copy", || {
-        ensure!(ledger.missing_on(&mut d.connect(0)?)? == 0);
+        ensure!(ledger.lost(&mut d.connect(0)?)?.len() == 0);
         Ok(())
     })?;
     // Server 2 restarted with a new replication ID, so nothing shows that the chosen copy includes its data.
@@ -376,7 +376,7 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     d.start_client();
     d.settle();
     ensure!(
-        !d.is_stuck && ledger.missing_on(&mut d.connect(0)?)? == 0,
+        !d.is_stuck && ledger.lost(&mut d.connect(0)?)?.is_empty(),
         "{}",
         d.logs()
     );
@@ -429,7 +429,8 @@ fn the_cli_passes_over_a_sentinel_without_a_majority() -> Result<()> {
                 let output = std::process::Command::new(program).args(args).output()?;
                 ensure!(output.status.success(), "{command:?}: {output:?}");
             }
-            (d.sentinels[3], d.lines) = (None, lines);
+            d.kill_sentinels(&[3]);
+            d.lines = lines;
             Ok(())
         },
     )
@@ -437,7 +438,7 @@ fn the_cli_passes_over_a_sentinel_without_a_majority() -> Result<()> {
 
 #[test]
 fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
-    let mut d = Deployment::without_sentinels(quick()?, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(quick()?, &Program::from_environment()?)?;
     d.has_token = false;
     for sentinel in 0..2 {
         d.write_sentinel_file(sentinel, 0)?;
@@ -453,7 +454,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
     d.start_sentinel(1)?;
     d.await_voters()?;
     ensure!(!d.cli(1, &["check"], 2)?.contains("admin token"));
-    d.sentinels[0] = None;
+    d.kill_sentinels(&[0]);
     d.kill(0)?;
     ensure!(d.order(1, "FAILOVER", &[]).is_err());
     d.cli(1, &["recover", "--yes"], 0)?;
@@ -463,7 +464,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
 
 /// Sentinels 0 and 1 monitor the group, sentinel 3 another master, and sentinel 2 both.
 fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
-    let mut d = Deployment::without_sentinels(quick()?, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(quick()?, &Program::from_environment()?)?;
     d.start_from_template(OUTSIDER, None)?;
     let other = |odown_quorum| {
         format!(
@@ -477,7 +478,7 @@ fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
         .try_for_each(|sentinel| d.write_sentinel_file(sentinel, 0))?;
     append(&d, 2, &other)?;
     std::fs::write(d.file("sentinel", 3, "conf"), &other)?;
-    let is_enabled = |d: &Deployment, sentinel, name: &str| {
+    let is_enabled = |d: &Topology, sentinel, name: &str| {
         d.wait("failover is enabled", || {
             let metrics = d.http(sentinel, "/metrics")?.1;
             ensure!(
@@ -511,7 +512,7 @@ fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
         );
         Ok(())
     })?;
-    d.sentinels = Default::default();
+    d.kill_all_sentinels();
     ALL.into_iter()
         .try_for_each(|sentinel| d.start_fresh(sentinel, 0))?;
     d.start_client();
@@ -523,13 +524,13 @@ fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
         .try_for_each(|sentinel| d.start_fresh_with(sentinel, &other))?;
     is_enabled(&d, 4, "other")?;
     ensure!(!d.http(2, "/v1/why")?.1.contains(warning));
-    (d.sentinels[0], d.sentinels[3], d.sentinels[4]) = (None, None, None);
+    d.kill_sentinels(&[0, 3, 4]);
     d.kill(0)?;
     ensure!(d.await_failover(0), "{}", d.logs());
     Ok(())
 }
 
-impl Deployment {
+impl Topology {
     fn start_fresh_with(&mut self, sentinel: usize, text: &str) -> Result<()> {
         self.give_new_ip(sentinel);
         std::fs::write(self.file("sentinel", sentinel, "conf"), text)?;

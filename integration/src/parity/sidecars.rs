@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::deployment::{ALL, Deployment, PASSWORD, Persistence};
 use super::operations::{Operation, sentinel_failover};
+use super::topology::{ALL, PASSWORD, Persistence, Topology};
 use crate::harness::redis::role_of;
 use crate::harness::sentinel::GROUP;
 use crate::harness::time::{now, pause, pause_ms};
@@ -59,7 +59,7 @@ pub(super) const ROUTINE: [(&str, Operation); 9] = [
     ("scaled to zero and back", scale_to_zero),
 ];
 
-impl Deployment {
+impl Topology {
     fn chart(&self) -> Result<Chart> {
         self.setup.chart.context("the setup has no chart")
     }
@@ -71,7 +71,7 @@ impl Deployment {
             .filter(|pod| self.network.sentinel(*pod).is_ok())
             .collect();
         // A Service may choose any of them.
-        let chosen = usize::try_from(self.client.count())
+        let chosen = usize::try_from(self.client.acknowledged())
             .ok()?
             .checked_rem(ready.len())?;
         Some(self.network.master_at(ready[chosen]).ok())
@@ -190,7 +190,7 @@ impl Deployment {
             }
         }
         for pod in pods.iter().copied() {
-            self.sentinels[pod] = None;
+            self.kill_sentinels(&[pod]);
             self.kill(pod)?;
             if !self.chart()?.has_sentinel_volume {
                 std::fs::remove_dir_all(self.volume(pod))?;
@@ -210,11 +210,11 @@ impl Deployment {
     }
 }
 
-pub(super) fn crash_master_and_replica(d: &mut Deployment) -> Result<()> {
+pub(super) fn crash_master_and_replica(d: &mut Topology) -> Result<()> {
     d.replace_pods(&d.roles()?[..2], false)
 }
 
-pub(super) fn crash_with_stale_reads(d: &mut Deployment) -> Result<()> {
+pub(super) fn crash_with_stale_reads(d: &mut Topology) -> Result<()> {
     if d.program.is_ours() {
         d.lines += "sentinel stale-reads yes\n";
     }
@@ -224,11 +224,11 @@ pub(super) fn crash_with_stale_reads(d: &mut Deployment) -> Result<()> {
     crash_master_and_replica(d)
 }
 
-pub(super) fn evict_replicas(d: &mut Deployment) -> Result<()> {
+pub(super) fn evict_replicas(d: &mut Topology) -> Result<()> {
     d.replace_pods(&d.roles()?[1..], true)
 }
 
-pub(super) fn rolling_update<const SECONDS_PER_POD: u64>(d: &mut Deployment) -> Result<()> {
+pub(super) fn rolling_update<const SECONDS_PER_POD: u64>(d: &mut Topology) -> Result<()> {
     for pod in ALL.into_iter().rev() {
         let began = now();
         d.replace_pods(&[pod], true)?;
@@ -238,13 +238,13 @@ pub(super) fn rolling_update<const SECONDS_PER_POD: u64>(d: &mut Deployment) -> 
 }
 
 /// All pods crash after a failover, so each takes its role from its own file.
-pub(super) fn restart_all_after_failover(d: &mut Deployment) -> Result<()> {
+pub(super) fn restart_all_after_failover(d: &mut Topology) -> Result<()> {
     sentinel_failover(d)?;
     d.settle();
     d.replace_pods(&ALL, false)
 }
 
-fn scale_to_zero(d: &mut Deployment) -> Result<()> {
+fn scale_to_zero(d: &mut Topology) -> Result<()> {
     ALL.into_iter()
         .rev()
         .try_for_each(|pod| d.end_pods(&[pod], true))?;

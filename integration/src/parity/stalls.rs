@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::deployment::{ALL, Network};
+use super::topology::{ALL, Network};
 
 /// Between the starts of two stalls.
 const EVERY: Duration = Duration::from_secs(11);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use super::conditions_tests::{await_sync, deployed, enable_sync, loses_nothing, setup};
-use super::deployment::{ALL, Deployment};
 use super::jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, errors_during, run_jobs};
 use super::operations as op;
+use super::topology::{ALL, Topology};
 use crate::harness::redis::info_fields;
 use crate::harness::resp::{Client, Value};
 use crate::harness::runs;
@@ -25,7 +25,7 @@ fn idle_job_workers_survive_planned_failovers() -> Result<()> {
     Ok(())
 }
 
-fn only_closes(d: &mut Deployment, kind: &[&str]) -> Result<()> {
+fn only_closes(d: &mut Topology, kind: &[&str]) -> Result<()> {
     let errors = errors_during(d, |d| {
         loses_nothing(d, |d| {
             let old = d.master()?;
@@ -53,7 +53,7 @@ fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
     deployed(setup("fsync=200")?, |d| only_closes(d, &[]))
 }
 
-fn at_all(d: &Deployment, command: &str) -> Result<()> {
+fn at_all(d: &Topology, command: &str) -> Result<()> {
     ALL.into_iter().try_for_each(|sentinel| {
         let reply = d
             .network
@@ -66,7 +66,7 @@ fn at_all(d: &Deployment, command: &str) -> Result<()> {
 
 #[test]
 fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
-    let mut d = Deployment::without_sentinels(setup("none")?, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(setup("none")?, &Program::from_environment()?)?;
     d.lines =
         "user peer on >secret +@all\nsentinel sentinel-user peer\nsentinel sentinel-pass secret\n".to_owned();
     d.start_sentinels()?;
@@ -101,7 +101,7 @@ fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
 }
 
 fn edit_and_restart_at_once(conditions: &str) -> Result<()> {
-    let mut d = Deployment::without_sentinels(setup(conditions)?, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(setup(conditions)?, &Program::from_environment()?)?;
     ALL.into_iter().try_for_each(|sentinel| {
         d.write_sentinel_file(sentinel, 0)?;
         d.start_sentinel(sentinel)
@@ -129,7 +129,7 @@ fn edit_and_restart_at_once(conditions: &str) -> Result<()> {
     keeps_the_edit(&d).with_context(|| d.logs())
 }
 
-fn keeps_the_edit(d: &Deployment) -> Result<()> {
+fn keeps_the_edit(d: &Topology) -> Result<()> {
     let has_edit = || {
         ALL.into_iter().try_for_each(|sentinel| {
             let timeout = &d.network.ask(sentinel, "MASTER", &[])?.pairs()?["failover-timeout"];
@@ -171,7 +171,7 @@ fn a_sentinel_that_stopped_while_joining_does_not_undo_an_edit() -> Result<()> {
 
 #[test]
 fn an_edit_before_joining_is_brought_along() -> Result<()> {
-    let mut d = Deployment::without_sentinels(setup("none")?, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(setup("none")?, &Program::from_environment()?)?;
     d.write_sentinel_file(2, 0)?;
     let file = d.file("sentinel", 2, "conf");
     for _ in 0..2 {
@@ -217,7 +217,7 @@ fn check_names_a_failed_save() -> Result<()> {
 #[test]
 fn counters_exist_before_their_first_event() -> Result<()> {
     deployed(setup("none")?, |d| {
-        let series = |d: &Deployment| -> Result<Vec<String>> {
+        let series = |d: &Topology| -> Result<Vec<String>> {
             let page = d.http(d.raft_leader(), "/metrics")?.1;
             let counters = page
                 .lines()
@@ -258,10 +258,9 @@ fn a_proxy_with_only_a_ca_reaches_servers_that_cannot_resume_sessions() -> Resul
         let file = d.file("sentinel", 0, "conf");
         std::fs::write(&file, std::fs::read_to_string(&file)? + "tls-auth-clients no\n")?;
         d.start_sentinel(0)?;
-        let (_proxy, port) = d.start_proxy(0)?;
+        let proxy = d.start_proxy(0)?;
         let write = || {
-            let reply =
-                Client::connect(port.number(), Duration::from_secs(5))?.command(&["SET", "k", "1"])?;
+            let reply = Client::connect(proxy.port(), Duration::from_secs(5))?.command(&["SET", "k", "1"])?;
             ensure!(reply.is_ok(), "{reply}");
             Ok(())
         };

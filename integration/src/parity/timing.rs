@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 
-use super::deployment::{Deployment, Setup};
 use super::operations;
+use super::topology::{Setup, Topology};
 use crate::harness::events::Events;
 use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, now};
@@ -31,16 +31,16 @@ pub struct Timing {
 
 /// Starts a deployment and times its failovers.
 pub fn time_failovers(setup: Setup, program: &Program) -> Result<Timing> {
-    let mut deployment = Deployment::start(setup, program)?;
+    let mut deployment = Topology::start(setup, program)?;
     measure(&mut deployment).with_context(|| deployment.logs())
 }
 
-fn measure(d: &mut Deployment) -> Result<Timing> {
+fn measure(d: &mut Topology) -> Result<Timing> {
     let (old, asked) = (d.master()?, now());
     operations::request_failover(d)?;
     let planned = ms_between(asked, switched(d, old)?);
     d.settle();
-    let planned_lost = d.client.finish()?.missing_on(&mut d.connect(d.master()?)?)?;
+    let planned_lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
     d.start_client();
 
     let (old, mut events) = (d.master()?, Events::new());
@@ -68,7 +68,7 @@ fn measure(d: &mut Deployment) -> Result<Timing> {
     })
 }
 
-fn switched(d: &Deployment, old: usize) -> Result<Instant> {
+fn switched(d: &Topology, old: usize) -> Result<Instant> {
     let new = wait_for_every(
         Duration::from_millis(2),
         "the master is replaced",

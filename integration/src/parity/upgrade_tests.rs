@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::conditions_tests::{await_sync, enable_sync};
-use super::deployment::{ALL, Deployment};
 use super::operations::sentinel_failover;
+use super::topology::{ALL, Topology};
 use super::upkeep_tests::{fail_over, has_syncs, with_servers};
 use crate::harness::sentinel::Program;
 
@@ -16,14 +16,14 @@ fn release(commit: &str) -> Program {
     Program::Ours(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/releases/{commit}")))
 }
 
-fn restart_as(d: &mut Deployment, sentinel: usize, program: &Program) -> Result<()> {
+fn restart_as(d: &mut Topology, sentinel: usize, program: &Program) -> Result<()> {
     d.stop_sentinel(sentinel)?;
     d.program = program.clone();
     d.start_sentinel(sentinel)
 }
 
 /// The HTTP status of a request without a token, by a host name.
-fn status_by_name(d: &Deployment, port: u16, path: &str) -> Result<String> {
+fn status_by_name(d: &Topology, port: u16, path: &str) -> Result<String> {
     let mut stream = std::net::TcpStream::connect((d.network.sentinel_ip(0), port))?;
     write!(
         stream,
@@ -55,7 +55,7 @@ fn c481cb4_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
 }
 
 /// Restarts Raft leaders, each of which hands over first, until `wanted` leads.
-fn make_leader(d: &mut Deployment, wanted: usize, programs: &[&Program; 3]) -> Result<()> {
+fn make_leader(d: &mut Topology, wanted: usize, programs: &[&Program; 3]) -> Result<()> {
     for _ in 0..20 {
         d.await_voters()?;
         let leading = d.raft_leader();
@@ -64,7 +64,7 @@ fn make_leader(d: &mut Deployment, wanted: usize, programs: &[&Program; 3]) -> R
         }
         // A handover goes to any voter that answers, so the third one is frozen meanwhile. Only a vote of the leader can then elect.
         let third = ALL.len() - leading - wanted;
-        d.sentinels[third].as_mut().context("not running")?.freeze()?;
+        d.deployment.nodes[third].process()?.freeze()?;
         d.wait("it is missed", || {
             ensure!(d.cli(leading, &["members"], 0)?.contains("NO FAILURE"));
             Ok(())
@@ -74,7 +74,7 @@ fn make_leader(d: &mut Deployment, wanted: usize, programs: &[&Program; 3]) -> R
             d.raft_status(wanted)?["role"] == "leader",
             "sentinel {leading} did not hand over"
         );
-        d.sentinels[third].as_mut().context("not running")?.thaw()?;
+        d.deployment.nodes[third].process()?.thaw()?;
         d.program = programs[leading].clone();
         d.start_sentinel(leading)?;
     }
@@ -124,7 +124,7 @@ fn upgrade_b786344(is_sync: bool) -> Result<()> {
                 "stage {stage}"
             );
         }
-        let lost = d.client.finish()?.missing_on(&mut d.connect(d.master()?)?)?;
+        let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
         ensure!(lost <= super::IN_FLIGHT * stages.len(), "{lost} writes are lost");
         Ok(())
     })
@@ -139,7 +139,7 @@ fn b786344_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
 #[test]
 #[ignore = "make upgrade-test"]
 fn a_data_directory_of_b786344_keeps_its_file_unwritten() -> Result<()> {
-    let mut d = Deployment::start(super::conditions_tests::setup("none")?, &release("b786344"))?;
+    let mut d = Topology::start(super::conditions_tests::setup("none")?, &release("b786344"))?;
     let (file, myid) = (
         d.file("sentinel", 0, "conf"),
         d.network.sentinel(0)?.command(&["SENTINEL", "MYID"])?.text()?,
@@ -178,9 +178,8 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
         fail_over(d)?;
         restart_as(d, 0, &new)?;
         ensure!(
-            !d.sentinels[0]
-                .take()
-                .context("not started")?
+            !d.deployment.nodes[0]
+                .process()?
                 .wait_exit(Duration::from_secs(30))?
                 .success()
         );
@@ -224,7 +223,7 @@ fn the_first_default_admin_port_answers_and_metrics_can_be_opened() -> Result<()
             &file,
             format!("port {port}\nbind {ip}\nadmin-bind {ip}\nadmin-open-metrics yes\n"),
         )?;
-        d.sentinels[0] = Some(d.spawn("sentinel", 0, &d.program.path()?, &[])?);
+        d.spawn("sentinel", 0, &d.program.path()?, &[])?;
         d.wait("it answers", || {
             ensure!(
                 status_by_name(d, port + 20_000, "/metrics")? == "200"

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result, ensure};
 
-use super::deployment::{ALL, Deployment, SLOTS};
 use super::operations::crash_master;
+use super::topology::{ALL, SLOTS, Topology};
 use crate::harness::sentinel::GROUP;
 use crate::harness::sentinel::Program;
 
-impl Deployment {
+impl Topology {
     pub(super) fn give_new_ip(&self, sentinel: usize) {
         let places = &self.network.sentinels;
         let highest = places.iter().map(|place| place.load(Ordering::SeqCst)).max();
@@ -31,18 +31,16 @@ impl Deployment {
     /// Adds a sentinel, and waits for the usual readiness probe.
     pub(super) fn add_sentinel(&mut self, master: usize) -> Result<()> {
         let slot = (0..SLOTS)
-            .find(|slot| self.sentinels[*slot].is_none())
+            .find(|slot| !self.deployment.nodes[*slot].is_started())
             .context("no free slot")?;
         self.start_fresh(slot, master)?;
         self.wait("the new sentinel is ready", || self.order(slot, "CKQUORUM", &[]))
     }
 
     pub(super) fn stop_sentinel(&mut self, sentinel: usize) -> Result<()> {
-        self.sentinels[sentinel]
-            .take()
-            .context("it is not running")?
-            .terminate()
-            .map(drop)
+        self.deployment.nodes[sentinel].process()?.terminate()?;
+        self.kill_sentinels(&[sentinel]);
+        Ok(())
     }
 
     /// Sends a command that must succeed.
@@ -171,23 +169,23 @@ impl Deployment {
     }
 }
 
-pub(super) fn replace_starting_first(d: &mut Deployment) -> Result<()> {
+pub(super) fn replace_starting_first(d: &mut Topology) -> Result<()> {
     d.replace_sentinels(0, true, false)
 }
 
-pub(super) fn replace_stopping_first(d: &mut Deployment) -> Result<()> {
+pub(super) fn replace_stopping_first(d: &mut Topology) -> Result<()> {
     d.replace_sentinels(0, false, true)
 }
 
-pub(super) fn move_to_new_ips(d: &mut Deployment) -> Result<()> {
-    d.sentinels = Default::default();
+pub(super) fn move_to_new_ips(d: &mut Topology) -> Result<()> {
+    d.kill_all_sentinels();
     ALL.into_iter().for_each(|sentinel| d.give_new_ip(sentinel));
     ALL.into_iter()
         .try_for_each(|sentinel| d.start_sentinel(sentinel))
 }
 
-pub(super) fn swap_ips(d: &mut Deployment) -> Result<()> {
-    d.sentinels = Default::default();
+pub(super) fn swap_ips(d: &mut Topology) -> Result<()> {
+    d.kill_all_sentinels();
     let places = &d.network.sentinels[..ALL.len()];
     let mut previous = places[2].load(Ordering::SeqCst);
     for place in places {
@@ -198,7 +196,7 @@ pub(super) fn swap_ips(d: &mut Deployment) -> Result<()> {
 }
 
 /// Five sentinels become three, and then one more is lost.
-pub(super) fn scale_down(d: &mut Deployment) -> Result<()> {
+pub(super) fn scale_down(d: &mut Topology) -> Result<()> {
     d.add_sentinel(0)?;
     d.add_sentinel(0)?;
     d.await_voters()?;
@@ -207,7 +205,7 @@ pub(super) fn scale_down(d: &mut Deployment) -> Result<()> {
     d.reset_all()?;
     d.await_voters()?;
     d.settle();
-    d.sentinels[2] = None;
+    d.kill_sentinels(&[2]);
     Ok(())
 }
 
@@ -225,7 +223,7 @@ pub(super) fn copy_over(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// A sentinel returns to its state before a failover, and then another one is lost.
-pub(super) fn restore_snapshot(d: &mut Deployment) -> Result<()> {
+pub(super) fn restore_snapshot(d: &mut Topology) -> Result<()> {
     let sentinel = d.follower()?;
     let paths = [d.volume(sentinel), d.file("sentinel", sentinel, "conf")];
     d.stop_sentinel(sentinel)?;
@@ -242,13 +240,13 @@ pub(super) fn restore_snapshot(d: &mut Deployment) -> Result<()> {
         .try_for_each(|path| copy_over(&path.with_extension("saved"), path))?;
     d.start_sentinel(sentinel)?;
     d.await_voters()?;
-    d.sentinels[(sentinel + 1) % ALL.len()] = None;
+    d.kill_sentinels(&[(sentinel + 1) % ALL.len()]);
     Ok(())
 }
 
 /// One sentinel's log is overwritten after its first page, and then another sentinel is lost.
 #[cfg(test)]
-pub(super) fn overwrite_log(d: &mut Deployment) -> Result<()> {
+pub(super) fn overwrite_log(d: &mut Topology) -> Result<()> {
     d.stop_sentinel(0)?;
     let path = d.store(0).join("gen-1/log.redb");
     let mut bytes = std::fs::read(&path)?;
@@ -257,33 +255,33 @@ pub(super) fn overwrite_log(d: &mut Deployment) -> Result<()> {
     d.start_sentinel(0)?;
     d.await_voters()?;
     ensure!(d.store(0).join("damaged-1").exists());
-    d.sentinels[1] = None;
+    d.kill_sentinels(&[1]);
     Ok(())
 }
 
 /// Every file on one sentinel's volume is emptied, and then another sentinel is lost.
-pub(super) fn damage_volume(d: &mut Deployment) -> Result<()> {
-    d.sentinels[0] = None;
+pub(super) fn damage_volume(d: &mut Topology) -> Result<()> {
+    d.kill_sentinels(&[0]);
     for entry in std::fs::read_dir(d.store(0).join("gen-1")).into_iter().flatten() {
         std::fs::write(entry?.path(), "")?;
     }
     d.start_sentinel(0)?;
     d.await_voters()?;
-    d.sentinels[1] = None;
+    d.kill_sentinels(&[1]);
     Ok(())
 }
 
 /// Two sentinels are lost for good, and replaced under new IDs and addresses.
-pub(super) fn lose_majority(d: &mut Deployment) -> Result<()> {
-    (d.sentinels[1], d.sentinels[2]) = (None, None);
+pub(super) fn lose_majority(d: &mut Topology) -> Result<()> {
+    d.kill_sentinels(&[1, 2]);
     d.start_fresh(1, 0)?;
     d.start_fresh(2, 0)?;
     d.await_voters()
 }
 
 /// A script sets up five sentinels with commands alone.
-pub(super) fn provision(d: &mut Deployment) -> Result<()> {
-    d.sentinels = Default::default();
+pub(super) fn provision(d: &mut Topology) -> Result<()> {
+    d.kill_all_sentinels();
     let (host, port) = (d.network.host(0), d.network.port());
     for sentinel in 0..SLOTS {
         if d.volume(sentinel).exists() {

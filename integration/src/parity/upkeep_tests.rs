@@ -5,13 +5,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::deployment::{ALL, Deployment};
+use super::topology::{ALL, Topology};
 use super::{Persistence, Setup, upkeep};
 use crate::harness::sentinel::GROUP;
 use crate::harness::time::{ms_since, now};
 use crate::harness::{runs, sentinel::Program};
 
-pub(super) fn with_servers(steps: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
+pub(super) fn with_servers(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     let setup = Setup {
         server: None,
         persistence: Persistence::Rdb,
@@ -20,12 +20,12 @@ pub(super) fn with_servers(steps: impl FnOnce(&mut Deployment) -> Result<()>) ->
         conditions: crate::harness::conditions::Conditions::NONE,
         chart: None,
     };
-    let mut d = Deployment::without_sentinels(setup, &Program::from_environment()?)?;
+    let mut d = Topology::without_sentinels(setup, &Program::from_environment()?)?;
     steps(&mut d).with_context(|| d.logs())
 }
 
 /// Afterwards a setting made before is still there, and a failover works.
-fn survives(steps: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
+fn survives(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     with_servers(|d| {
         d.start_sentinels()?;
         d.await_voters()?;
@@ -36,7 +36,7 @@ fn survives(steps: impl FnOnce(&mut Deployment) -> Result<()>) -> Result<()> {
     })
 }
 
-pub(super) fn has_syncs(d: &Deployment, value: &str) -> Result<()> {
+pub(super) fn has_syncs(d: &Topology, value: &str) -> Result<()> {
     d.wait("all have the setting", || {
         d.running_sentinels().try_for_each(|sentinel| {
             let master = d.network.ask(sentinel, "MASTER", &[])?.pairs()?;
@@ -46,7 +46,7 @@ pub(super) fn has_syncs(d: &Deployment, value: &str) -> Result<()> {
     })
 }
 
-fn running_master(d: &Deployment) -> Result<usize> {
+fn running_master(d: &Topology) -> Result<usize> {
     let mut master = 0;
     d.wait("the sentinels name a master", || {
         d.master().map(|named| master = named)
@@ -54,7 +54,7 @@ fn running_master(d: &Deployment) -> Result<usize> {
     Ok(master)
 }
 
-pub(super) fn fail_over(d: &mut Deployment) -> Result<()> {
+pub(super) fn fail_over(d: &mut Topology) -> Result<()> {
     d.settle();
     let old = d.master()?;
     d.stop(old)?;
@@ -68,7 +68,7 @@ pub(super) fn fail_over(d: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
-fn epoch(d: &Deployment, sentinel: usize) -> Result<u64> {
+fn epoch(d: &Topology, sentinel: usize) -> Result<u64> {
     Ok(d.network.ask(sentinel, "MASTER", &[])?.pairs()?["config-epoch"].parse()?)
 }
 
@@ -87,14 +87,14 @@ fn rolling_replacements_end_with_three_voters() -> Result<()> {
         }
         // The replaced sentinels must not keep a new master from being failed over.
         let mut sentinel = d.network.sentinel(d.follower()?)?;
-        d.start_from_template(super::deployment::OUTSIDER, None)?;
+        d.start_from_template(super::topology::OUTSIDER, None)?;
         ensure!(
             sentinel
                 .command(&[
                     "SENTINEL",
                     "MONITOR",
                     "new",
-                    &d.network.host(super::deployment::OUTSIDER),
+                    &d.network.host(super::topology::OUTSIDER),
                     &d.network.port(),
                     "2"
                 ])?
@@ -131,7 +131,7 @@ fn all_sentinels_may_change_their_ips() -> Result<()> {
 #[test]
 fn the_cluster_scales_from_one_to_five_and_back_to_three() -> Result<()> {
     with_servers(|d| {
-        d.client = super::client::Writer::start(d.network.clone());
+        d.start_client();
         d.start_fresh(0, 0)?;
         d.wait("it is founded", || d.cli(0, &["found"], 0).map(drop))?;
         for quorum in ["1", "2"] {
@@ -146,7 +146,7 @@ fn the_cluster_scales_from_one_to_five_and_back_to_three() -> Result<()> {
         d.stop_sentinel(3)?;
         d.reset_all()?;
         d.await_voters()?;
-        d.sentinels[1] = None;
+        d.kill_sentinels(&[1]);
         fail_over(d)?;
         // A forgotten sentinel may return.
         d.start_sentinel(0)?;
@@ -181,7 +181,7 @@ fn a_damaged_sentinel_rejoins_and_keeps_the_old_files() -> Result<()> {
         d.add_sentinel(0)?;
         d.await_voters()?;
         for (number, (file, damage)) in (1..).zip(cases) {
-            d.sentinels[0] = None;
+            d.kill_sentinels(&[0]);
             let mut bytes = fs::read(d.store(0).join(file))?;
             damage(&mut bytes);
             fs::write(d.store(0).join(file), &bytes)?;
@@ -202,7 +202,7 @@ fn a_damaged_sentinel_rejoins_and_keeps_the_old_files() -> Result<()> {
 fn damaged_sentinels_start_no_cluster_until_told() -> Result<()> {
     with_servers(|d| {
         d.start_sentinels()?;
-        d.sentinels = Default::default();
+        d.kill_all_sentinels();
         for sentinel in ALL {
             fs::write(d.store(sentinel).join("CURRENT"), "")?;
             d.start_sentinel(sentinel)?;
@@ -226,7 +226,7 @@ fn damaged_sentinels_start_no_cluster_until_told() -> Result<()> {
 }
 
 /// `status`, `members`, `check`, `why` and `CKQUORUM` all refuse, and the first four name this remedy.
-fn all_say(d: &Deployment, remedy: &str) -> Result<()> {
+fn all_say(d: &Topology, remedy: &str) -> Result<()> {
     d.wait("all agree", || {
         for verb in ["status", "members", "check", "why"] {
             let text = d.cli(0, &[verb], 2)?;
@@ -249,7 +249,7 @@ fn all_commands_agree_and_their_remedies_work() -> Result<()> {
         ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 0)?.contains("Warning"));
         all_say(d, &format!("SENTINEL SET {GROUP} quorum N"))?;
         d.order(0, "SET", &["quorum", "2"])?;
-        (d.sentinels[1], d.sentinels[2]) = (None, None);
+        d.kill_sentinels(&[1, 2]);
         all_say(d, "start the missing sentinels")?;
         d.start_sentinel(1)?;
         d.wait("all agree again", || {
@@ -261,7 +261,7 @@ fn all_commands_agree_and_their_remedies_work() -> Result<()> {
 }
 
 /// Sentinel 0 is the survivor. Two new sentinels join it, and then the old two return.
-fn recover(d: &mut Deployment, master: usize, last_epoch: u64) -> Result<()> {
+fn recover(d: &mut Topology, master: usize, last_epoch: u64) -> Result<()> {
     d.tell(master, &["SET", "kept", "1"])?;
     d.start_fresh(3, 0)?;
     all_say(d, "'sentinel-node recover'")?;
@@ -292,7 +292,7 @@ fn one_survivor_rebuilds_the_cluster() -> Result<()> {
                 .contains("a majority of the sentinels is reachable")
         );
         let (master, last_epoch) = (d.master()?, epoch(d, 0)?);
-        (d.sentinels[1], d.sentinels[2]) = (None, None);
+        d.kill_sentinels(&[1, 2]);
         recover(d, master, last_epoch)
     })
 }
@@ -305,7 +305,7 @@ fn a_survivor_that_missed_a_failover_finds_the_real_master() -> Result<()> {
         d.await_failover(0);
         d.settle();
         let (master, last_epoch) = (d.master()?, epoch(d, 1)?);
-        d.sentinels = Default::default();
+        d.kill_all_sentinels();
         // The old master returns as a master, which is what the survivor expects.
         d.start_server(0)?;
         d.start_sentinel(0)?;
@@ -316,7 +316,7 @@ fn a_survivor_that_missed_a_failover_finds_the_real_master() -> Result<()> {
 #[test]
 fn a_recovery_between_two_masters_pauses_until_the_operator_chooses() -> Result<()> {
     survives(|d| {
-        (d.sentinels[1], d.sentinels[2]) = (None, None);
+        d.kill_sentinels(&[1, 2]);
         for server in [1, 2] {
             d.tell(server, &["REPLICAOF", "NO", "ONE"])?;
         }
@@ -341,7 +341,7 @@ fn a_recovery_between_two_masters_pauses_until_the_operator_chooses() -> Result<
 #[test]
 fn fresh_sentinels_find_the_master_from_its_replica() -> Result<()> {
     with_servers(|d| {
-        d.client = super::client::Writer::start(d.network.clone());
+        d.start_client();
         d.start_fresh(0, 1)?;
         d.wait("it names the real master", || {
             ensure!(d.master()? == 0);
@@ -386,7 +386,7 @@ fn a_single_sentinel_needs_no_hellos() -> Result<()> {
     with_servers(|d| {
         ALL.into_iter()
             .try_for_each(|server| d.tell(server, &["ACL", "SETUSER", "default", "resetchannels"]))?;
-        d.client = super::client::Writer::start(d.network.clone());
+        d.start_client();
         d.lines = "sentinel alone yes\n".to_owned();
         d.start_fresh(0, 0)?;
         d.wait("it is set", || d.order(0, "SET", &["quorum", "1"]))?;
@@ -402,14 +402,15 @@ fn an_export_is_a_backup_and_a_file_of_redis_sentinel() -> Result<()> {
         ensure!(d.cli(0, &["export"], 0)?.contains("open sesame"));
         ensure!(!d.cli(0, &["export", "--token", "none"], 0)?.contains("sesame"));
         let (master, ours) = (d.master()?, d.program.clone());
-        d.sentinels = Default::default();
+        d.kill_all_sentinels();
         let stored = Command::new(ours.path()?)
             .args(["export", "--dir"])
             .arg(d.volume(0))
             .output()?;
         ensure!(stored.status.success(), "{stored:?}");
         for program in [Program::Stock, ours] {
-            (d.sentinels, d.program) = (Default::default(), program);
+            d.kill_all_sentinels();
+            d.program = program;
             for sentinel in ALL {
                 fs::remove_dir_all(d.volume(sentinel))?;
                 fs::write(d.file("sentinel", sentinel, "conf"), &stored.stdout)?;

@@ -6,11 +6,11 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::harness::lone::Lone;
+use integration::harness::sentinel::Program;
 use integration::harness::time::{now, pause_ms};
 
 fn run(args: &[&str]) -> Result<Output> {
-    Ok(Command::new(Lone::program()?).args(args).output()?)
+    Ok(Command::new(Program::ours()?).args(args).output()?)
 }
 
 #[test]

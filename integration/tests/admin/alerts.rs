@@ -191,11 +191,8 @@ fn durability_alerts_follow_the_state() {
             set_read_only(cluster, "no")?;
             let node = cluster.node_mut(0)?;
             node.process()?.kill9()?;
-            let file = std::fs::read_to_string(node.config_path())?;
-            std::fs::write(
-                node.config_path(),
-                format!("{file}\nsentinel durability {GROUP} sync\n"),
-            )?;
+            let file = std::fs::read_to_string(node.file())?;
+            std::fs::write(node.file(), format!("{file}\nsentinel durability {GROUP} sync\n"))?;
             node.start()?;
             expect_durability(port, &["Pending"])?;
             set_read_only(cluster, "yes")?;

@@ -192,7 +192,7 @@ fn faults_of_the_installation_are_found() {
         expect_remedy(cluster, "renamed-command", &renamed)?;
         let server = cluster.server_at_mut(first)?;
         server.process()?.kill9()?;
-        let dir = server.config_path().with_file_name("").display().to_string();
+        let dir = server.file().with_file_name("").display().to_string();
         let program = redis::program()?.display().to_string();
         server.launch_through(&format!(
             "exec {program} --port {first} --bind 127.0.0.1 --dir {dir} --logfile redis.log --replicaof 127.0.0.1 {master}"

@@ -29,7 +29,7 @@ fn masters_become_what_a_file_says_and_what_they_were() {
             cluster.require_ours();
             let master = cluster.master_port()?;
             let before = cluster.node(0)?.master()?["failover-timeout"].clone();
-            let file = cluster.folder().context("no folder")?.join("declared.conf");
+            let file = cluster.base().join("declared.conf");
             let text = format!(
                 "sentinel monitor {GROUP} 127.0.0.1 {master} 2\nsentinel failover-timeout {GROUP} 77777\n\
                  sentinel monitor other 127.0.0.1 {master} 1\n"

@@ -89,7 +89,7 @@ fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
 fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
     let master = cluster.master_port()?;
     wait_for("the files say the new roles", PATIENCE, || {
-        let text = |port| anyhow::Ok(std::fs::read_to_string(cluster.server_at(port)?.config_path())?);
+        let text = |port| anyhow::Ok(std::fs::read_to_string(cluster.server_at(port)?.file())?);
         let (of_new, of_old) = (text(master)?, text(old)?);
         ensure!(!of_new.contains("replicaof "), "{of_new}");
         ensure!(

@@ -141,7 +141,7 @@ fn large_requests_are_refused_before_they_are_read() {
         limit_descriptors(cluster, 0)?;
         let node = cluster.node_mut(0)?;
         let admin = node.admin_port();
-        let memory = |node: &mut integration::harness::sentinel::Sentinel| -> Result<u64> {
+        let memory = |node: &mut integration::harness::Daemon| -> Result<u64> {
             node.process()?.resident_bytes().context("no /proc")
         };
         let before = memory(node)?;

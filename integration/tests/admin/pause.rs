@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::Daemon;
 use integration::harness::http::{get, get_json};
-use integration::harness::sentinel::{GROUP, Sentinel};
+use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
@@ -28,7 +29,7 @@ fn expect_paused(cluster: &Cluster, paused: bool) -> Result<()> {
     })
 }
 
-fn is_ready(node: &Sentinel) -> Result<()> {
+fn is_ready(node: &Daemon) -> Result<()> {
     let (status, body) = get(node.admin_port(), "/readyz")?;
     ensure!(status == 200, "{status} {body}");
     Ok(())

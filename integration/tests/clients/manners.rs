@@ -476,7 +476,7 @@ fn a_sentinel_with_renamed_commands_belongs_to_its_group() {
         |cluster| {
             let node = cluster.node_mut(2)?;
             node.process()?.terminate()?;
-            node.edit_config(
+            node.edit(
                 "logfile ",
                 "rename-command sentinel guard\nrename-command ROLE \"\"\nlogfile ",
             )?;

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::harness::sentinel::{GROUP, Sentinel};
+use integration::harness::Daemon;
+use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{ClusterOptions, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What comes after the confirmations of a subscription, up to the answer of a PING.
-fn after(node: &Sentinel, words: &[&str]) -> Result<Vec<Vec<String>>> {
+fn after(node: &Daemon, words: &[&str]) -> Result<Vec<Vec<String>>> {
     let mut client = node.client()?;
     client.send(words)?;
     client.send(&["PING", "end"])?;

@@ -53,7 +53,7 @@ fn sentinels_prove_themselves() -> Result<()> {
     let mut cluster = Cluster::start_servers(options)?;
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
         let own = format!("sentinel sentinel-user sentinel-{index}\nsentinel sentinel-pass secret-{index}\n");
-        node.edit_config("user sentinel-0", &format!("{own}user sentinel-0"))?;
+        node.edit("user sentinel-0", &format!("{own}user sentinel-0"))?;
         node.launch()?;
     }
     for index in 0..3 {

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Daemon;
 use integration::harness::scenario::require;
-use integration::harness::sentinel::{GROUP, Program, Sentinel};
+use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
@@ -28,7 +29,7 @@ struct Seen {
     replicas: BTreeSet<u16>,
 }
 
-fn seen(node: &Sentinel) -> Result<Seen> {
+fn seen(node: &Daemon) -> Result<Seen> {
     let reply = node.command(&["SENTINEL", "REPLICAS", GROUP])?;
     let mut replicas = BTreeSet::new();
     for replica in reply.array()? {
@@ -49,8 +50,8 @@ fn all_seen(cluster: &Cluster) -> Result<Vec<Seen>> {
 }
 
 /// A number that the file of a node says.
-fn number_in_file(node: &Sentinel, line: &str) -> Result<u64> {
-    let text = std::fs::read_to_string(node.config_path())?;
+fn number_in_file(node: &Daemon, line: &str) -> Result<u64> {
+    let text = std::fs::read_to_string(node.file())?;
     let rest = text.lines().find_map(|found| found.strip_prefix(line));
     let rest = rest.with_context(|| format!("no line {line} in the file"))?;
     Ok(rest.trim().parse()?)
@@ -109,7 +110,7 @@ fn switches(cluster: &Cluster) -> Result<Vec<usize>> {
 fn files(cluster: &Cluster) -> Result<Vec<String>> {
     let nodes = cluster.nodes.iter();
     nodes
-        .map(|node| Ok(std::fs::read_to_string(node.config_path())?))
+        .map(|node| Ok(std::fs::read_to_string(node.file())?))
         .collect()
 }
 
@@ -134,7 +135,7 @@ fn our_nodes_go_on_where_classic_sentinels_stopped() {
         cluster.take_over(&Program::built_here()?)?;
         // By default these files would be kept up to date. The last step needs them outdated.
         for (node, text) in cluster.nodes.iter().zip(files(cluster)?) {
-            std::fs::write(node.config_path(), text + "sentinel rewrite-config no\n")?;
+            std::fs::write(node.file(), text + "sentinel rewrite-config no\n")?;
         }
         let text = files(cluster)?;
         start(cluster)?;
@@ -185,7 +186,7 @@ fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
     require("redis-sentinel");
     scenario(name, classic(), |cluster| {
         flush(cluster)?;
-        let stale = std::fs::read(cluster.node(0)?.config_path())?;
+        let stale = std::fs::read(cluster.node(0)?.file())?;
         let (old, new) = fail_over(cluster)?;
         wait_for("all know the former master as a replica", PATIENCE, || {
             for node in all_seen(cluster)? {
@@ -199,7 +200,7 @@ fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
         flush(cluster)?;
         let before = all_seen(cluster)?;
         stop(cluster)?;
-        std::fs::write(cluster.node(0)?.config_path(), stale)?;
+        std::fs::write(cluster.node(0)?.file(), stale)?;
         ensure!(number_in_file(cluster.node(0)?, &format!("sentinel config-epoch {GROUP}"))? == 0);
 
         cluster.take_over(&Program::built_here()?)?;

@@ -1,6 +1,6 @@
 //! Every directive of the installed `redis-server`, with the value that it shows itself, loads unchanged.
 
-use integration::harness::lone::Lone;
+use integration::harness::Daemon;
 use integration::harness::ports::Port;
 use integration::harness::{Cluster, ClusterOptions};
 
@@ -53,8 +53,8 @@ fn every_directive_of_the_installed_server_loads() {
         };
         text.push_str(&format!("{name} {value}\n"));
     }
-    let mut node = Lone::on_text(folder.path(), &text, port.number()).unwrap_or_else(|error| {
+    let mut node = Daemon::on_text(folder.path(), &text, port.number()).unwrap_or_else(|error| {
         panic!("{error:#}\n{text}\nREPRODUCE WITH: cargo test --workspace --test config every_directive")
     });
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
 }

@@ -5,10 +5,10 @@ use std::net::UdpSocket;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+use crate::located::{LocatedGroup, PATIENCE, Place};
 use anyhow::{Context, Result, ensure};
-use integration::harness::located::{Located, PrivateNames};
-use integration::harness::located_group::{LocatedGroup, PATIENCE, Place};
-use integration::harness::ports::Port;
+use integration::harness::Daemon;
+use integration::harness::names::PrivateNames;
 use integration::harness::wait::{holds_for, wait_for};
 
 const GROUP: &str = "m";
@@ -48,14 +48,16 @@ impl Deployment {
         server: impl Fn(usize, u16) -> String,
         node: impl Fn(usize, u16, &[u16]) -> String,
     ) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("sentinel-test-").tempdir()?;
-        let names = private.then(|| PrivateNames::new(folder.path())).transpose()?;
+        let mut deployment = integration::harness::Deployment::new()?;
+        let names = private
+            .then(|| PrivateNames::new(deployment.base()))
+            .transpose()?;
         if let Some(names) = &names {
             names.set_hosts(HOSTS)?;
         }
-        let ports = (0..4).map(|_| Port::reserve()).collect::<Result<Vec<_>>>()?;
-        let port = ports[0].number();
-        let own: Vec<u16> = ports[1..].iter().map(Port::number).collect();
+        let ports = deployment.free_ports(4)?;
+        let port = ports[0];
+        let own: Vec<u16> = ports[1..].to_vec();
         let server_ip = |index: usize| match index {
             0 if !private => "127.0.0.1".to_owned(),
             _ => ip(index),
@@ -69,7 +71,7 @@ impl Deployment {
             let peers: Vec<u16> = own.iter().copied().filter(|at| *at != own[index]).collect();
             node(index, port, &peers)
         };
-        let group = LocatedGroup::start(GROUP, &place, (folder, ports), names.as_ref(), (&server, &node))?;
+        let group = LocatedGroup::start(GROUP, &place, deployment, names.as_ref(), (&server, &node))?;
         Ok(Self { group, names, port })
     }
 
@@ -93,7 +95,7 @@ impl Deployment {
 
     /// Pairs of lines that say that a replica was corrected, in any sentinel's log.
     fn corrections(&self) -> Vec<String> {
-        let lines = |node: &Located| -> Vec<String> {
+        let lines = |node: &Daemon| -> Vec<String> {
             let log = node.log();
             let wrong =
                 |line: &&str| line.contains("+fix-slave-config") || line.contains("+convert-to-slave");
@@ -153,7 +155,7 @@ fn named_with(
 fn run(name: &str, started: Result<Deployment>, scenario: impl FnOnce(&mut Deployment) -> Result<()>) {
     let mut deployment = started.unwrap();
     if let Err(why) = scenario(&mut deployment) {
-        let tails = deployment.tails();
+        let tails = deployment.tails(40);
         panic!("{why:#}\n{tails}\nREPRODUCE WITH: cargo test --workspace --test config hostnames {name}");
     }
 }
@@ -370,7 +372,7 @@ fn a_resolver_that_hangs_delays_nothing() {
         deployment.nodes[0].process()?.terminate()?;
         deployment.nodes[0].start()?;
         wait_for("the restarted node is connected", PATIENCE, || {
-            let seen = deployment.nodes[0].master(GROUP)?;
+            let seen = deployment.nodes[0].master_of(GROUP)?;
             ensure!(seen["flags"] == "master" && seen["ip"] == ip(master), "{seen:?}");
             Ok(())
         })?;

@@ -2,21 +2,17 @@
 
 use std::net::TcpListener;
 
+use crate::located::{LocatedGroup, PATIENCE, Place};
 use anyhow::{Context, Result, ensure};
-use integration::harness::located_group::{LocatedGroup, PATIENCE, Place};
-use integration::harness::ports::Port;
 use integration::harness::wait::wait_for;
 
 const GROUP: &str = "m";
 const HOST: &str = "::1";
 
 fn start() -> Result<LocatedGroup> {
-    let folder = tempfile::Builder::new().prefix("sentinel-test-").tempdir()?;
-    let ports = (0..6).map(|_| Port::reserve()).collect::<Result<Vec<_>>>()?;
-    let mut servers: Vec<_> = ports
-        .iter()
-        .map(|port| (HOST.to_owned(), port.number()))
-        .collect();
+    let mut deployment = integration::harness::Deployment::new()?;
+    let ports = deployment.free_ports(6)?;
+    let mut servers: Vec<_> = ports.iter().map(|port| (HOST.to_owned(), *port)).collect();
     let nodes = servers.split_off(3);
     let place = Place { servers, nodes };
     let master = place.servers[0].1;
@@ -38,7 +34,7 @@ fn start() -> Result<LocatedGroup> {
              sentinel failover-timeout {GROUP} 20000\n{peers}"
         )
     };
-    LocatedGroup::start(GROUP, &place, (folder, ports), None, (&server, &node))
+    LocatedGroup::start(GROUP, &place, deployment, None, (&server, &node))
 }
 
 fn scenario(group: &mut LocatedGroup) -> Result<()> {
@@ -59,7 +55,7 @@ fn scenario(group: &mut LocatedGroup) -> Result<()> {
 fn addresses_are_shown(group: &LocatedGroup, master: u16) -> Result<()> {
     let node = &group.nodes[0];
     ensure!(node.master_address(GROUP)? == format!("{HOST} {master}"));
-    ensure!(node.master(GROUP)?["ip"] == HOST);
+    ensure!(node.master_of(GROUP)?["ip"] == HOST);
     let line = &node.info("sentinel")?["master0"];
     ensure!(line.contains(&format!("address={HOST}:{master},")), "{line}");
     let replicas = wait_for("the replicas are known", PATIENCE, || {
@@ -95,7 +91,7 @@ fn a_group_lives_on_ipv6() {
     TcpListener::bind((HOST, 0)).expect("this test needs IPv6 on the loopback interface");
     let mut group = start().unwrap();
     if let Err(why) = scenario(&mut group) {
-        let tails = group.tails();
+        let tails = group.tails(40);
         panic!("{why:#}\n{tails}\nREPRODUCE WITH: cargo test --workspace --test config ipv6");
     }
 }

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::lone::Lone;
+use integration::harness::Daemon;
 use integration::harness::ports::Port;
 use integration::harness::process::{Process, find_program};
 use integration::harness::redis::info_fields;
 use integration::harness::resp::Client;
+use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -33,9 +34,9 @@ fn every_line_has_the_form_that_the_file_asks_for() {
         let folder = tempfile::tempdir().unwrap();
         let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
         let more = format!("log-format {format}\nlog-timestamp-format {timestamps}\nlogfile s.log");
-        let mut node = Lone::on_text(folder.path(), &text(&port, &admin, &more), port.number()).unwrap();
-        let pid = node.process.id();
-        node.process.terminate().unwrap();
+        let mut node = Daemon::on_text(folder.path(), &text(&port, &admin, &more), port.number()).unwrap();
+        let pid = node.process().unwrap().id();
+        node.process().unwrap().terminate().unwrap();
         let lines = lines(&folder.path().join("s.log"));
         assert!(lines.len() > 3, "{lines:?}");
         for line in &lines {
@@ -59,7 +60,7 @@ fn every_line_has_the_form_that_the_file_asks_for() {
 fn a_renamed_log_is_begun_anew() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-    let mut node = Lone::on_text(
+    let mut node = Daemon::on_text(
         folder.path(),
         &text(&port, &admin, "logfile s.log"),
         port.number(),
@@ -72,7 +73,7 @@ fn a_renamed_log_is_begun_anew() {
     })
     .unwrap();
     std::fs::rename(&log, folder.path().join("s.log.1")).unwrap();
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
     let after = lines(&log).join("\n");
     assert!(after.contains("bye bye"), "{after}");
 }
@@ -89,14 +90,14 @@ fn syslog_gets_the_messages_and_may_be_away() {
     // Nobody listens there yet: that must not matter.
     let args = [
         format!("SENTINEL_SYSLOG_SOCKET={}", socket.display()),
-        Lone::program().unwrap().display().to_string(),
+        Program::ours().unwrap().display().to_string(),
         file.display().to_string(),
     ];
     let env = find_program("env").unwrap();
-    let mut node = Lone::start(&env, &args, folder.path(), file, port.number()).unwrap();
+    let mut node = Daemon::run(&env, &args, folder.path(), file, port.number()).unwrap();
     let daemon = UnixDatagram::bind(&socket).unwrap();
     daemon.set_read_timeout(Some(PATIENCE)).unwrap();
-    let pid = node.process.id();
+    let pid = node.process().unwrap().id();
     wait_for("it takes the setting", PATIENCE, || {
         let answer = node.ask(&["SENTINEL", "SET", "m", "parallel-syncs", "2"])?;
         ensure!(answer == "OK", "{answer}");
@@ -118,7 +119,7 @@ fn syslog_gets_the_messages_and_may_be_away() {
     );
     let end = format!(" my-sentinel[{pid}]: +set master m 127.0.0.1 1 parallel-syncs 2");
     assert!(message.ends_with(&end), "{message}");
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
     let logged = lines(&folder.path().join("s.log")).join("\n");
     assert!(
         logged.contains("+set master m"),
@@ -139,7 +140,7 @@ fn the_process_keeps_the_name_of_the_link_that_started_it() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let (port, admin) = (Port::reserve()?, Port::reserve()?);
         let (link, file) = (folder.path().join("redis-sentinel"), folder.path().join("s.conf"));
-        std::os::unix::fs::symlink(Lone::program()?, &link)?;
+        std::os::unix::fs::symlink(Program::ours()?, &link)?;
         std::fs::write(&file, text(&port, &admin, more))?;
         let output = folder.path().join("output");
         let _started = Process::spawn("sentinel", &link, &["s.conf".to_owned()], folder.path(), &output)?;
@@ -172,13 +173,13 @@ fn the_process_has_the_title_of_the_template() {
     ] {
         let folder = tempfile::tempdir().unwrap();
         let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-        let mut node = Lone::on_text(folder.path(), &text(&port, &admin, more), port.number()).unwrap();
-        let shown = title(node.process.id()).unwrap();
+        let mut node = Daemon::on_text(folder.path(), &text(&port, &admin, more), port.number()).unwrap();
+        let shown = title(node.process().unwrap().id()).unwrap();
         let expected = expected.replace("PORT", &port.number().to_string());
         assert!(
             shown.ends_with(&expected),
             "{shown:?} does not end in {expected:?}"
         );
-        node.process.terminate().unwrap();
+        node.process().unwrap().terminate().unwrap();
     }
 }

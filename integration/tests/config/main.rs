@@ -6,6 +6,7 @@ mod errors;
 mod every_directive;
 mod hostnames;
 mod ipv6;
+mod located;
 mod log_and_title;
 mod rewrite_config;
 mod scripts;

@@ -6,11 +6,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::lone::Lone;
+use integration::harness::Daemon;
 use integration::harness::ports::Port;
 use integration::harness::process::find_program;
 use integration::harness::scenario::require;
-use integration::harness::sentinel::{GROUP, Sentinel};
+use integration::harness::sentinel::GROUP;
+use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
@@ -25,11 +26,11 @@ fn rewriting() -> ClusterOptions {
     options
 }
 
-fn file(node: &Sentinel) -> Result<String> {
-    std::fs::read_to_string(node.config_path()).context("no file")
+fn file(node: &Daemon) -> Result<String> {
+    std::fs::read_to_string(node.file()).context("no file")
 }
 
-fn has(node: &Sentinel, line: &str) -> Result<()> {
+fn has(node: &Daemon, line: &str) -> Result<()> {
     let text = file(node)?;
     ensure!(
         text.lines().any(|found| found == line),
@@ -40,7 +41,7 @@ fn has(node: &Sentinel, line: &str) -> Result<()> {
 }
 
 /// A machine that does other work meanwhile may be without a raft_leader for a moment.
-fn ask(node: &Sentinel, words: &[&str]) -> Result<()> {
+fn ask(node: &Daemon, words: &[&str]) -> Result<()> {
     wait_for("the command is done", PATIENCE, || {
         let reply = node.command(words)?;
         ensure!(reply.is_ok(), "{words:?} was answered {reply}");
@@ -124,7 +125,7 @@ fn the_file_follows_the_group_and_an_edit_of_it_counts_at_the_next_start() {
             "down-after-milliseconds redis-master-node 1500",
             "down-after-milliseconds redis-master-node 1200",
         );
-        cluster.node(0)?.edit_config(edit.0, edit.1)?;
+        cluster.node(0)?.edit(edit.0, edit.1)?;
         for node in &mut cluster.nodes {
             node.launch()?;
         }
@@ -185,7 +186,7 @@ fn follows_commands(cluster: &Cluster) -> Result<()> {
     ensure!(!file(node)?.contains("announce-port"), "{}", file(node)?);
     // A file that was lost is written again, all of it.
     let before: BTreeSet<String> = file(node)?.lines().map(str::to_owned).collect();
-    std::fs::remove_file(node.config_path())?;
+    std::fs::remove_file(node.file())?;
     ask(node, &["SENTINEL", "FLUSHCONFIG"])?;
     let after: BTreeSet<String> = file(node)?.lines().map(str::to_owned).collect();
     ensure!(before == after, "before {before:?}, after {after:?}");
@@ -199,7 +200,7 @@ fn an_edit_of_a_running_node_is_not_lost_to_a_failover() {
         let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
         files_say_what_is(cluster, ports[0], &ports[1..])?;
         let line = |ms: u32| format!("sentinel down-after-milliseconds {GROUP} {ms}");
-        cluster.node(0)?.edit_config(&line(1000), &line(1300))?;
+        cluster.node(0)?.edit(&line(1000), &line(1300))?;
         cluster.server_at_mut(ports[0])?.process()?.kill9()?;
         let new = cluster.wait_new_master(ports[0], PATIENCE)?;
         wait_for("the node says that its file was edited", PATIENCE, || {
@@ -289,13 +290,13 @@ fn compare(master: u16) -> Result<()> {
 
     let start = |program: &Path, file: &Path| {
         let args = [file.display().to_string()];
-        Lone::start(program, &args, folder.path(), file.to_path_buf(), port.number())
+        Daemon::run(program, &args, folder.path(), file.to_path_buf(), port.number())
     };
     let mut theirs = start(&stock, &stock_path)?;
     ensure!(theirs.ask(&["SENTINEL", "FLUSHCONFIG"])? == "OK");
     let expected = theirs.text()?;
-    theirs.process.terminate()?;
-    let mut node = start(&Lone::program().unwrap(), &path)?;
+    theirs.process().unwrap().terminate()?;
+    let mut node = start(&Program::ours().unwrap(), &path)?;
     wait_for("our file is complete", PATIENCE, || {
         ensure!(node.ask(&["SENTINEL", "FLUSHCONFIG"])? == "OK");
         let written = node.text()?;
@@ -308,7 +309,7 @@ fn compare(master: u16) -> Result<()> {
         );
         Ok(())
     })?;
-    node.process.terminate()?;
+    node.process().unwrap().terminate()?;
 
     // Without the lines of our own, Sentinel starts on our file.
     let written = std::fs::read_to_string(&path)?;
@@ -321,7 +322,7 @@ fn compare(master: u16) -> Result<()> {
     let mut theirs = start(&stock, &path)?;
     let address = theirs.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m"])?;
     ensure!(address.contains(&master.to_string()), "it names {address}");
-    theirs.process.terminate()?;
+    theirs.process().unwrap().terminate()?;
     // And we on what it has made of it.
     let again = format!(
         "{}sentinel rewrite-config yes\nadmin-port {}\n",
@@ -329,13 +330,13 @@ fn compare(master: u16) -> Result<()> {
         admin.number()
     );
     std::fs::write(&path, again)?;
-    let mut node = start(&Lone::program().unwrap(), &path)?;
-    node.process.terminate()?;
+    let mut node = start(&Program::ours().unwrap(), &path)?;
+    node.process().unwrap().terminate()?;
     Ok(())
 }
 
 /// A node on a file of its own, in a mount namespace where `script` was run first. `None` where that is not permitted.
-fn start_mounted(folder: &Path, script: &str, port: &Port) -> Result<Lone> {
+fn start_mounted(folder: &Path, script: &str, port: &Port) -> Result<Daemon> {
     let unshare = require("unshare");
     let probe = std::process::Command::new(&unshare)
         .args(["-m", "sh", "-c", script])
@@ -349,11 +350,11 @@ fn start_mounted(folder: &Path, script: &str, port: &Port) -> Result<Lone> {
     let file = folder.join("sentinel.conf");
     let script = format!(
         "{script} && exec {} {}",
-        Lone::program()?.display(),
+        Program::ours()?.display(),
         file.display()
     );
     let args = ["-m", "sh", "-c", &script].map(str::to_owned);
-    Lone::start(
+    Daemon::run(
         &unshare,
         &args,
         folder,
@@ -395,7 +396,7 @@ fn a_file_that_is_a_mount_of_its_own_is_written_in_place() {
         );
         assert!(!text.contains("#>"), "the journal was left:\n{text}");
     }
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
 }
 
 #[test]
@@ -439,8 +440,8 @@ fn what_an_included_file_says_is_not_repeated_and_a_failed_write_is_told() {
     std::fs::write(&path, text).unwrap();
     let args = [path.display().to_string()];
     let start = || {
-        Lone::start(
-            &Lone::program().unwrap(),
+        Daemon::run(
+            &Program::ours().unwrap(),
             &args,
             folder.path(),
             path.clone(),
@@ -475,8 +476,8 @@ fn what_an_included_file_says_is_not_repeated_and_a_failed_write_is_told() {
     .unwrap();
     std::fs::rename(&away, &inner).unwrap();
     assert_eq!(node.ask(&["SENTINEL", "FLUSHCONFIG"]).unwrap(), "OK");
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
     let mut node = start();
     assert_eq!(node.ask(&["SENTINEL", "FLUSHCONFIG"]).unwrap(), "OK");
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
 }

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::sentinel::{GROUP, Sentinel};
+use integration::harness::Daemon;
+use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use tempfile::TempDir;
@@ -37,7 +38,7 @@ fn options(folder: &TempDir) -> ClusterOptions {
 }
 
 /// Lines that a script of this node wrote.
-fn lines(node: &Sentinel, file: &str) -> Vec<String> {
+fn lines(node: &Daemon, file: &str) -> Vec<String> {
     let text = std::fs::read_to_string(node.dir().join(file)).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
 }
@@ -85,7 +86,7 @@ fn each_is_reconfigured_once(cluster: &Cluster, old: u16, new: u16) -> Result<us
 }
 
 /// Every warning about the group, and nothing else, reached the notification script.
-fn notified_as_logged(node: &Sentinel, old: u16, new: u16) -> Result<()> {
+fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
     let switch = format!("+switch-master|{GROUP} 127.0.0.1 {old} 127.0.0.1 {new}|");
     let what = format!("the notification script of node {}", node.index());
     // Who hears that the others have replaced the master before it misses it itself never calls it down.
@@ -123,7 +124,7 @@ fn notified_as_logged(node: &Sentinel, old: u16, new: u16) -> Result<()> {
 
 /// Beside stdin, stdout and stderr the shell has only its script open, and what the test itself inherited: no socket,
 /// no file of the node, no event queue.
-fn no_descriptor_leaked(node: &Sentinel) -> Result<()> {
+fn no_descriptor_leaked(node: &Daemon) -> Result<()> {
     let path = node.dir().join("descriptors.txt");
     let text = wait_for("descriptors.txt", PATIENCE, || {
         std::fs::read_to_string(&path).context("not written")
@@ -178,8 +179,8 @@ fn a_path_of_the_group_is_only_run_where_the_file_allows_it() {
     let outcome = (|| -> Result<()> {
         cluster
             .node(1)?
-            .edit_config(&line, "sentinel deny-scripts-reconfig no")?;
-        cluster.node(2)?.edit_config(&line, "")?;
+            .edit(&line, "sentinel deny-scripts-reconfig no")?;
+        cluster.node(2)?.edit(&line, "")?;
         for node in &mut cluster.nodes {
             node.launch()?;
         }

@@ -39,7 +39,7 @@ fn move_on(cluster: &Cluster) -> Result<[u16; 3]> {
 }
 
 fn append(cluster: &Cluster, index: usize, text: &str) -> Result<()> {
-    let path = cluster.node(index)?.config_path();
+    let path = cluster.node(index)?.file();
     let before = std::fs::read_to_string(&path)?;
     std::fs::write(path, before + text).context("sentinel.conf")
 }
@@ -61,7 +61,7 @@ fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
     for index in 0..ports.len() {
         if index == knows {
             let line = |port: u16| format!("sentinel monitor {GROUP} 127.0.0.1 {port} ");
-            cluster.node(index)?.edit_config(&line(old), &line(new))?;
+            cluster.node(index)?.edit(&line(old), &line(new))?;
             append(cluster, index, &learned(5, [old, other]))?;
         } else {
             append(cluster, index, &learned(2, [new, other]))?;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::cli::cli;
-use integration::harness::lone::Lone;
 use integration::harness::ports::Port;
 use integration::harness::process::{Process, tail};
 use integration::harness::resp::Client;
 use integration::harness::sentinel::GROUP;
+use integration::harness::sentinel::Program;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
@@ -124,11 +124,11 @@ fn on_tmpfs(cluster: &mut Cluster, index: usize, size: &str) -> Result<Tmpfs> {
     let mounted = Tmpfs::mount(&folder, size).context("this test needs the right to mount a file system")?;
     // The log stays on the big file system: it must be able to say what is wrong.
     let log = node.log_path().display().to_string();
-    node.edit_config(
+    node.edit(
         &format!("dir {}\n", node.dir().display()),
         &format!("dir {}\n", folder.display()),
     )?;
-    node.edit_config("logfile sentinel.log\n", &format!("logfile {log}\n"))?;
+    node.edit("logfile sentinel.log\n", &format!("logfile {log}\n"))?;
     Ok(mounted)
 }
 
@@ -164,7 +164,7 @@ fn a_read_only_data_directory_by_default_gives_way_to_the_folder_of_the_file() -
     std::fs::write(read_only.path().join("sentinel.conf"), &lines)?;
     mounted.remount_read_only()?;
 
-    let mut check = Command::new(Lone::program()?);
+    let mut check = Command::new(Program::ours()?);
     let checked = check
         .args(["check-config", "sentinel.conf"])
         .current_dir(read_only.path())
@@ -184,7 +184,7 @@ fn a_read_only_data_directory_by_default_gives_way_to_the_folder_of_the_file() -
         let args = [file.display().to_string()];
         let _node = Process::spawn(
             "sentinel",
-            &Lone::program()?,
+            &Program::ours()?,
             &args,
             working.path(),
             output.path(),
@@ -408,7 +408,7 @@ fn a_node_of_another_group_is_kept_out() {
             for index in [1, 2] {
                 let from = format!("sentinel peer 127.0.0.1 {}\n", theirs.node(index)?.port());
                 let to = format!("sentinel peer 127.0.0.1 {}\n", ours.node(index)?.port());
-                theirs.node_mut(0)?.edit_config(&from, &to)?;
+                theirs.node_mut(0)?.edit(&from, &to)?;
             }
             theirs.node_mut(0)?.launch()?;
             // Sentinels that watch other servers have nothing in common, whatever their masters are called.

@@ -26,7 +26,7 @@ const STEP: i64 = 100;
 /// The role that a server is told, as the arguments that say so; `None` = it has to wait.
 fn role(cluster: &Cluster, port: u16) -> Result<Option<Vec<String>>> {
     let server = format!("127.0.0.1:{port}");
-    let dir = cluster.server_at(port)?.config_path().with_file_name("");
+    let dir = cluster.server_at(port)?.file().with_file_name("");
     let dir = dir.display().to_string();
     let told = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
     if told.status != 0 {
@@ -113,10 +113,7 @@ fn nobody_copies_an_empty_master() {
         }
         expect_recorded_keys(cluster)?;
         kill_all(cluster)?;
-        let dump = cluster
-            .server_at(master)?
-            .config_path()
-            .with_file_name("dump.rdb");
+        let dump = cluster.server_at(master)?.file().with_file_name("dump.rdb");
         std::fs::remove_file(&dump).context("no snapshot")?;
         for node in &mut cluster.nodes {
             node.start()?;

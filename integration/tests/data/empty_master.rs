@@ -52,7 +52,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
     }
     cluster.server_at_mut(old)?.process()?.kill9()?;
     // What it once received as a replica would be loaded again.
-    let dump = cluster.server_at(old)?.config_path().with_file_name("dump.rdb");
+    let dump = cluster.server_at(old)?.file().with_file_name("dump.rdb");
     if dump.exists() {
         std::fs::remove_file(dump)?;
     }

@@ -6,18 +6,18 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::alone;
 use integration::harness::redis::Access;
 use integration::harness::resp::Value;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
-use integration::harness::world::World;
 
 const NAME: &str = "mymaster";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// One master, two replicas and three sentinels that act.
-fn acting(world: &mut World, down_after_ms: u64) -> Result<Vec<usize>> {
+fn acting(world: &mut Deployment, down_after_ms: u64) -> Result<Vec<usize>> {
     let master = world.group(Access::Open, 2)?;
     let master = world.servers[master].port();
     let mut nodes = Vec::new();
@@ -36,9 +36,9 @@ fn acting(world: &mut World, down_after_ms: u64) -> Result<Vec<usize>> {
     Ok(nodes)
 }
 
-fn nobody_is_missed(world: &World, nodes: &[usize]) -> Result<()> {
+fn nobody_is_missed(world: &Deployment, nodes: &[usize]) -> Result<()> {
     for node in nodes {
-        let master = world.nodes[*node].master(NAME)?;
+        let master = world.nodes[*node].master_of(NAME)?;
         ensure!(
             master["flags"] == "master",
             "node {node} says {}",
@@ -125,7 +125,7 @@ fn of_a_killed_server_the_last_ping_is_unanswered() {
     alone("of_a_killed_server_the_last_ping_is_unanswered", &|world| {
         let nodes = acting(world, 2_000)?;
         wait_for("answered PINGs are not pending", PATIENCE, || {
-            let master = world.nodes[nodes[0]].master(NAME)?;
+            let master = world.nodes[nodes[0]].master_of(NAME)?;
             ensure!(number(&master, "last-ping-sent")? == 0, "{master:?}");
             ensure!(number(&master, "link-pending-commands")? == 0, "{master:?}");
             Ok(())
@@ -136,7 +136,7 @@ fn of_a_killed_server_the_last_ping_is_unanswered() {
         }
         world.nodes[nodes[2]].kill()?;
         let node = &world.nodes[nodes[0]];
-        is_shown_as_asked("the master", || node.master(NAME))?;
+        is_shown_as_asked("the master", || node.master_of(NAME))?;
         is_shown_as_asked("the replica", || {
             let mut replicas = node.instances("REPLICAS", NAME)?;
             replicas.pop().context("no replica")

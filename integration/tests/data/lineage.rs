@@ -18,7 +18,7 @@ const KEYS: i64 = 50;
 
 /// A folder with the snapshot of a database that has nothing to do with the group.
 fn foreign_data(cluster: &Cluster, name: &str, with_replica: bool) -> Result<PathBuf> {
-    let dir = cluster.folder().context("no folder")?.join(name);
+    let dir = cluster.base().join(name);
     std::fs::create_dir_all(&dir)?;
     let port = Port::reserve()?;
     let mut server = foreign_server(&dir, port.number())?;

@@ -61,7 +61,7 @@ fn a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_maste
             }
             remove_snapshot(cluster, old)?;
             // Its file does not make it a replica any more.
-            let path = cluster.server_at(full)?.config_path();
+            let path = cluster.server_at(full)?.file();
             let text = std::fs::read_to_string(&path)?;
             let kept: String = text
                 .lines()

@@ -68,9 +68,7 @@ fn start(case: &Case) -> Result<Cluster> {
     if !case.lines.is_empty() {
         for server in &mut cluster.servers {
             server.process()?.kill9()?;
-            let mut file = std::fs::OpenOptions::new()
-                .append(true)
-                .open(server.config_path())?;
+            let mut file = std::fs::OpenOptions::new().append(true).open(server.file())?;
             file.write_all(case.lines.as_bytes())?;
             server.restart()?;
         }

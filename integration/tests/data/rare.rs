@@ -236,10 +236,7 @@ fn a_replica_that_missed_a_flush_comes_back() {
 fn restored(cluster: &mut Cluster) -> Result<(u16, u16)> {
     let (master, other, _) = filled(cluster, false)?;
     save(cluster, master)?;
-    let dump = cluster
-        .server_at(master)?
-        .config_path()
-        .with_file_name("dump.rdb");
+    let dump = cluster.server_at(master)?.file().with_file_name("dump.rdb");
     let backup = dump.with_file_name("backup.rdb");
     std::fs::copy(&dump, &backup)?;
     write(cluster, master, "later", KEYS)?;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Daemon;
 use integration::harness::boot_role::launch_asking;
 use integration::harness::cases::seed;
 use integration::harness::data::{holds, save, tell, write};
@@ -12,7 +13,7 @@ use integration::harness::fate::Fate;
 use integration::harness::http::get_json;
 use integration::harness::ports::Port;
 use integration::harness::process::Process;
-use integration::harness::redis::{self, RedisServer};
+use integration::harness::redis::{self};
 use integration::harness::resp::{Client, Value};
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::pause_ms;
@@ -227,8 +228,8 @@ fn judge_loss(
 
 /// The last write on each server's disk, by port.
 fn disks(cluster: &Cluster) -> Result<Vec<(u16, u64)>> {
-    let last = |server: &RedisServer| {
-        let dir = server.config_path().with_file_name("");
+    let last = |server: &Daemon| {
+        let dir = server.file().with_file_name("");
         Ok((server.port(), on_disk(&dir, server.port())?))
     };
     cluster.servers.iter().map(last).collect()
@@ -407,7 +408,7 @@ fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<St
                 started.push((start, server.port()));
                 match waits {
                     Waits::BeforeStarting => launch_asking(cluster, index)?,
-                    _ => server.launch_no_wait()?,
+                    _ => server.launch()?,
                 }
             }
             Some(node) => cluster.node_mut(node)?.launch()?,

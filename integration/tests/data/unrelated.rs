@@ -41,7 +41,7 @@ fn a_configuration_file_of_the_same_path_is_no_proof() {
         ClusterOptions::down_after(5_000),
         |cluster| {
             let (old, dir) = prepare(cluster)?;
-            let file = cluster.server_at(old)?.config_path();
+            let file = cluster.server_at(old)?.file();
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let stranger = Stranger::start(&dir, old, Some(&file))?;
             replaced(cluster, old, &stranger)
@@ -63,7 +63,7 @@ fn sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place() {
                 cluster.server_at_mut(*port)?.process()?.freeze()?;
             }
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let file = cluster.server_at(old)?.config_path();
+            let file = cluster.server_at(old)?.file();
             let stranger = Stranger::start(&dir, old, Some(&file))?;
             let mut client = stranger.client()?;
             client.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "60"])?;
@@ -176,9 +176,7 @@ fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
             let nodes = cluster.end_sentinels()?;
             for node in &nodes {
                 let line = |port: u16| format!("monitor {GROUP} 127.0.0.1 {port}");
-                cluster
-                    .node(*node)?
-                    .edit_config(&line(old), &line(port.number()))?;
+                cluster.node(*node)?.edit(&line(old), &line(port.number()))?;
             }
             cluster.start_sentinels(&nodes)?;
             wait_for("the edited address is named", PATIENCE, || {
@@ -221,7 +219,7 @@ fn a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica() {
             let (old, dir) = prepare(cluster)?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let new = cluster.wait_new_master(old, PATIENCE)?;
-            let file = cluster.server_at(new)?.config_path();
+            let file = cluster.server_at(new)?.file();
             cluster.server_at_mut(new)?.process()?.kill9()?;
             let stranger = Stranger::start(&dir, new, Some(&file))?;
             for node in &cluster.nodes {

@@ -3,9 +3,10 @@
 use anyhow::ensure;
 use integration::harness::sentinel::GROUP;
 
+use crate::expect_closed;
 use crate::group::{with_async, with_servers, with_sync};
-use crate::proxy::{Proxy, expect_closed};
 use crate::{contains, wait};
+use integration::harness::proxy::Proxy;
 
 #[test]
 fn the_directive_is_pending_until_the_group_is_suitable() {

@@ -6,19 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::sentinel::Program;
+use integration::harness::{Deployment, resp::Value, sentinel::GROUP, wait::holds_for};
 use integration::harness::{cases::alone, cli::TOKEN, daemon::Daemon, http, redis};
-use integration::harness::{resp::Value, sentinel::GROUP, wait::holds_for, world::World};
 
-use crate::network::{Delay, Relay, SENTINELS, SERVERS};
-use crate::proxy::Proxy;
-use crate::writer::{Route, Writer, expect_members};
+use crate::network::{Delay, SENTINELS, SERVERS};
 use crate::{contains, wait, words};
+use integration::harness::proxy::Proxy;
+use integration::harness::relay::Relay;
+use integration::harness::resp::Client;
+use integration::harness::sentinel::master_port;
+use integration::harness::writer::Writer;
 
 /// Longer than `down-after-milliseconds` and `data-grace` together.
 const HOLD: Duration = Duration::from_secs(4);
 
 pub(crate) struct Group<'w> {
-    pub(crate) world: &'w mut World,
+    pub(crate) world: &'w mut Deployment,
     pub(crate) relays: Vec<Relay>,
     pub(crate) delay: Arc<Delay>,
     pub(crate) sentinels: Vec<String>,
@@ -76,7 +80,7 @@ pub(crate) fn with_sync(test: impl Fn(&mut Group, [usize; 3]) -> Result<()> + Sy
     with_servers(|group| {
         group.start_sentinels("sync")?;
         group.await_state("healthy")?;
-        group.start_writers("written")?;
+        group.start_writers()?;
         let master = group.master()?;
         test(group, [0, 1, 2].map(|step| (master + step) % 3))?;
         group.recover()
@@ -86,10 +90,10 @@ pub(crate) fn with_sync(test: impl Fn(&mut Group, [usize; 3]) -> Result<()> + Sy
 impl Group<'_> {
     pub(crate) fn add_server(&mut self, master: Option<usize>) -> Result<()> {
         let (index, port) = (self.relays.len(), self.world.port()?);
-        let relay = Relay::start(format!("127.0.0.1:{port}"), &self.delay)?;
+        let relay = crate::network::relay(format!("127.0.0.1:{port}"), &self.delay)?;
         let server = Daemon::prepare(
             &format!("redis-{index}"),
-            self.world.base()?,
+            self.world.base(),
             &self.server_program,
             ("127.0.0.1", port),
         )?;
@@ -126,8 +130,8 @@ impl Group<'_> {
             let (ip, admin) = (format!("127.0.0.{host}"), self.world.port()?);
             let node = Daemon::prepare(
                 &format!("sentinel-{index}"),
-                self.world.base()?,
-                self.world.program(),
+                self.world.base(),
+                &Program::ours()?,
                 (&ip, port),
             )?;
             let mut text = format!(
@@ -161,31 +165,40 @@ impl Group<'_> {
         })
     }
 
-    /// Replaces the writers. Earlier writes are no longer checked.
-    pub(crate) fn start_writers(&mut self, key: &str) -> Result<()> {
+    /// Starts a client that sends its own barriers, and one behind the proxy. Earlier writes are no longer checked.
+    pub(crate) fn start_writers(&mut self) -> Result<()> {
+        let (timeout, every) = (Duration::from_secs(2), Duration::from_millis(20));
         let proxy = Proxy::start(&self.sentinels, "--require-sync")?;
+        let (sentinel_port, proxy_port) = (self.world.nodes[0].port(), proxy.port());
+        let ask = move |host| {
+            master_port(&mut Client::connect_to(&format!("127.0.0.{host}"), sentinel_port, timeout).ok()?)
+                .ok()
+        };
+        let direct = move || {
+            Client::connect(
+                SENTINELS
+                    .into_iter()
+                    .find_map(ask)
+                    .context("no sentinel answers")?,
+                timeout,
+            )
+        };
         self.writers = vec![
-            Writer::start(format!("{key}:direct"), Route::Direct(self.sentinels.clone())),
-            Writer::start(format!("{key}:proxy"), Route::Proxy(proxy.port())),
+            Writer::through(direct, every, crate::barrier),
+            Writer::through(move || Client::connect(proxy_port, timeout), every, |_| Ok(true)),
         ];
         self.proxy = Some(proxy);
         self.await_writes()
     }
 
     pub(crate) fn confirmed(&self) -> Vec<u64> {
-        self.writers.iter().map(Writer::confirmed).collect()
+        self.writers.iter().map(Writer::acknowledged).collect()
     }
 
     pub(crate) fn await_writes(&self) -> Result<()> {
         self.writers
             .iter()
-            .zip(self.confirmed())
-            .try_for_each(|(writer, before)| {
-                wait("writes are confirmed", || {
-                    ensure!(writer.confirmed() >= before + 5, "{} is stuck", writer.key);
-                    Ok(())
-                })
-            })
+            .try_for_each(|writer| writer.wait_more(5, crate::PATIENCE))
     }
 
     pub(crate) fn expect_writes(&self, server: usize, confirmed: &[u64]) -> Result<()> {
@@ -193,7 +206,14 @@ impl Group<'_> {
             .iter()
             .zip(confirmed)
             .try_for_each(|(writer, count)| {
-                expect_members(&self.world.servers[server], &writer.key, 1..=*count)
+                let mut written = writer.written();
+                written.acknowledged.truncate(usize::try_from(*count)?);
+                let lost = written.lost(&mut self.world.servers[server].client()?)?;
+                ensure!(
+                    lost.is_empty(),
+                    "server {server} lacks confirmed writes: {lost:?}"
+                );
+                Ok(())
             })
     }
 
@@ -259,7 +279,7 @@ impl Group<'_> {
 
     /// The exit status and output of `sentinel-node <line>`.
     pub(crate) fn cli(&self, line: &str) -> Result<(i32, String)> {
-        let output = Command::new(self.world.program())
+        let output = Command::new(&Program::ours()?)
             .args(words(line))
             .args([
                 "--admin",
@@ -290,7 +310,7 @@ impl Group<'_> {
             let ports = self
                 .running_sentinels()
                 .into_iter()
-                .map(|node| self.world.nodes[node].master_port(GROUP))
+                .map(|node| self.world.nodes[node].master_port_of(GROUP))
                 .collect::<Result<Vec<_>>>()?;
             let master = self
                 .relays
@@ -370,6 +390,9 @@ impl Group<'_> {
             "servers: {:?}",
             self.relays.iter().map(Relay::port).collect::<Vec<_>>()
         );
+        self.proxy
+            .iter()
+            .for_each(|proxy| println!("--- proxy\n{}", proxy.log()));
         for node in 0..self.admin_ports.len() {
             println!("why {node}: {}", self.why(node).unwrap_or_default());
         }

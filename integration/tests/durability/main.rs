@@ -10,8 +10,6 @@ mod tls_world;
 
 mod group;
 mod network;
-mod proxy;
-mod writer;
 
 mod enabling;
 mod failover_leader;
@@ -22,9 +20,13 @@ mod proxy_lifecycle;
 mod proxy_traffic;
 mod server_faults;
 
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use integration::harness::Daemon;
+use integration::harness::resp::{Client, Value};
 use integration::harness::wait::wait_for_every;
 
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -41,4 +43,47 @@ fn contains(text: impl ToString, wanted: &str) -> Result<()> {
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
+}
+
+/// The connection ends without a reply. A timeout does not count.
+fn expect_closed(client: &mut Client) -> Result<()> {
+    let error = match client.read() {
+        Ok(reply) => bail!("expected a closed connection, but received {reply}"),
+        Err(error) => error,
+    };
+    let kind = error
+        .root_cause()
+        .downcast_ref::<io::Error>()
+        .context("a malformed reply")?
+        .kind();
+    ensure!(
+        matches!(kind, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset),
+        "the connection is still open: {error:#}"
+    );
+    Ok(())
+}
+
+fn barrier(client: &mut Client) -> Result<bool> {
+    client
+        .command(&["SPUBLISH", "__sentinel__:barrier", "x"])?
+        .text()?;
+    Ok(matches!(client.command(&["WAIT", "1", "300"])?, Value::Int(1..)))
+}
+
+fn expect_members(server: &Daemon, key: &str, numbers: impl Iterator<Item = u64>) -> Result<()> {
+    let members: BTreeSet<String> = server
+        .command(&["SMEMBERS", key])?
+        .array()?
+        .iter()
+        .map(Value::text)
+        .collect::<Result<_>>()?;
+    let lost: Vec<u64> = numbers
+        .filter(|number| !members.contains(&number.to_string()))
+        .collect();
+    ensure!(
+        lost.is_empty(),
+        "{} lacks confirmed writes to {key}: {lost:?}",
+        server.name()
+    );
+    Ok(())
 }

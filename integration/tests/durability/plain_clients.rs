@@ -5,10 +5,10 @@ use integration::harness::driver::{Driver, Task};
 use integration::harness::libraries::{Library, wanted};
 use integration::harness::sentinel::GROUP;
 
+use crate::expect_members;
 use crate::group::{Group, with_async, with_sync};
-use crate::proxy::Proxy;
 use crate::wait;
-use crate::writer::expect_members;
+use integration::harness::proxy::Proxy;
 
 fn start_drivers(proxy: &Proxy) -> Result<Vec<Driver>> {
     let mut drivers = Vec::new();

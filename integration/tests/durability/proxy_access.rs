@@ -5,9 +5,9 @@ use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::{ClusterOptions, ports::Port, redis::Access, scenario};
 
 use crate::certs::Ca;
-use crate::proxy::Proxy;
 use crate::tls_world::World;
 use crate::{contains, wait, words};
+use integration::harness::proxy::Proxy;
 
 fn addresses(ports: &[u16]) -> Vec<String> {
     ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
@@ -118,6 +118,6 @@ fn tls_works_on_all_links_across_a_failover() -> Result<()> {
         contains(distrustful.log(), "certificate")
     })?;
 
-    master.process.kill9()?;
+    master.kill()?;
     wait("the new master answers", || contains(ask("GET key")?, "kept"))
 }

@@ -4,9 +4,10 @@ use anyhow::ensure;
 use integration::harness::daemon::Daemon;
 use rustix::process::Signal;
 
+use crate::expect_closed;
 use crate::group::{with_async, with_sync};
-use crate::proxy::{Proxy, expect_closed};
 use crate::{PATIENCE, contains, wait};
+use integration::harness::proxy::Proxy;
 
 #[test]
 fn new_connections_are_held_during_a_failover() {

@@ -9,8 +9,8 @@ use integration::harness::resp::{Client, Value, encode};
 use integration::harness::wait::holds_for;
 
 use crate::group::{Group, with_async, with_sync};
-use crate::proxy::Proxy;
 use crate::words;
+use integration::harness::proxy::Proxy;
 
 /// Which of two clients, what it sends, and what it reads. Either may be empty.
 const DIALOGUE: &[(usize, &str, &str)] = &[

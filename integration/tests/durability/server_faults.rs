@@ -2,11 +2,12 @@
 
 use anyhow::{Result, ensure};
 
+use crate::barrier;
+use crate::expect_closed;
 use crate::group::{Group, with_sync};
-use crate::network::{CLIENTS, Relay, SENTINELS};
-use crate::proxy::{Proxy, expect_closed};
-use crate::writer::barrier;
+use crate::network::{CLIENTS, SENTINELS};
 use crate::{contains, wait, words};
+use integration::harness::proxy::Proxy;
 
 #[test]
 fn a_killed_master_is_replaced() {
@@ -20,7 +21,7 @@ fn a_killed_master_is_replaced() {
 /// `replace` must leave the old master running as a master.
 fn a_replaced_master_confirms_nothing(replace: impl Fn(&mut Group, usize) -> Result<()> + Sync) {
     with_sync(|group, [old, ..]| {
-        let sentinel = Relay::start(group.sentinels[0].clone(), &group.delay)?;
+        let sentinel = crate::network::relay(group.sentinels[0].clone(), &group.delay)?;
         let stale = Proxy::start(&[sentinel.address()], "")?;
         stale.session()?;
         sentinel.cut(&[CLIENTS]);
@@ -124,7 +125,7 @@ fn losing_both_copies_holds_the_failover_until_the_loss_is_accepted() {
             "lacks confirmed writes",
         )?;
         contains(group.cli("audit")?.1.to_lowercase(), "loss")?;
-        group.start_writers("after-the-loss")?;
+        group.start_writers()?;
         group.start_parked(master)
     });
 }

@@ -170,13 +170,13 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let mut file = OpenOptions::new()
                 .append(true)
-                .open(cluster.server_at(old)?.config_path())?;
+                .open(cluster.server_at(old)?.file())?;
             writeln!(
                 file,
                 "key-load-delay 20000\nloading-process-events-interval-bytes 1024"
             )?;
             let mut events = cluster.events()?;
-            cluster.server_at_mut(old)?.launch_no_wait()?;
+            cluster.server_at_mut(old)?.launch()?;
             let reboot = events.wait("+reboot", PATIENCE, |e| e.name == "+reboot")?;
             wait_for("the flag is shown", Duration::from_secs(1), || {
                 let shown = flags(cluster, reboot.node)?;

@@ -274,9 +274,7 @@ fn without_the_command() -> Result<()> {
     let mut cluster = Cluster::start_servers(ClusterOptions::default())?;
     for server in &mut cluster.servers {
         server.process()?.kill9()?;
-        let mut file = std::fs::OpenOptions::new()
-            .append(true)
-            .open(server.config_path())?;
+        let mut file = std::fs::OpenOptions::new().append(true).open(server.file())?;
         writeln!(file, "rename-command FAILOVER \"\"")?;
         server.restart()?;
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Daemon;
 use integration::harness::data::{holds, remove_snapshot, write};
-use integration::harness::redis::{Access, RedisServer};
+use integration::harness::redis::Access;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
@@ -16,8 +17,8 @@ const OTHERS: usize = 33;
 /// Runs `body` once the sentinels monitor the other masters too.
 fn in_a_crowd(name: &str, down_after_ms: u64, body: impl Fn(&mut Cluster) -> Result<()>) {
     scenario(name, ClusterOptions::down_after(down_after_ms), |cluster| {
-        let folder = cluster.folder().context("no folder")?;
-        let other = RedisServer::start("other", folder, Access::Open, None)?;
+        let folder = cluster.base();
+        let other = Daemon::start_server("other", folder, Access::Open, None)?;
         for number in 0..OTHERS {
             let (name, port) = (format!("other-{number}"), other.port().to_string());
             let reply = cluster

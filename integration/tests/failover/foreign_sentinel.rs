@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use integration::harness::Daemon;
 use integration::harness::redis::Access;
 use integration::harness::scenario::require;
-use integration::harness::sentinel::{GROUP, Program, Sentinel, Settings};
+use integration::harness::sentinel::{GROUP, Program, Settings};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
@@ -44,8 +45,8 @@ fn classic_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
     let master = cluster.master_port()?;
     let before = view(cluster)?;
     let mut events = cluster.events()?;
-    let folder = cluster.folder().context("no folder")?.join("classic");
-    let mut classic = Sentinel::prepare(9, Program::Stock, &folder)?;
+    let folder = cluster.base().join("classic");
+    let mut classic = Daemon::sentinel(9, &Program::Stock, &folder)?;
     let settings = Settings {
         odown_quorum: 1,
         extra: vec![format!("sentinel config-epoch {GROUP} 1000")],

@@ -1,79 +1,18 @@
 //! Connections that die without a sign (a firewall that forgets them): the sentinel drops them and makes new ones, and
 //! a server that answers on those is not down.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::events::Events;
+use integration::harness::relay::{Relay, Verdict};
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Connections to a server; those of an older generation carry nothing any more, without being closed.
-struct Proxy {
-    port: u16,
-    generation: Arc<AtomicU64>,
-    accepted: Arc<AtomicU64>,
-}
-
-impl Proxy {
-    fn start(to: u16) -> Result<Self> {
-        let listener = TcpListener::bind(("127.0.0.1", 0))?;
-        let port = listener.local_addr()?.port();
-        let (generation, accepted) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-        let (present, count) = (Arc::clone(&generation), Arc::clone(&accepted));
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                count.fetch_add(1, Ordering::Relaxed);
-                let mine = present.load(Ordering::Relaxed);
-                let Ok(server) = TcpStream::connect(("127.0.0.1", to)) else {
-                    continue;
-                };
-                for (from, to) in [(&client, &server), (&server, &client)] {
-                    if let (Ok(from), Ok(to)) = (from.try_clone(), to.try_clone()) {
-                        let present = Arc::clone(&present);
-                        thread::spawn(move || carry(from, to, || present.load(Ordering::Relaxed) == mine));
-                    }
-                }
-            }
-        });
-        Ok(Self {
-            port,
-            generation,
-            accepted,
-        })
-    }
-
-    /// All present connections go silent.
-    fn forget(&self) {
-        self.generation.fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn accepted(&self) -> u64 {
-        self.accepted.load(Ordering::Relaxed)
-    }
-}
-
-fn carry(mut from: TcpStream, mut to: TcpStream, alive: impl Fn() -> bool) {
-    let mut buffer = [0; 16 * 1024];
-    while let Ok(length) = from.read(&mut buffer) {
-        if length == 0 {
-            let _ = to.shutdown(Shutdown::Write);
-            return;
-        }
-        // Swallowed, and read on: the sender notices nothing.
-        if alive() && to.write_all(&buffer[..length]).is_err() {
-            return;
-        }
-    }
-}
 
 #[test]
 fn half_open_links_are_replaced_and_cost_no_failover() {
@@ -99,9 +38,17 @@ fn answered_since(made: Instant, last_ok_ms: &str) -> Result<()> {
 
 fn half_open(cluster: &mut Cluster) -> Result<()> {
     let server = cluster.master_port()?;
-    let proxy = Proxy::start(server)?;
+    // Connections with a lower number carry nothing any more, without being closed.
+    let first_alive = Arc::new(AtomicUsize::new(0));
+    let alive = Arc::clone(&first_alive);
+    let proxy = Relay::start(format!("127.0.0.1:{server}"), move |link, bytes| {
+        if link.number < alive.load(Ordering::Relaxed) {
+            bytes.clear();
+        }
+        Verdict::Forward(bytes.len())
+    })?;
     // The same server under another name: a group of its own, whose only way to it is the proxy.
-    let port = proxy.port.to_string();
+    let port = proxy.port().to_string();
     for words in [
         &["SENTINEL", "MONITOR", "proxied", "127.0.0.1", &port, "1"][..],
         &["SENTINEL", "SET", "proxied", "down-after-milliseconds", "3000"],
@@ -141,7 +88,7 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
             })?;
         }
         let before = proxy.accepted();
-        proxy.forget();
+        first_alive.store(proxy.accepted(), Ordering::Relaxed);
         wait_for(
             "probe and command links, and that for hellos, are made again",
             PATIENCE,

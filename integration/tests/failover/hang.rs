@@ -155,7 +155,7 @@ fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
             let chosen = *replicas.first().context("no replica")?;
             tell(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
             all_prefer(cluster, chosen)?;
-            let file = HangingFile::in_place_of(cluster.server_at(chosen)?.config_path())?;
+            let file = HangingFile::in_place_of(cluster.server_at(chosen)?.file())?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let new = cluster.wait_new_master(old, PATIENCE)?;
             ensure!(new != chosen, "{chosen} did not hang");
@@ -181,7 +181,7 @@ fn the_only_replica_becomes_the_master_however_late_it_answers() {
         let chosen = *cluster.ports_but(old).first().context("no replica")?;
         write(cluster, old, "key", KEYS)?;
         holds(cluster, chosen, KEYS)?;
-        let file = HangingFile::in_place_of(cluster.server_at(chosen)?.config_path())?;
+        let file = HangingFile::in_place_of(cluster.server_at(chosen)?.file())?;
         let mut events = cluster.events()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
         events.wait("the order", PATIENCE, |e| {
@@ -210,7 +210,7 @@ fn a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off() {
             let chosen = *cluster.ports_but(old).first().context("no replica")?;
             let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
             writer.wait_more(100, PATIENCE)?;
-            let file = HangingFile::in_place_of(cluster.server_at(chosen)?.config_path())?;
+            let file = HangingFile::in_place_of(cluster.server_at(chosen)?.file())?;
             let order = [
                 "SENTINEL",
                 "FAILOVER",

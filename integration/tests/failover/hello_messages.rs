@@ -8,7 +8,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::redis::{Access, RedisServer};
+use integration::harness::Daemon;
+use integration::harness::redis::Access;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
@@ -158,21 +159,19 @@ impl World {
     }
 }
 
-fn server(base: &tempfile::TempDir) -> Result<RedisServer> {
-    RedisServer::start("redis", base.path(), Access::Open, None)
+fn server(base: &tempfile::TempDir) -> Result<Daemon> {
+    Daemon::start_server("redis", base.path(), Access::Open, None)
 }
 
 /// Starts it again with more lines in its file.
-fn restart_with(server: &mut RedisServer, lines: &str) -> Result<()> {
+fn restart_with(server: &mut Daemon, lines: &str) -> Result<()> {
     server.process()?.kill9()?;
-    let mut file = std::fs::OpenOptions::new()
-        .append(true)
-        .open(server.config_path())?;
+    let mut file = std::fs::OpenOptions::new().append(true).open(server.file())?;
     writeln!(file, "\n{lines}")?;
     server.restart()
 }
 
-fn set_user(server: &RedisServer, channels: &str) -> Result<()> {
+fn set_user(server: &Daemon, channels: &str) -> Result<()> {
     let mut words = vec!["ACL", "SETUSER", "sentinel-user", "reset", "on", ">pw", channels];
     words.extend(RIGHTS);
     let reply = server.client()?.command(&words)?;
@@ -181,7 +180,7 @@ fn set_user(server: &RedisServer, channels: &str) -> Result<()> {
 }
 
 /// What the fields of the connection with this name are in CLIENT LIST.
-fn connection(server: &RedisServer, name: &str) -> Result<Option<String>> {
+fn connection(server: &Daemon, name: &str) -> Result<Option<String>> {
     let list = server.client()?.command(&["CLIENT", "LIST"])?.text()?;
     let named = format!("name={name}");
     Ok(list
@@ -190,7 +189,7 @@ fn connection(server: &RedisServer, name: &str) -> Result<Option<String>> {
         .map(str::to_owned))
 }
 
-fn hears_and_publishes(server: &RedisServer, world: &World) -> Result<()> {
+fn hears_and_publishes(server: &Daemon, world: &World) -> Result<()> {
     world.wait_hearing(Hearing::Pushed)?;
     for round in 0..50 {
         let text = format!("2,hello,{round}");

@@ -4,16 +4,19 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::redis::Access;
-use integration::harness::relay::{Relay, Renames};
+use integration::harness::relay::{Relay, Verdict};
 use integration::harness::resp::Value;
 use integration::harness::wait::wait_for;
-use integration::harness::world::World;
 
 const NAME: &str = "mymaster";
 const PATIENCE: Duration = Duration::from_secs(40);
 const KEYS: i64 = 100;
+
+/// Words of a server's replies, and what stands there instead. Both have the same length.
+type Renames = &'static [(&'static str, &'static str)];
 
 /// As Pika: positions only in the ids' numbering.
 const NO_REPLICA_OFFSET: Renames = &[("slave_repl_offset:", "slave_xxxx_offset:")];
@@ -25,17 +28,38 @@ const NO_POSITIONS: Renames = &[
     ("second_repl_offset:", "second_xxxx_offset:"),
 ];
 
-fn fails_over(world: &mut World, renames: Renames) -> Result<()> {
+/// Holds back what may be the beginning of a word.
+fn rename(bytes: &mut [u8], renames: Renames) -> Verdict {
+    let mut held = 0;
+    for (word, other) in renames
+        .iter()
+        .map(|(word, other)| (word.as_bytes(), other.as_bytes()))
+    {
+        while let Some(at) = bytes.windows(word.len()).position(|window| window == word) {
+            bytes[at..at + word.len()].copy_from_slice(other);
+        }
+        held = held.max(
+            (1..word.len())
+                .rfind(|count| bytes.ends_with(&word[..*count]))
+                .unwrap_or(0),
+        );
+    }
+    Verdict::Forward(bytes.len() - held)
+}
+
+fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
     let mut relays = Vec::new();
     for number in 0..3 {
         let port = world.port()?;
-        let relay = Relay::start(port, renames)?;
+        let relay = Relay::start(format!("127.0.0.1:{port}"), move |link, bytes| {
+            rename(bytes, if link.is_request { &[] } else { renames })
+        })?;
         let follow = relays
             .first()
             .map(Relay::port)
             .map_or(String::new(), |master| format!("replicaof 127.0.0.1 {master}\n"));
         let own = relay.port();
-        world.server_at(
+        world.server_on(
             port,
             Access::Open,
             &format!("replica-announce-port {own}\n{follow}"),
@@ -66,7 +90,7 @@ fn fails_over(world: &mut World, renames: Renames) -> Result<()> {
     wait_for("both act", PATIENCE, || world.acting(&nodes, NAME).map(drop))?;
     world.servers[0].kill()?;
     world.wait_new_master(&nodes, NAME, master, PATIENCE)?;
-    let new = world.nodes[nodes[0]].master_port(NAME)?;
+    let new = world.nodes[nodes[0]].master_port_of(NAME)?;
     let chosen = relays.iter().position(|relay| relay.port() == new);
     ensure!(chosen.is_some(), "the master is at {new}, which is no relay");
     let size = world.servers[chosen.unwrap_or(0)].command(&["DBSIZE"])?;

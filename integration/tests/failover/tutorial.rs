@@ -86,7 +86,7 @@ fn change_down_after_in_one_file(cluster: &mut Cluster) -> Result<()> {
             status.code() == Some(0),
             "an orderly end has exit status 0, not {status}"
         );
-        node.edit_config(
+        node.edit(
             &format!("down-after-milliseconds {GROUP} 60000"),
             &format!("down-after-milliseconds {GROUP} 1500"),
         )?;
@@ -221,7 +221,7 @@ fn expect_order(messages: &[String], order: &[&str]) -> Result<()> {
 fn expect_old_master_demoted(cluster: &mut Cluster, old: u16) -> Result<()> {
     let credentials = cluster.options().access.credentials();
     let watch = watch::demotion(old, credentials);
-    cluster.server_at_mut(old)?.launch_no_wait()?;
+    cluster.server_at_mut(old)?.launch()?;
     let demotion = watch.wait("the old master is a replica", Duration::from_secs(30))?;
     let after_contact = ms_between(demotion.first_contact, demotion.role_slave);
     let after_start = ms_between(demotion.first_answer, demotion.role_slave);

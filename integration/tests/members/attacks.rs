@@ -10,12 +10,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::resp::Client;
 use integration::harness::runs;
 use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
-use integration::harness::world::World;
 use sentinel_proto::evidence::EvidenceClass;
 use sentinel_proto::hello::{GroupHello, HELLO_CHANNEL, Hello};
 use sentinel_proto::peer::{GroupStatement, JoinAnswer, NameStatement, Opinion, PeerBody, Statement};
@@ -23,7 +23,8 @@ use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
 use super::attacker::{Key, Link, connect};
 use super::files::{self, NAME, PATIENCE, SECRET};
-use super::proxy::Proxy;
+use integration::harness::ports::Port;
+use integration::harness::relay::{Relay, Verdict};
 
 /// Connections on which nothing is said after the upgrade.
 const HALF_OPEN: usize = 200;
@@ -39,16 +40,16 @@ struct Group {
     sentinels: String,
 }
 
-fn group(world: &World, node: usize) -> Result<Group> {
+fn group(world: &Deployment, node: usize) -> Result<Group> {
     let daemon = &world.nodes[node];
     // A machine that does not let the raft_leader run for half a second has another one a moment later.
     wait_for("it acts", Duration::from_secs(5), || daemon.acts_on(NAME))?;
     let members = daemon.members()?;
-    let mut master = daemon.master(NAME)?;
+    let mut master = daemon.master_of(NAME)?;
     Ok(Group {
         roll: members.roll(),
         gid: members.gid,
-        master: daemon.master_port(NAME)?,
+        master: daemon.master_port_of(NAME)?,
         config_epoch: daemon.master_number(NAME, "config-epoch")?,
         flags: master.remove("flags").unwrap_or_default(),
         sentinels: master.remove("num-other-sentinels").unwrap_or_default(),
@@ -65,8 +66,8 @@ struct Target {
     replicas: Vec<u16>,
 }
 
-fn target(world: &World, nodes: &[usize]) -> Result<Target> {
-    let master = world.nodes[nodes[0]].master_port(NAME)?;
+fn target(world: &Deployment, nodes: &[usize]) -> Result<Target> {
+    let master = world.nodes[nodes[0]].master_port_of(NAME)?;
     let servers = world.servers.iter().map(|server| server.port());
     Ok(Target {
         ports: nodes.iter().map(|node| world.nodes[*node].port()).collect(),
@@ -122,7 +123,7 @@ impl Siege {
 }
 
 /// Nothing changes under the siege; the failover meanwhile is on time, and the group is the same afterwards.
-fn withstands(world: &mut World, nodes: &[usize], attacks: Vec<(&'static str, Attack)>) -> Result<()> {
+fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static str, Attack)>) -> Result<()> {
     let target = target(world, nodes)?;
     let before: Vec<Group> = nodes
         .iter()
@@ -420,8 +421,9 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
 }
 
 /// Three nodes with a password; the first reaches the second through a proxy that records.
-fn with_a_password(world: &mut World) -> Result<()> {
-    let proxy_port = world.port()?;
+fn with_a_password(world: &mut Deployment) -> Result<()> {
+    let reserved = Port::reserve()?;
+    let proxy_port = reserved.number();
     let rights = "user exporter on >e -@all +ping +info +sentinel|is-master-down-by-addr\n\
                   user tool on >t -@all +ping +sentinel -sentinel|peer -sentinel|set\n";
     let nodes = files::prepared(world, 3, |ports, own| {
@@ -432,14 +434,28 @@ fn with_a_password(world: &mut World) -> Result<()> {
         };
         format!("{SECRET}{rights}{through}")
     })?;
-    let proxy = Proxy::start(proxy_port, world.nodes[nodes[1]].port())?;
+    let (record, recorded) = std::sync::mpsc::channel();
+    let relay = Relay::start_at(
+        reserved,
+        format!("127.0.0.1:{}", world.nodes[nodes[1]].port()),
+        move |link, bytes| {
+            if link.is_request && !bytes.is_empty() {
+                let _ = record.send((link.number, bytes.clone()));
+            }
+            Verdict::Forward(bytes.len())
+        },
+    )?;
     for node in &nodes {
         world.nodes[*node].set_credentials(files::secret());
     }
     world.nodes[nodes[1]].start()?;
     world.start_nodes(&[nodes[0], nodes[2]])?;
     world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
-    let sessions = proxy.recorded();
+    let mut sessions = std::collections::BTreeMap::<usize, Vec<u8>>::new();
+    for (number, bytes) in recorded.try_iter() {
+        sessions.entry(number).or_default().extend(bytes);
+    }
+    let sessions: Vec<Vec<u8>> = sessions.into_values().collect();
     println!(
         "recorded: {:?} bytes",
         sessions.iter().map(Vec::len).collect::<Vec<_>>()
@@ -448,7 +464,7 @@ fn with_a_password(world: &mut World) -> Result<()> {
         sessions.iter().any(|session| session.len() > 400),
         "nothing was recorded"
     );
-    drop(proxy);
+    drop(relay);
     world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
     withstands(
         world,
@@ -465,7 +481,7 @@ fn with_a_password(world: &mut World) -> Result<()> {
 }
 
 /// Whoever has the password may be a sentinel, but nobody else than himself.
-fn with_the_password_known(world: &mut World) -> Result<()> {
+fn with_the_password_known(world: &mut Deployment) -> Result<()> {
     let nodes = files::prepared(world, 3, |_, _| SECRET.to_owned())?;
     for node in &nodes {
         world.nodes[*node].set_credentials(files::secret());
@@ -482,7 +498,7 @@ fn with_the_password_known(world: &mut World) -> Result<()> {
 }
 
 /// Without any password everybody may prove a key; only who was heard on a server is trusted.
-fn without_a_password(world: &mut World) -> Result<()> {
+fn without_a_password(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 3)?;
     withstands(
         world,
@@ -496,7 +512,7 @@ fn without_a_password(world: &mut World) -> Result<()> {
 }
 
 /// A member that was removed comes back with its key and all that it knew.
-fn a_removed_member(world: &mut World) -> Result<()> {
+fn a_removed_member(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 3)?;
     let (pair, third) = ([nodes[0], nodes[1]], nodes[2]);
     let id = world.nodes[third].myid()?;

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::daemon::Daemon;
 use integration::harness::process::find_program;
 use integration::harness::scenario::require;
+use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
-use integration::harness::world::World;
 use integration::harness::writer::Writer;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
@@ -28,7 +29,7 @@ enum File {
 }
 
 /// Replicas that somebody was chosen to promote, over all logs.
-fn chosen(world: &World) -> usize {
+fn chosen(world: &Deployment) -> usize {
     world
         .nodes
         .iter()
@@ -41,9 +42,9 @@ const FIRST_OF_OURS: usize = 2;
 
 /// Classic sentinels at times replace the healthy master that they have just agreed on (some 2 % of their failovers after a
 /// `kill -9`): the one that they name, and that all others follow, in the end.
-fn where_it_rests(world: &World, nodes: &[usize]) -> Result<u16> {
+fn where_it_rests(world: &Deployment, nodes: &[usize]) -> Result<u16> {
     wait_for("all servers follow the master that is named", MENDED, || {
-        let named = nodes.iter().map(|node| world.nodes[*node].master_port(NAME));
+        let named = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
         let named: Vec<u16> = named.collect::<Result<_>>()?;
         let master = *named.first().context("no node")?;
         ensure!(named.iter().all(|port| *port == master), "they name {named:?}");
@@ -62,7 +63,7 @@ fn where_it_rests(world: &World, nodes: &[usize]) -> Result<u16> {
 }
 
 /// The master's process ends: exactly one sentinel of one system acts, and all of `nodes` name the new master.
-fn one_failover(world: &mut World, stage: usize, nodes: &[usize]) -> Result<()> {
+fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result<()> {
     let before = chosen(world);
     let killed = now();
     let (old, new) = world.fail_over(nodes, NAME, MENDED)?;
@@ -70,7 +71,7 @@ fn one_failover(world: &mut World, stage: usize, nodes: &[usize]) -> Result<()> 
         "stage {stage}: {old} -> {new} in {:.1} s",
         killed.elapsed().as_secs_f64()
     );
-    world.server_of_mut(old)?.start()?;
+    world.server_at_mut(old)?.start()?;
     let last = if stage < FIRST_OF_OURS {
         where_it_rests(world, nodes)?
     } else {
@@ -93,8 +94,8 @@ fn one_failover(world: &mut World, stage: usize, nodes: &[usize]) -> Result<()> 
     Ok(())
 }
 
-fn replaced(world: &mut World, file: File, nodes: &[usize], originals: &[String]) -> Result<()> {
-    let ours = world.program().to_owned();
+fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[String]) -> Result<()> {
+    let ours = Program::ours()?;
     one_failover(world, 0, nodes)?;
     for stage in 1..=3 {
         let node = nodes[stage - 1];
@@ -118,7 +119,7 @@ fn replaced(world: &mut World, file: File, nodes: &[usize], originals: &[String]
             );
             one_failover(world, stage, &nodes[1..])?;
             wait_for("ours follows the classic ones", PATIENCE, || {
-                let ports = nodes.iter().map(|node| world.nodes[*node].master_port(NAME));
+                let ports = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
                 let ports: Vec<u16> = ports.collect::<Result<_>>()?;
                 ensure!(ports.iter().all(|port| *port == ports[0]), "{ports:?}");
                 Ok(())
@@ -152,7 +153,7 @@ fn three_are_replaced_one_by_one() {
 }
 
 /// The client asks any sentinel, and is never without a master for longer than a failover of classic sentinels takes.
-fn while_a_client_writes(world: &mut World, file: File) -> Result<()> {
+fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
     let classic: PathBuf = find_program("redis-sentinel").context("redis-sentinel")?;
     let nodes = files::prepared(world, 3, |_, _| {
         String::from("bind 127.0.0.1\nprotected-mode no\n")

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::alone;
 use integration::harness::redis::Access;
+use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
@@ -36,7 +37,7 @@ fn contents(folder: &Path, into: &mut BTreeMap<Vec<u8>, PathBuf>) -> Result<()> 
     Ok(())
 }
 
-fn taken_over(world: &mut World, earlier: &Path) -> Result<()> {
+fn taken_over(world: &mut Deployment, earlier: &Path) -> Result<()> {
     let master = world.group(Access::Open, 2)?;
     let master = world.servers[master].port();
     let ports = world.free_ports(3)?;
@@ -46,7 +47,7 @@ fn taken_over(world: &mut World, earlier: &Path) -> Result<()> {
             files::stock(*port, dir, master, &files::peers(&ports, *port))
         })?);
     }
-    let ours = world.program().to_owned();
+    let ours = Program::ours()?;
     for node in &nodes {
         world.nodes[*node].set_program(earlier, &["--admin-port", "0"])?;
     }
@@ -106,12 +107,17 @@ fn taken_over(world: &mut World, earlier: &Path) -> Result<()> {
 }
 
 /// The same ids, the same master, the same options, and epochs go on.
-fn goes_on(world: &mut World, nodes: &[usize], (master, epoch): (u16, u64), ids: &[String]) -> Result<()> {
+fn goes_on(
+    world: &mut Deployment,
+    nodes: &[usize],
+    (master, epoch): (u16, u64),
+    ids: &[String],
+) -> Result<()> {
     world.wait_acting(nodes, NAME, now(), MENDED)?;
     let wanted = format!("address=127.0.0.1:{master},slaves=2,sentinels=3");
     world.wait_info(nodes, NAME, &wanted, PATIENCE)?;
     for (node, id) in nodes.iter().zip(ids) {
-        let seen = world.nodes[*node].master(NAME)?;
+        let seen = world.nodes[*node].master_of(NAME)?;
         let syncs = seen.get("parallel-syncs").context("no parallel-syncs")?;
         ensure!(syncs == "2", "node {node} has parallel-syncs {syncs}");
         ensure!(world.nodes[*node].myid()? == *id, "node {node} has another id");

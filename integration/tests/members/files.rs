@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::latency;
 use integration::harness::redis::Access;
 use integration::harness::resp::Credentials;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
-use integration::harness::world::World;
 
 /// The name of the master.
 pub(crate) const NAME: &str = GROUP;
@@ -50,7 +50,7 @@ pub(crate) fn secret() -> Option<Credentials> {
 
 /// One master with two replicas, and sentinels with the stock file plus what `more` says for each port, not started.
 pub(crate) fn prepared(
-    world: &mut World,
+    world: &mut Deployment,
     count: usize,
     more: impl Fn(&[u16], u16) -> String,
 ) -> Result<Vec<usize>> {
@@ -64,7 +64,7 @@ pub(crate) fn prepared(
 }
 
 /// All of these nodes are voters, and nobody else is counted: whoever is more than the group needs to act may come later.
-pub(crate) fn all_vote(world: &World, nodes: &[usize]) -> Result<()> {
+pub(crate) fn all_vote(world: &Deployment, nodes: &[usize]) -> Result<()> {
     wait_for("all are voters", PATIENCE, || {
         for seen in world.members(nodes)? {
             ensure!(
@@ -77,14 +77,14 @@ pub(crate) fn all_vote(world: &World, nodes: &[usize]) -> Result<()> {
 }
 
 /// The same with plain stock files, started, and acting.
-pub(crate) fn acting(world: &mut World, count: usize) -> Result<Vec<usize>> {
+pub(crate) fn acting(world: &mut Deployment, count: usize) -> Result<Vec<usize>> {
     let nodes = prepared(world, count, |_, _| String::new())?;
     start_and_act(world, &nodes)?;
     Ok(nodes)
 }
 
 /// Starts these nodes, and waits until they act; the instant of the last start.
-pub(crate) fn start_and_act(world: &mut World, nodes: &[usize]) -> Result<Instant> {
+pub(crate) fn start_and_act(world: &mut Deployment, nodes: &[usize]) -> Result<Instant> {
     world.start_nodes(nodes)?;
     let since = now();
     world.wait_acting(nodes, NAME, since, PATIENCE)?;
@@ -92,7 +92,7 @@ pub(crate) fn start_and_act(world: &mut World, nodes: &[usize]) -> Result<Instan
 }
 
 /// The old master comes back, and everybody is content: two replicas, all sentinels, and the group acts.
-pub(crate) fn mend(world: &mut World, nodes: &[usize], (old, new): (u16, u16)) -> Result<()> {
+pub(crate) fn mend(world: &mut Deployment, nodes: &[usize], (old, new): (u16, u16)) -> Result<()> {
     world.return_as_replica(old, new, PATIENCE)?;
     let wanted = format!(
         "status=ok,address=127.0.0.1:{new},slaves=2,sentinels={}",
@@ -103,7 +103,7 @@ pub(crate) fn mend(world: &mut World, nodes: &[usize], (old, new): (u16, u16)) -
 }
 
 /// Kills the master, and expects a new one on all these nodes in the usual time; from where to where.
-pub(crate) fn fails_over_on_time(world: &mut World, nodes: &[usize]) -> Result<(u16, u16)> {
+pub(crate) fn fails_over_on_time(world: &mut Deployment, nodes: &[usize]) -> Result<(u16, u16)> {
     let killed = now();
     let (old, new) = world.fail_over(nodes, NAME, PATIENCE)?;
     let took = now().saturating_duration_since(killed);
@@ -114,6 +114,6 @@ pub(crate) fn fails_over_on_time(world: &mut World, nodes: &[usize]) -> Result<(
         took.as_secs_f64() * 1000.0,
         2500.0,
     )?;
-    ensure!(world.server_of(new)?.role()? == "master", "{new} is no master");
+    ensure!(world.server_at(new)?.role()? == "master", "{new} is no master");
     Ok((old, new))
 }

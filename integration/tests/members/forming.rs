@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use integration::harness::Deployment;
 use integration::harness::cases::{Case, alone, side_by_side};
 use integration::harness::runs;
 use integration::harness::time::{now, pause};
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
 
@@ -16,7 +16,7 @@ const NO_LINES: f64 = 10.0;
 const PEER_LINES: f64 = 3.0;
 
 /// From the last start: all sentinels are counted, and one group acts.
-fn forms(world: &World, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
+fn forms(world: &Deployment, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
     let started = now();
     let took = world.wait_acting(nodes, NAME, started, MENDED)?;
     integration::harness::latency::check(
@@ -72,7 +72,7 @@ fn with_id(index: usize) -> String {
     format!("sentinel myid {}\n", (index + 1).to_string().repeat(40))
 }
 
-fn in_order(world: &mut World, order: [usize; 3], gap: Duration) -> Result<()> {
+fn in_order(world: &mut Deployment, order: [usize; 3], gap: Duration) -> Result<()> {
     let nodes = files::prepared(world, 3, |ports, own| {
         let index = ports.iter().position(|port| *port == own).unwrap_or_default();
         with_id(index)
@@ -92,7 +92,7 @@ fn in_order(world: &mut World, order: [usize; 3], gap: Duration) -> Result<()> {
 }
 
 /// A minute between two starts, and the first one is restarted when the second one is there.
-fn apart_with_a_restart(world: &mut World) -> Result<()> {
+fn apart_with_a_restart(world: &mut Deployment) -> Result<()> {
     let gap = Duration::from_secs(u64::try_from(runs(8, 60))?);
     let nodes = files::prepared(world, 3, |_, _| String::new())?;
     world.nodes[0].start()?;
@@ -113,7 +113,7 @@ fn three_files_apart_and_in_any_order() {
     let gap = Duration::from_secs(2);
     let orders: Vec<_> = ORDERS
         .map(|order| {
-            (format!("{order:?}"), move |world: &mut World| {
+            (format!("{order:?}"), move |world: &mut Deployment| {
                 in_order(world, order, gap)
             })
         })

@@ -1,13 +1,14 @@
 //! A service without an address of its own: its name stands for the addresses of all sentinels, this one's too.
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::alone;
 use integration::harness::daemon::Daemon;
-use integration::harness::located::PrivateNames;
+use integration::harness::names::PrivateNames;
 use integration::harness::redis::Access;
+use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
-use integration::harness::world::World;
 
 use super::files::{MENDED, NAME, PATIENCE};
 
@@ -19,8 +20,8 @@ fn one_name_for_all_sentinels() {
     alone(TEST, &one_name);
 }
 
-fn one_name(world: &mut World) -> Result<()> {
-    let names = PrivateNames::new(world.base()?)?;
+fn one_name(world: &mut Deployment) -> Result<()> {
+    let names = PrivateNames::new(world.base())?;
     names.set_hosts(HOSTS)?;
     let master = world.group(Access::Open, 2)?;
     let master = world.servers[master].port();
@@ -29,8 +30,8 @@ fn one_name(world: &mut World) -> Result<()> {
         let ip = format!("127.0.0.{}", index + 1);
         let node = Daemon::prepare(
             &format!("sentinel-{index}"),
-            world.base()?,
-            world.program(),
+            world.base(),
+            &Program::ours()?,
             (&ip, port),
         )?;
         let node = node.with_args(&["--admin-port", "0"]).with_names(Some(&names));

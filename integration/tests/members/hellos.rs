@@ -4,27 +4,27 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::daemon::Daemon;
 use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
 
 /// The others are replicas.
-fn published(world: &World, master: u16) -> Result<(u64, u64)> {
+fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {
     let calls = |server: &Daemon| server.calls("publish");
     let replicas = world.servers.iter().filter(|server| server.port() != master);
     let replicas = replicas.map(calls).sum::<Result<u64>>()?;
-    Ok((calls(world.server_of(master)?)?, replicas))
+    Ok((calls(world.server_at(master)?)?, replicas))
 }
 
 /// With replicas that can be reached the master hears nothing of hellos: from before the first one until long after.
-fn none_on_a_master_with_replicas(world: &mut World) -> Result<()> {
+fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 3)?;
-    let master = world.nodes[nodes[0]].master_port(NAME)?;
+    let master = world.nodes[nodes[0]].master_port_of(NAME)?;
     let (on_master, on_replicas) = published(world, master)?;
     ensure!(on_replicas > 0, "no hello was published on the replicas");
     println!("until the group acts: {on_master} hellos on the master, {on_replicas} on replicas");
@@ -45,7 +45,7 @@ fn none_on_a_master_with_replicas(world: &mut World) -> Result<()> {
 
     // In a pause, and in the plan of a forced failover that makes one.
     world
-        .server_of(master)?
+        .server_at(master)?
         .do_it(&["CLIENT", "PAUSE", "6000", "WRITE"])?;
     holds_for("none on a paused master", Duration::from_secs(6), || {
         let (now, _) = published(world, master)?;
@@ -60,18 +60,18 @@ fn none_on_a_master_with_replicas(world: &mut World) -> Result<()> {
 }
 
 /// An idle master's offset grows by its own PING to the replicas, one every ten seconds, and by nothing else.
-fn an_idle_masters_offset_rests(world: &mut World) -> Result<()> {
+fn an_idle_masters_offset_rests(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 2)?;
-    let master = world.nodes[nodes[0]].master_port(NAME)?;
-    let offset = |world: &World| -> Result<u64> {
-        let info = world.server_of(master)?.info("replication")?;
+    let master = world.nodes[nodes[0]].master_port_of(NAME)?;
+    let offset = |world: &Deployment| -> Result<u64> {
+        let info = world.server_at(master)?.info("replication")?;
         Ok(info
             .get("master_repl_offset")
             .map_or("0", String::as_str)
             .parse()?)
     };
     world
-        .server_of(master)?
+        .server_at(master)?
         .do_it(&["CONFIG", "SET", "repl-ping-replica-period", "3600"])?;
     let before = offset(world)?;
     holds_for("the offset rests", Duration::from_secs(12), || {
@@ -83,7 +83,7 @@ fn an_idle_masters_offset_rests(world: &mut World) -> Result<()> {
 }
 
 /// The user that the sentinels log in as may not use the channel.
-fn refused_hellos(world: &mut World, rights: &str, peer_lines: bool) -> Result<()> {
+fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Result<()> {
     let base = "~* +multi +slaveof +replicaof +ping +exec +subscribe +config|rewrite +role +publish +info +hello \
                 +client|setname +client|kill +client|list +client|pause +script|kill +psync +replconf";
     let user = format!("user sentinel on >s {base} {rights}\n");

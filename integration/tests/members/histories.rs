@@ -4,13 +4,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::{alone, seed};
 use integration::harness::observer::Observer;
 use integration::harness::redis::Access;
 use integration::harness::runs;
 use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::{wait_for, wait_for_every};
-use integration::harness::world::World;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -66,7 +66,7 @@ impl Lines {
 
 /// What was done to the nodes.
 struct Chaos<'a> {
-    world: &'a mut World,
+    world: &'a mut Deployment,
     observer: &'a Observer,
     rng: StdRng,
     thaw: Vec<Option<Instant>>,
@@ -142,7 +142,7 @@ impl Chaos<'_> {
     }
 }
 
-fn history(world: &mut World, seed: u64) -> Result<()> {
+fn history(world: &mut Deployment, seed: u64) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(seed);
     let count = rng.random_range(2..=5);
     let lines = [Lines::Nothing, Lines::Peers, Lines::Known, Lines::Stale][rng.random_range(0..4)];
@@ -184,7 +184,7 @@ fn history(world: &mut World, seed: u64) -> Result<()> {
 }
 
 /// Whether one group acts; else every node says why not.
-fn acts_or_says_why(world: &World, nodes: &[usize], healed: Instant) -> Result<bool> {
+fn acts_or_says_why(world: &Deployment, nodes: &[usize], healed: Instant) -> Result<bool> {
     let gap = Duration::from_millis(100);
     let wait = wait_for_every(gap, "one group acts", HEALED, || world.acting(nodes, NAME));
     let Err(reason) = wait else { return Ok(true) };
@@ -205,8 +205,8 @@ fn acts_or_says_why(world: &World, nodes: &[usize], healed: Instant) -> Result<b
 }
 
 /// A failover is executed once, and told once by every node.
-fn one_failover(world: &mut World, nodes: &[usize]) -> Result<()> {
-    let count = |world: &World, text: &str| -> Vec<usize> {
+fn one_failover(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
+    let count = |world: &Deployment, text: &str| -> Vec<usize> {
         world.nodes.iter().map(|node| node.logged(text)).collect()
     };
     let executed: usize = count(world, "+selected-slave").iter().sum();

@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::redis::Access;
 use integration::harness::resp::Credentials;
 use integration::harness::time::now;
 use integration::harness::wait::holds_for;
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// One master and two replicas; their ports, in this order.
-fn servers(world: &mut World) -> Result<[u16; 3]> {
+fn servers(world: &mut Deployment) -> Result<[u16; 3]> {
     world.group(Access::Open, 2)?;
     Ok([0, 1, 2].map(|index| world.servers[index].port()))
 }
@@ -24,7 +24,7 @@ fn head(port: u16, dir: &std::path::Path) -> String {
 }
 
 /// Three nodes with the file that `text` gives for each; they act within 10 s.
-fn three(world: &mut World, text: impl Fn(&[u16], u16) -> String) -> Result<Vec<usize>> {
+fn three(world: &mut Deployment, text: impl Fn(&[u16], u16) -> String) -> Result<Vec<usize>> {
     let ports = world.free_ports(3)?;
     let mut nodes = Vec::new();
     for port in &ports {
@@ -46,7 +46,7 @@ fn with_password(master: u16) -> String {
 }
 
 /// No server has a password; the file has one.
-fn password_nowhere(world: &mut World) -> Result<()> {
+fn password_nowhere(world: &mut Deployment) -> Result<()> {
     let [master, ..] = servers(world)?;
     let nodes = three(world, |_, _| with_password(master))?;
     let moved = files::fails_over_on_time(world, &nodes)?;
@@ -54,7 +54,7 @@ fn password_nowhere(world: &mut World) -> Result<()> {
 }
 
 /// In the middle of a roll-out: the master has it, the replicas only log in with it.
-fn password_on_the_master_only(world: &mut World) -> Result<()> {
+fn password_on_the_master_only(world: &mut Deployment) -> Result<()> {
     let master = world.group(Access::Open, 2)?;
     let port = world.servers[master].port();
     // Not before they are attached: a replica gives up where its password is none.
@@ -72,7 +72,7 @@ fn password_on_the_master_only(world: &mut World) -> Result<()> {
 }
 
 /// Nobody re-points a healthy replica, and no client is cut.
-fn nothing_is_corrected(world: &World, nodes: &[usize]) -> Result<()> {
+fn nothing_is_corrected(world: &Deployment, nodes: &[usize]) -> Result<()> {
     holds_for("no healthy replica is corrected", Duration::from_secs(4), || {
         for node in nodes {
             let wrong = ["+fix-slave-config", "+convert-to-slave"];
@@ -89,7 +89,7 @@ fn nothing_is_corrected(world: &World, nodes: &[usize]) -> Result<()> {
     })
 }
 
-fn replicas(world: &World, nodes: &[usize], wanted: [u16; 2]) -> Result<()> {
+fn replicas(world: &Deployment, nodes: &[usize], wanted: [u16; 2]) -> Result<()> {
     let mut wanted = wanted.map(|port| format!("127.0.0.1:{port}"));
     wanted.sort();
     for node in nodes {
@@ -102,7 +102,7 @@ fn replicas(world: &World, nodes: &[usize], wanted: [u16; 2]) -> Result<()> {
     Ok(())
 }
 
-fn one_replica_two_names(world: &mut World) -> Result<()> {
+fn one_replica_two_names(world: &mut Deployment) -> Result<()> {
     let [master, first, second] = servers(world)?;
     let text = format!(
         "sentinel resolve-hostnames yes\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
@@ -114,7 +114,7 @@ fn one_replica_two_names(world: &mut World) -> Result<()> {
     nothing_is_corrected(world, &nodes)
 }
 
-fn master_by_ip_among_replicas(world: &mut World) -> Result<()> {
+fn master_by_ip_among_replicas(world: &mut Deployment) -> Result<()> {
     let [master, first, second] = servers(world)?;
     let text = format!(
         "sentinel resolve-hostnames yes\nsentinel monitor {NAME} localhost {master} 2\n\
@@ -130,7 +130,7 @@ fn master_by_ip_among_replicas(world: &mut World) -> Result<()> {
     let other = if new == first { second } else { first };
     replicas(world, &nodes, [master, other])?;
     world
-        .server_of(other)?
+        .server_at(other)?
         .do_it(&["CONFIG", "SET", "replica-priority", "0"])?;
     holds_for("the priority is noticed", Duration::from_secs(1), || Ok(()))?;
     let (_, back) = world.fail_over(&nodes, NAME, PATIENCE)?;
@@ -141,7 +141,7 @@ fn master_by_ip_among_replicas(world: &mut World) -> Result<()> {
 }
 
 /// The first file names each peer twice, the others list addresses.
-fn peer_two_names(world: &mut World) -> Result<()> {
+fn peer_two_names(world: &mut Deployment) -> Result<()> {
     let [master, ..] = servers(world)?;
     let monitor = format!(
         "sentinel resolve-hostnames yes\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
@@ -165,7 +165,7 @@ fn peer_two_names(world: &mut World) -> Result<()> {
 }
 
 /// As a stock Sentinel left it behind: those whom it knew are expected, and epochs go on from there.
-fn rewritten_by_sentinel(world: &mut World) -> Result<()> {
+fn rewritten_by_sentinel(world: &mut Deployment) -> Result<()> {
     let [master, first, second] = servers(world)?;
     let ids = ["1", "2", "3"].map(|digit| digit.repeat(40));
     let nodes = three(world, |ports, own| {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::redis::Access;
 use integration::harness::runs;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
@@ -24,7 +24,7 @@ const ORDERS: [&str; 8] = [
     "failover",
 ];
 
-fn nothing_was_ordered(world: &World) -> Result<()> {
+fn nothing_was_ordered(world: &Deployment) -> Result<()> {
     for server in &world.servers {
         for order in ORDERS {
             let calls = server.calls(order)?;
@@ -37,7 +37,7 @@ fn nothing_was_ordered(world: &World) -> Result<()> {
 }
 
 /// As Sentinel rewrote it; the two others are gone, and both servers say that they are masters.
-fn two_masters(world: &mut World) -> Result<()> {
+fn two_masters(world: &mut Deployment) -> Result<()> {
     for _ in 0..2 {
         world.server(Access::Open, "")?;
     }
@@ -94,10 +94,10 @@ fn two_masters(world: &mut World) -> Result<()> {
 }
 
 /// Its file has another address and a config epoch beyond everything.
-fn a_newcomer_from_the_future(world: &mut World) -> Result<()> {
+fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
     const EPOCH: u64 = 1 << 62;
     let pair = files::acting(world, 2)?;
-    let master = world.nodes[pair[0]].master_port(NAME)?;
+    let master = world.nodes[pair[0]].master_port_of(NAME)?;
     let replica = world
         .servers
         .iter()
@@ -114,17 +114,17 @@ fn a_newcomer_from_the_future(world: &mut World) -> Result<()> {
     world.wait_acting(&nodes, NAME, now(), MENDED)?;
     // It is a member from the moment in which it has the group's log; what clients are told follows.
     wait_for("the newcomer names the group's master", MENDED, || {
-        let named = world.nodes[third].master_port(NAME)?;
+        let named = world.nodes[third].master_port_of(NAME)?;
         ensure!(named == master, "{named}");
         Ok(())
     })?;
     holds_for("the group's address stays", Duration::from_secs(3), || {
         for node in nodes {
-            let named = world.nodes[node].master_port(NAME)?;
+            let named = world.nodes[node].master_port_of(NAME)?;
             ensure!(named == master, "node {node} names {named}");
         }
         ensure!(
-            world.server_of(replica)?.role()? == "slave",
+            world.server_at(replica)?.role()? == "slave",
             "the replica is promoted"
         );
         Ok(())

@@ -14,7 +14,7 @@ mod histories;
 mod inputs;
 mod lone;
 mod newcomer;
-mod proxy;
+
 mod strangers;
 mod tutorial;
 mod wiped;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::{seed, side_by_side};
 use integration::harness::members::Members;
 use integration::harness::redis::Access;
 use integration::harness::runs;
 use integration::harness::time::{now, pause};
 use integration::harness::wait::wait_for;
-use integration::harness::world::World;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -31,18 +31,18 @@ fn random_moment(rng: &mut StdRng) -> Duration {
     Duration::from_millis(rng.random_range(600..6_500))
 }
 
-fn deployment(world: &mut World) -> Result<u16> {
+fn deployment(world: &mut Deployment) -> Result<u16> {
     let master = world.group(Access::Open, 1)?;
     Ok(world.servers[master].port())
 }
 
-fn add(world: &mut World, master: u16) -> Result<usize> {
+fn add(world: &mut Deployment, master: u16) -> Result<usize> {
     let port = world.port()?;
     world.node(port, |dir| files::stock(port, dir, master, ""))
 }
 
 /// One node is there, the second one is lost for ever at a random moment.
-fn one_to_two(world: &mut World, rng: &mut StdRng) -> Result<&'static str> {
+fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> {
     let master = deployment(world)?;
     let (first, second) = (add(world, master)?, add(world, master)?);
     world.start_nodes(&[first, second])?;
@@ -84,7 +84,7 @@ fn one_to_two(world: &mut World, rng: &mut StdRng) -> Result<&'static str> {
 }
 
 /// Two act, the third one is lost for ever at a random moment: the two go on, and take in another one.
-fn two_to_three(world: &mut World, rng: &mut StdRng) -> Result<&'static str> {
+fn two_to_three(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> {
     let master = deployment(world)?;
     let pair = [add(world, master)?, add(world, master)?];
     files::start_and_act(world, &pair)?;
@@ -123,14 +123,14 @@ fn two_to_three(world: &mut World, rng: &mut StdRng) -> Result<&'static str> {
 
 /// Nothing of the deployment before is left when the next try begins.
 fn tries(
-    world: &mut World,
+    world: &mut Deployment,
     seed: u64,
-    one: fn(&mut World, &mut StdRng) -> Result<&'static str>,
+    one: fn(&mut Deployment, &mut StdRng) -> Result<&'static str>,
 ) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut seen = std::collections::BTreeMap::new();
     for index in 0..runs(1, 15) {
-        *world = World::new()?;
+        *world = Deployment::new()?;
         let what = one(world, &mut rng).with_context(|| format!("try {index}, SENTINEL_TEST_SEED={seed}"))?;
         *seen.entry(what).or_insert(0) += 1;
     }

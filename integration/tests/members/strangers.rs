@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// Two data sets under one name; one server is in the lists of both, so that hellos meet.
-fn one_name_for_two_data_sets(world: &mut World) -> Result<()> {
+fn one_name_for_two_data_sets(world: &mut Deployment) -> Result<()> {
     let first = world.group(Access::Open, 1)?;
     let first = world.servers[first].port();
     let shared = world.servers[1].port();
@@ -51,10 +51,10 @@ fn one_name_for_two_data_sets(world: &mut World) -> Result<()> {
             world.members(&nodes)?.iter().all(|seen| seen.count("voter") == 2),
             "the group grew"
         );
-        let named = world.nodes[stranger].master_port(NAME)?;
+        let named = world.nodes[stranger].master_port_of(NAME)?;
         ensure!(named == second, "the stranger names {named}");
         for (port, role) in [(first, "master"), (shared, "slave"), (second, "master")] {
-            let seen = world.server_of(port)?.role()?;
+            let seen = world.server_at(port)?.role()?;
             ensure!(seen == role, "{port} is a {seen}");
         }
         Ok(())
@@ -73,7 +73,7 @@ fn file_of(port: u16, dir: &std::path::Path, names: &[(&str, u16)]) -> String {
 }
 
 /// A and B watch one master, B and C another one: one group, but only who watches a master counts for it.
-fn overlapping(world: &mut World) -> Result<()> {
+fn overlapping(world: &mut Deployment) -> Result<()> {
     let mut masters = Vec::new();
     for _ in 0..2 {
         let master = world.group(Access::Open, 1)?;
@@ -103,30 +103,36 @@ fn overlapping(world: &mut World) -> Result<()> {
     })?;
 
     world.nodes[b].process()?.freeze()?;
-    world.server_of_mut(two.1)?.process()?.kill9()?;
+    world.server_at_mut(two.1)?.process()?.kill9()?;
     wait_for("C calls the master down", PATIENCE, || {
-        let flags = world.nodes[c].master("m2")?.remove("flags").context("no flags")?;
+        let flags = world.nodes[c]
+            .master_of("m2")?
+            .remove("flags")
+            .context("no flags")?;
         ensure!(flags.contains("s_down"), "{flags}");
         Ok(())
     })?;
     let frozen = holds_for("one of two opinions is no quorum", Duration::from_secs(5), || {
-        let flags = world.nodes[c].master("m2")?.remove("flags").context("no flags")?;
+        let flags = world.nodes[c]
+            .master_of("m2")?
+            .remove("flags")
+            .context("no flags")?;
         ensure!(!flags.contains("o_down"), "{flags}");
         // If B led, C cannot vouch for an address until another raft_leader is found, and says nothing.
-        let named = world.nodes[c].master_port("m2").ok();
+        let named = world.nodes[c].master_port_of("m2").ok();
         ensure!(named.is_none_or(|port| port == two.1), "C names {named:?}");
         Ok(())
     });
     world.nodes[b].process()?.thaw()?;
     frozen?;
     let new = world.wait_new_master(&[b, c], "m2", two.1, MENDED)?;
-    ensure!(world.server_of(new)?.role()? == "master", "{new} is no master");
+    ensure!(world.server_at(new)?.role()? == "master", "{new} is no master");
     ensure!(world.nodes[a].logged("+sdown master m2") == 0, "A watches m2");
     world.nodes[a].info_says("m1", "status=ok")
 }
 
 /// One file with its `myid`, copied to three hosts.
-fn one_id_in_three_files(world: &mut World) -> Result<()> {
+fn one_id_in_three_files(world: &mut Deployment) -> Result<()> {
     let id = format!("sentinel myid {}\n", "a".repeat(40));
     let nodes = files::prepared(world, 3, |_, _| id.clone())?;
     world.start_nodes(&nodes)?;

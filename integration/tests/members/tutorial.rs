@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::alone;
 use integration::harness::daemon::Daemon;
 use integration::harness::redis::Access;
+use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
-use integration::harness::world::World;
 
 use super::files::{MENDED, PATIENCE};
 
@@ -27,7 +28,7 @@ fn the_tutorial_word_for_word() {
     alone("tutorial::the_tutorial_word_for_word", &tutorial);
 }
 
-fn tutorial(world: &mut World) -> Result<()> {
+fn tutorial(world: &mut Deployment) -> Result<()> {
     let master_lines = "min-replicas-to-write 2\nmin-replicas-max-lag 15\n";
     let master = world.server(Access::Acl, master_lines)?;
     let old = world.servers[master].port();
@@ -35,8 +36,8 @@ fn tutorial(world: &mut World) -> Result<()> {
         world.server(Access::Acl, &format!("slaveof 127.0.0.1 {old}\n"))?;
     }
     world.wait_attached(master, 2)?;
-    let link = world.base()?.join("redis-sentinel");
-    std::os::unix::fs::symlink(world.program(), &link)?;
+    let link = world.base().join("redis-sentinel");
+    std::os::unix::fs::symlink(&Program::ours()?, &link)?;
     for _ in 0..2 {
         let port = world.port()?;
         let node = world.node(port, |dir| file(port, dir, old))?;
@@ -49,7 +50,7 @@ fn tutorial(world: &mut World) -> Result<()> {
     old_master_returns(world, old, new)
 }
 
-fn forms(world: &mut World) -> Result<()> {
+fn forms(world: &mut Deployment) -> Result<()> {
     world.nodes[0].start()?;
     world.wait_info(&[0], NAME, "status=ok,slaves=2,sentinels=1", PATIENCE)?;
     let members = world.nodes[0].members()?;
@@ -73,7 +74,7 @@ fn forms(world: &mut World) -> Result<()> {
 }
 
 /// As the tutorial says; in a short run the master need not be down for a whole minute.
-fn edited_files_hold(world: &mut World) -> Result<()> {
+fn edited_files_hold(world: &mut Deployment) -> Result<()> {
     let (down_after, timeout) = match std::env::var_os("SENTINEL_TEST_SOAK") {
         Some(_) => ("60000", "180000"),
         None => ("2000", "180000"),
@@ -89,7 +90,7 @@ fn edited_files_hold(world: &mut World) -> Result<()> {
     }
     for index in 0..2 {
         wait_for("what was edited holds on both", PATIENCE, || {
-            let master = world.nodes[index].master(NAME)?;
+            let master = world.nodes[index].master_of(NAME)?;
             let field = |name: &str| master.get(name).map_or("", String::as_str);
             let seen = (field("down-after-milliseconds"), field("failover-timeout"));
             ensure!(seen == (down_after, timeout), "node {index}: {seen:?}");
@@ -99,8 +100,8 @@ fn edited_files_hold(world: &mut World) -> Result<()> {
     world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)
 }
 
-fn fails_over(world: &mut World, old: u16) -> Result<u16> {
-    world.server_of_mut(old)?.process()?.kill9()?;
+fn fails_over(world: &mut Deployment, old: u16) -> Result<u16> {
+    world.server_at_mut(old)?.process()?.kill9()?;
     let new = world.wait_new_master(&[0, 1], NAME, old, MENDED * 2)?;
     let wanted = format!("status=ok,address=127.0.0.1:{new},slaves=2,sentinels=2");
     world.wait_info(&[0, 1], NAME, &wanted, PATIENCE)?;
@@ -112,7 +113,7 @@ fn fails_over(world: &mut World, old: u16) -> Result<u16> {
     let other = other.context("no other replica")?;
     world.wait_replica(other, new, PATIENCE)?;
     wait_for("the new master has one replica", PATIENCE, || {
-        let info = world.server_of(new)?.info("replication")?;
+        let info = world.server_at(new)?.info("replication")?;
         let seen = ["role", "connected_slaves"].map(|name| info.get(name).map_or("", String::as_str));
         ensure!(seen == ["master", "1"], "{seen:?}");
         Ok(())
@@ -124,7 +125,7 @@ fn fails_over(world: &mut World, old: u16) -> Result<u16> {
 }
 
 /// One log has the whole of it, the other what it observed.
-fn tells_the_failover(world: &World, old: u16, new: u16) -> Result<()> {
+fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
     let [was, is] = [old, new].map(|port| format!("master {NAME} 127.0.0.1 {port}"));
     let chosen = format!("slave 127.0.0.1:{new} 127.0.0.1 {new} @ {NAME} 127.0.0.1 {old}");
     let switch = format!("# +switch-master {NAME} 127.0.0.1 {old} 127.0.0.1 {new}");
@@ -196,7 +197,7 @@ fn in_order(log: &str, wanted: &[String]) -> Result<()> {
     Ok(())
 }
 
-fn old_master_returns(world: &mut World, old: u16, new: u16) -> Result<()> {
+fn old_master_returns(world: &mut Deployment, old: u16, new: u16) -> Result<()> {
     world.return_as_replica(old, new, PATIENCE)?;
     world.wait_attached_port(new, 2)?;
     let wanted = format!("status=ok,address=127.0.0.1:{new},slaves=2,sentinels=2");

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::Deployment;
 use integration::harness::cases::side_by_side;
 use integration::harness::observer::Observer;
 use integration::harness::runs;
 use integration::harness::time::now;
-use integration::harness::world::World;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
@@ -18,7 +18,7 @@ enum End {
     Stopped,
 }
 
-fn highest_epoch(world: &World, nodes: &[usize]) -> Result<u64> {
+fn highest_epoch(world: &Deployment, nodes: &[usize]) -> Result<u64> {
     let epochs = nodes
         .iter()
         .map(|node| world.nodes[*node].master_number(NAME, "config-epoch"));
@@ -30,14 +30,20 @@ fn highest_epoch(world: &World, nodes: &[usize]) -> Result<u64> {
 }
 
 /// It comes back empty; all act again within a minute, on the same master with the same epoch.
-fn lose_disk(world: &mut World, nodes: &[usize], victim: usize, end: End, observer: &Observer) -> Result<()> {
+fn lose_disk(
+    world: &mut Deployment,
+    nodes: &[usize],
+    victim: usize,
+    end: End,
+    observer: &Observer,
+) -> Result<()> {
     let other = nodes
         .iter()
         .copied()
         .find(|node| *node != victim)
         .unwrap_or(victim);
     let (master, epoch) = (
-        world.nodes[other].master_port(NAME)?,
+        world.nodes[other].master_port_of(NAME)?,
         highest_epoch(world, nodes)?,
     );
     match end {
@@ -64,7 +70,7 @@ fn lose_disk(world: &mut World, nodes: &[usize], victim: usize, end: End, observ
 }
 
 /// A failover with an epoch that was never used.
-fn fail_over(world: &mut World, nodes: &[usize]) -> Result<()> {
+fn fail_over(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
     let before = highest_epoch(world, nodes)?;
     let moved = files::fails_over_on_time(world, nodes)?;
     let after = highest_epoch(world, nodes)?;
@@ -75,7 +81,7 @@ fn fail_over(world: &mut World, nodes: &[usize]) -> Result<()> {
     files::mend(world, nodes, moved)
 }
 
-fn two_nodes(world: &mut World) -> Result<()> {
+fn two_nodes(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 2)?;
     let observer = Observer::start(&ports(world), NAME);
     for round in 0..runs(1, 10) {
@@ -89,7 +95,7 @@ fn two_nodes(world: &mut World) -> Result<()> {
     observer.end().map(drop)
 }
 
-fn three_nodes(world: &mut World, end: End, victims: usize) -> Result<()> {
+fn three_nodes(world: &mut Deployment, end: End, victims: usize) -> Result<()> {
     let nodes = files::acting(world, 3)?;
     let observer = Observer::start(&ports(world), NAME);
     fail_over(world, &nodes)?;
@@ -105,14 +111,14 @@ fn three_nodes(world: &mut World, end: End, victims: usize) -> Result<()> {
     Ok(())
 }
 
-fn ports(world: &World) -> Vec<u16> {
+fn ports(world: &Deployment) -> Vec<u16> {
     world.nodes.iter().map(|node| node.port()).collect()
 }
 
 #[test]
 fn empty_disks() {
-    let killed = |world: &mut World| three_nodes(world, End::Killed, runs(2, 3));
-    let stopped = |world: &mut World| three_nodes(world, End::Stopped, runs(2, 3));
+    let killed = |world: &mut Deployment| three_nodes(world, End::Killed, runs(2, 3));
+    let stopped = |world: &mut Deployment| three_nodes(world, End::Stopped, runs(2, 3));
     side_by_side(
         "wiped::empty_disks",
         &[

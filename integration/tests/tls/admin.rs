@@ -5,17 +5,18 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
+use integration::harness::Daemon;
 use integration::harness::sentinel::Program;
 
 use crate::certs::Ca;
-use crate::world::{Node, World};
+use crate::world::World;
 
 /// Exit status and everything that was printed.
-fn members(node: &Node, more: &[&str]) -> Result<(i32, String)> {
+fn members(node: &Daemon, more: &[&str]) -> Result<(i32, String)> {
     let Program::Ours(program) = Program::from_environment()? else {
         anyhow::bail!("only ours has a command line");
     };
-    let admin = format!("127.0.0.1:{}", node.admin.number());
+    let admin = format!("127.0.0.1:{}", node.admin_port());
     let output = Command::new(program)
         .args(["members", "--json", "--admin", &admin])
         .args(more)
@@ -28,7 +29,7 @@ fn members(node: &Node, more: &[&str]) -> Result<(i32, String)> {
 }
 
 /// What OpenSSL gets, without a certificate of its own.
-fn health(node: &Node, ca: &Path) -> Result<String> {
+fn health(node: &Daemon, ca: &Path) -> Result<String> {
     let mut client = Command::new("timeout")
         .args([
             "10",
@@ -39,7 +40,7 @@ fn health(node: &Node, ca: &Path) -> Result<String> {
             "-CAfile",
         ])
         .arg(ca)
-        .args(["-connect", &format!("127.0.0.1:{}", node.admin.number())])
+        .args(["-connect", &format!("127.0.0.1:{}", node.admin_port())])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use integration::harness::Daemon;
 use integration::harness::driver::{Driver, Task};
 use integration::harness::libraries;
 use integration::harness::sentinel::GROUP;
@@ -10,12 +11,12 @@ use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::wait_for;
 
 use super::{deployment, knows_all};
-use crate::world::{Node, PATIENCE, World};
+use crate::world::{PATIENCE, World};
 
 /// node-redis looks every ten seconds.
 const LIBRARY_PATIENCE: Duration = Duration::from_secs(60);
 
-fn start(world: &World, nodes: &[Node]) -> Result<Vec<(&'static str, Driver)>> {
+fn start(world: &World, nodes: &[Daemon]) -> Result<Vec<(&'static str, Driver)>> {
     let mut drivers = Vec::new();
     for library in libraries::wanted()? {
         let (program, folder) = library.program()?;
@@ -23,7 +24,7 @@ fn start(world: &World, nodes: &[Node]) -> Result<Vec<(&'static str, Driver)>> {
             program,
             folder,
             library: library.package().to_owned(),
-            sentinels: nodes.iter().map(Node::port).collect(),
+            sentinels: nodes.iter().map(Daemon::port).collect(),
             master: GROUP.to_owned(),
             key: format!("written:{}", library.name),
             sentinel_access: None,
@@ -63,7 +64,7 @@ fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()
     }
 }
 
-fn through_a_failover(world: &World, servers: &mut [Node], nodes: &[Node]) -> Result<()> {
+fn through_a_failover(world: &World, servers: &mut [Daemon], nodes: &[Daemon]) -> Result<()> {
     for node in nodes {
         wait_for("the whole deployment is seen", PATIENCE, || {
             knows_all(world, node)
@@ -72,11 +73,11 @@ fn through_a_failover(world: &World, servers: &mut [Node], nodes: &[Node]) -> Re
     let mut drivers = start(world, nodes)?;
     wait_working(&mut drivers, "at the start")?;
     let old = servers.first_mut().context("no master")?;
-    old.process.kill9()?;
+    old.process().unwrap().kill9()?;
     let old = old.port();
     wait_for("all name a new master", PATIENCE, || {
         for node in nodes {
-            ensure!(world.master(node)? != old, "{} names the old one", node.name);
+            ensure!(world.master(node)? != old, "{} names the old one", node.name());
         }
         Ok(())
     })?;
@@ -102,7 +103,7 @@ fn client_libraries_speak_tls_with_sentinels_and_servers() {
     if let Err(error) = through_a_failover(&world, &mut servers, &nodes) {
         let logs = nodes
             .iter()
-            .map(|node| format!("--- {}\n{}", node.name, node.log()));
+            .map(|node| format!("--- {}\n{}", node.name(), node.log()));
         panic!("{error:#}\n{}", logs.collect::<String>());
     }
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Daemon;
 use integration::harness::ports::Port;
 use integration::harness::process::{Process, tail};
 use integration::harness::resp;
@@ -24,10 +25,10 @@ use rustix::process::Signal;
 use tokio_rustls::rustls;
 
 use certs::{Ca, Pair};
-use world::{Node, PATIENCE, World};
+use world::{PATIENCE, World};
 
 /// Three Redis servers and three sentinels without any plain port.
-fn deployment(world: &World) -> Result<(Vec<Node>, Vec<Node>)> {
+fn deployment(world: &World) -> Result<(Vec<Daemon>, Vec<Daemon>)> {
     let master = world.redis("redis-0", Port::reserve()?, None)?;
     let mut servers = vec![master];
     for index in 1..3 {
@@ -52,7 +53,7 @@ fn deployment(world: &World) -> Result<(Vec<Node>, Vec<Node>)> {
     Ok((servers, nodes))
 }
 
-fn knows_all(world: &World, node: &Node) -> Result<()> {
+fn knows_all(world: &World, node: &Daemon) -> Result<()> {
     let master = ["SENTINEL", "MASTER", GROUP];
     let field = |name: &str| world.field(node, &master, name);
     let seen = (
@@ -63,7 +64,7 @@ fn knows_all(world: &World, node: &Node) -> Result<()> {
     ensure!(
         (seen.0.as_str(), seen.1.as_str(), seen.2.as_str()) == ("master", "2", "2"),
         "{}: {seen:?}",
-        node.name
+        node.name()
     );
     Ok(())
 }
@@ -95,11 +96,11 @@ fn a_group_with_tls_everywhere_is_founded_and_fails_over() {
         );
         ensure!(!info.contains("listener0"), "{info}");
         ensure!(
-            nodes[0].dir.join(format!("raft-{port}")).is_dir(),
+            nodes[0].dir().join(format!("raft-{port}")).is_dir(),
             "no data directory"
         );
 
-        servers[0].process.kill9()?;
+        servers[0].process().unwrap().kill9()?;
         let old = servers[0].port();
         let new = wait_for("all name one new master", PATIENCE, || {
             let named: Vec<u16> = nodes
@@ -112,7 +113,7 @@ fn a_group_with_tls_everywhere_is_founded_and_fails_over() {
             );
             Ok(named[0])
         })?;
-        let survivors: Vec<&Node> = servers[1..].iter().collect();
+        let survivors: Vec<&Daemon> = servers[1..].iter().collect();
         let master = survivors
             .iter()
             .find(|server| server.port() == new)
@@ -129,14 +130,14 @@ fn a_group_with_tls_everywhere_is_founded_and_fails_over() {
     if let Err(error) = outcome {
         let logs: String = nodes
             .iter()
-            .map(|n| format!("--- {}\n{}", n.name, n.log()))
+            .map(|n| format!("--- {}\n{}", n.name(), n.log()))
             .collect();
         panic!("{error:#}\n{logs}");
     }
 }
 
 /// Whether a client with this certificate gets an answer.
-fn is_served(world: &World, node: &Node, who: Option<&Pair>) -> bool {
+fn is_served(world: &World, node: &Daemon, who: Option<&Pair>) -> bool {
     world
         .ask(node.port(), who, &["PING"])
         .is_ok_and(|answer| answer == "PONG")
@@ -182,7 +183,9 @@ fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
 fn garbage_and_half_open_handshakes_keep_nobody_out_and_leave_nothing() {
     let world = World::new();
     let mut node = world.alone("node", "maxclients 200\n");
-    let before = node.descriptors();
+    let pid = node.process().unwrap().id();
+    let descriptors = |pid| std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
+    let before = descriptors(pid);
     let connect = || TcpStream::connect(("127.0.0.1", node.port())).unwrap();
     // Plain text in place of a handshake is refused at once.
     for bytes in [
@@ -233,14 +236,18 @@ fn garbage_and_half_open_handshakes_keep_nobody_out_and_leave_nothing() {
             "{info}"
         );
         ensure!(
-            node.descriptors() <= before + 4,
+            descriptors(pid) <= before + 4,
             "{} descriptors, {before} before",
-            node.descriptors()
+            descriptors(pid)
         );
         Ok(())
     })
     .unwrap();
-    assert!(node.process.exit_status().is_none(), "it ended:\n{}", node.log());
+    assert!(
+        node.process().unwrap().exit_status().is_none(),
+        "it ended:\n{}",
+        node.log()
+    );
 }
 
 /// The certificate that a new handshake shows.
@@ -342,7 +349,7 @@ fn changed_certificates_are_used_without_a_restart() {
 
     // SIGHUP asks for it at once; the node goes on.
     let again = world.ca.issue(world.path(), "server");
-    node.process.signal(Signal::HUP).unwrap();
+    node.process().unwrap().signal(Signal::HUP).unwrap();
     let wait_shown = |what: &str, pair: &Pair| {
         wait_for(what, PATIENCE, || {
             ensure!(
@@ -355,7 +362,7 @@ fn changed_certificates_are_used_without_a_restart() {
     };
     wait_shown("the certificate is shown after SIGHUP", &again);
     assert_eq!(node.log().matches("not reloaded").count(), 1, "{}", node.log());
-    assert!(node.process.exit_status().is_none(), "{}", node.log());
+    assert!(node.process().unwrap().exit_status().is_none(), "{}", node.log());
 }
 
 /// Runs our program on a file that it must refuse; what it printed.
@@ -515,7 +522,7 @@ fn a_unix_socket_is_served_and_removed() {
     let line = ask(&["CLIENT", "LIST"]);
     let shown = format!("addr={0}:0 laddr={0}:0", path.display());
     assert!(line.contains(&shown) && line.contains("flags=U"), "{line}");
-    node.process.terminate().unwrap();
+    node.process().unwrap().terminate().unwrap();
     assert!(!path.exists(), "the socket's file is left");
 }
 
@@ -586,7 +593,7 @@ fn sentinels_that_miss_each_other_say_why() {
         (&two, "is that its tls-port?"),
     ] {
         wait_for(text, PATIENCE, || {
-            ensure!(node.log().contains(text), "{}: {}", node.name, node.log());
+            ensure!(node.log().contains(text), "{}: {}", node.name(), node.log());
             Ok(())
         })
         .unwrap();
@@ -607,5 +614,5 @@ fn a_plain_port_and_a_tls_port_side_by_side() {
         "{info}"
     );
     assert!(is_served(&world, &node, Some(&world.shown)));
-    assert!(node.dir.join(format!("raft-{}", plain.number())).is_dir());
+    assert!(node.dir().join(format!("raft-{}", plain.number())).is_dir());
 }

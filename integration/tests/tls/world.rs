@@ -1,15 +1,15 @@
 //! Processes that speak TLS, and the system's `redis-cli` to talk to them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::Daemon;
+use integration::harness::Deployment;
 use integration::harness::ports::Port;
-use integration::harness::process::{Process, find_program, tail};
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::wait_for;
-use tempfile::TempDir;
 
 use crate::certs::{Ca, Pair};
 
@@ -17,32 +17,20 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
 /// A folder with a CA and one certificate that all servers show.
 pub(crate) struct World {
-    pub(crate) folder: TempDir,
+    deployment: Deployment,
     pub(crate) ca: Ca,
     pub(crate) shown: Pair,
     /// Whether clients must show a certificate.
     auth_clients: &'static str,
 }
 
-/// A process with TLS only.
-pub(crate) struct Node {
-    pub(crate) name: String,
-    pub(crate) port: Port,
-    pub(crate) dir: PathBuf,
-    pub(crate) process: Process,
-    pub(crate) admin: Port,
-}
-
 impl World {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::Builder::new()
-            .prefix("sentinel-test-")
-            .tempdir()
-            .unwrap();
-        let ca = Ca::new(folder.path(), "ca");
-        let shown = ca.issue(folder.path(), "server");
+        let deployment = Deployment::new().unwrap();
+        let ca = Ca::new(deployment.base(), "ca");
+        let shown = ca.issue(deployment.base(), "server");
         Self {
-            folder,
+            deployment,
             ca,
             shown,
             auth_clients: "yes",
@@ -52,13 +40,13 @@ impl World {
     /// For client libraries: a certificate for 127.0.0.1, and clients need none.
     pub(crate) fn for_libraries() -> Self {
         let mut world = Self::new();
-        world.shown = world.ca.issue_for_address(world.folder.path(), "address");
+        world.shown = world.ca.issue_for_address(world.path(), "address");
         world.auth_clients = "no";
         world
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        self.deployment.base()
     }
 
     /// The lines that all programs here understand.
@@ -73,37 +61,21 @@ impl World {
         )
     }
 
-    fn start(&self, name: &str, port: Port, text: &str, program: &Path) -> Result<Node> {
-        let dir = self.path().join(name);
-        std::fs::create_dir_all(&dir).context("folder")?;
-        let config = dir.join("node.conf");
-        let admin = Port::reserve()?;
-        let ours = program.ends_with("sentinel-node");
-        let own = if ours {
-            format!("admin-port {}\n", admin.number())
-        } else {
-            String::new()
+    fn start(&self, name: &str, port: Port, text: &str, program: &Path) -> Result<Daemon> {
+        let mut node =
+            Daemon::prepare(name, self.path(), program, ("127.0.0.1", port.number()))?.with_ports(port)?;
+        let own = match program.ends_with("sentinel-node") {
+            true => format!("admin-port {}\n", node.admin_port()),
+            false => String::new(),
         };
-        let text = format!("dir {}\nlogfile log.txt\n{own}{text}", dir.display());
-        std::fs::write(&config, text).context("config")?;
-        let args = [config.display().to_string()];
-        let process = Process::spawn(name, program, &args, &dir, &dir.join("output.txt"))?;
-        let mut node = Node {
-            name: name.to_owned(),
-            port,
-            dir,
-            process,
-            admin,
-        };
-        let me = Some(&self.shown);
+        node.write(&format!(
+            "dir {}\nlogfile process.log\n{own}{text}",
+            node.dir().display()
+        ))?;
+        node.launch()?;
         wait_for(&format!("{name} answers"), PATIENCE, || {
-            ensure!(
-                node.process.exit_status().is_none(),
-                "it ended: {}{}",
-                node.log(),
-                tail(&node.dir.join("output.txt"), 10)
-            );
-            let pong = self.ask(node.port(), me, &["PING"])?;
+            ensure!(node.is_running(), "it ended: {}", node.tails(20));
+            let pong = self.tell(&node, &["PING"])?;
             ensure!(pong == "PONG", "{pong}");
             Ok(())
         })?;
@@ -111,7 +83,7 @@ impl World {
     }
 
     /// A Redis server, a replica of `master`.
-    pub(crate) fn redis(&self, name: &str, port: Port, master: Option<u16>) -> Result<Node> {
+    pub(crate) fn redis(&self, name: &str, port: Port, master: Option<u16>) -> Result<Daemon> {
         let mut text = self.tls_lines(port.number());
         text.push_str("bind 127.0.0.1\nprotected-mode no\nsave \"\"\nrepl-diskless-sync yes\nrepl-diskless-sync-delay 0\n");
         if let Some(master) = master {
@@ -122,17 +94,14 @@ impl World {
     }
 
     /// A sentinel with these lines beside those of TLS.
-    pub(crate) fn sentinel(&self, name: &str, port: Port, lines: &str, program: &Program) -> Result<Node> {
+    pub(crate) fn sentinel(&self, name: &str, port: Port, lines: &str, program: &Program) -> Result<Daemon> {
         let text = format!("{}{lines}", self.tls_lines(port.number()));
-        let program = match program {
-            Program::Ours(path) => path.clone(),
-            Program::Stock => find_program("redis-sentinel").context("redis-sentinel is not installed")?,
-        };
+        let program = program.path()?;
         self.start(name, port, &text, &program)
     }
 
     /// A sentinel of ours that monitors nothing.
-    pub(crate) fn alone(&self, name: &str, lines: &str) -> Node {
+    pub(crate) fn alone(&self, name: &str, lines: &str) -> Daemon {
         let program = Program::from_environment().unwrap();
         self.sentinel(name, Port::reserve().unwrap(), lines, &program)
             .unwrap()
@@ -159,39 +128,24 @@ impl World {
     }
 
     /// The same of a node, with the certificate that all servers have.
-    pub(crate) fn tell(&self, node: &Node, words: &[&str]) -> Result<String> {
+    pub(crate) fn tell(&self, node: &Daemon, words: &[&str]) -> Result<String> {
         self.ask(node.port(), Some(&self.shown), words)
     }
 
     /// Port of the master that a sentinel names.
-    pub(crate) fn master(&self, sentinel: &Node) -> Result<u16> {
+    pub(crate) fn master(&self, sentinel: &Daemon) -> Result<u16> {
         let answer = self.tell(sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
         let port = answer.lines().nth(1).with_context(|| answer.clone())?;
         Ok(port.parse()?)
     }
 
     /// A field of a flat reply that redis-cli prints line by line.
-    pub(crate) fn field(&self, node: &Node, words: &[&str], name: &str) -> Result<String> {
+    pub(crate) fn field(&self, node: &Daemon, words: &[&str], name: &str) -> Result<String> {
         let printed = self.tell(node, words)?;
         let mut lines = printed.lines();
         lines
             .find(|line| *line == name)
             .with_context(|| printed.clone())?;
         Ok(lines.next().unwrap_or_default().to_owned())
-    }
-}
-
-impl Node {
-    pub(crate) fn port(&self) -> u16 {
-        self.port.number()
-    }
-
-    pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(self.dir.join("log.txt")).unwrap_or_default()
-    }
-
-    /// Open descriptors.
-    pub(crate) fn descriptors(&self) -> usize {
-        std::fs::read_dir(format!("/proc/{}/fd", self.process.id())).map_or(0, Iterator::count)
     }
 }

@@ -10,10 +10,11 @@ use tempfile::TempDir;
 use super::fleet::PORT;
 use super::models::Models;
 use crate::bench::queries::cpu_ns;
+use crate::harness::Daemon;
 use crate::harness::events::Events;
 use crate::harness::http::get;
 use crate::harness::process::tail;
-use crate::harness::sentinel::{Program, Sentinel};
+use crate::harness::sentinel::Program;
 use crate::harness::wait::wait_for_every;
 
 /// A look at all groups costs the sentinels as much as some seconds of rest.
@@ -23,7 +24,7 @@ const LOOK: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) struct House {
     /// The sentinels.
-    pub(super) nodes: Vec<Sentinel>,
+    pub(super) nodes: Vec<Daemon>,
     groups: usize,
     pub(super) is_ours: bool,
     folder: TempDir,
@@ -63,7 +64,7 @@ pub(super) fn name(group: usize) -> String {
 }
 
 /// Of a stock sentinel that is known already.
-fn run_id(node: &Sentinel) -> String {
+fn run_id(node: &Daemon) -> String {
     format!("{:040x}", node.port())
 }
 
@@ -80,7 +81,7 @@ impl House {
             .prefix("sentinel-scale-")
             .tempdir()
             .context("no folder")?;
-        let prepare = |index| Sentinel::prepare(index, program.clone(), folder.path());
+        let prepare = |index| Daemon::sentinel(index, program, folder.path());
         let count = if watched.is_alone { 1 } else { 3 };
         let nodes = (0..count).map(prepare).collect::<Result<Vec<_>>>()?;
         if watched.is_alone {
@@ -108,12 +109,7 @@ impl House {
             let (port, dir) = (node.port(), node.dir().display());
             let mut text = format!("port {port}\ndir {dir}\nlogfile sentinel.log\n");
             if self.is_ours {
-                for peer in self
-                    .nodes
-                    .iter()
-                    .map(Sentinel::port)
-                    .filter(|other| *other != port)
-                {
+                for peer in self.nodes.iter().map(Daemon::port).filter(|other| *other != port) {
                     writeln!(text, "sentinel peer 127.0.0.1 {peer}")?;
                 }
                 writeln!(text, "admin-port {}", node.admin_port())?;
@@ -145,7 +141,7 @@ impl House {
                     }
                 }
             }
-            std::fs::write(node.config_path(), text).context("cannot write sentinel.conf")?;
+            std::fs::write(node.file(), text).context("cannot write sentinel.conf")?;
         }
         Ok(())
     }
@@ -161,7 +157,7 @@ impl House {
 
     /// Waits until none of ours is overloaded: one that is asks less, and would seem cheaper than it is.
     pub(super) fn wait_unhurried(&self, patience: Duration) -> Result<()> {
-        let is_unhurried = |node: &Sentinel| {
+        let is_unhurried = |node: &Daemon| {
             let (_, metrics) = get(node.admin_port(), "/metrics")?;
             ensure!(
                 metrics.contains("\nsentinel_overloaded 0"),
@@ -178,7 +174,7 @@ impl House {
         })
     }
 
-    fn is_whole(&self, node: &Sentinel) -> Result<()> {
+    fn is_whole(&self, node: &Daemon) -> Result<()> {
         let info = node.command(&["INFO", "sentinel"])?.text()?;
         let whole = |line: &&str| line.contains("status=ok") && line.contains("slaves=2,sentinels=3");
         let count = info.lines().filter(whole).count();
@@ -209,7 +205,7 @@ impl House {
 
     /// What each process uses.
     pub(super) fn uses(&mut self) -> Result<Vec<Use>> {
-        let of = |node: &mut Sentinel| {
+        let of = |node: &mut Daemon| {
             let process = node.process()?;
             let pid = process.id();
             let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).context("descriptors")?;

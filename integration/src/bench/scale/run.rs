@@ -10,8 +10,9 @@ use super::asker::Asker;
 use super::house::{House, Watched, name};
 use super::models::Models;
 use crate::bench::stats::percentile;
+use crate::harness::Daemon;
 use crate::harness::events::Events;
-use crate::harness::sentinel::{Program, Sentinel};
+use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, ms_since, now, pause, pause_ms};
 use crate::harness::wait::wait_for;
 
@@ -199,7 +200,7 @@ fn rest(house: &mut House, models: &mut Models, plan: &Plan) -> Result<Rest> {
 fn strike(house: &House, models: &mut Models, doomed: &[usize], plan: &Plan) -> Result<Deaths> {
     let mut events = house.events()?;
     let names: BTreeSet<String> = doomed.iter().map(|group| name(*group)).collect();
-    let ports: Vec<u16> = house.nodes.iter().map(Sentinel::port).collect();
+    let ports: Vec<u16> = house.nodes.iter().map(Daemon::port).collect();
     let asker = Asker::start(&ports, &(0..plan.masters).map(name).collect::<Vec<_>>());
     let died = now();
     models.kill_masters(doomed)?;

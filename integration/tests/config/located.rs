@@ -1,78 +1,89 @@
-//! One group of [`Located`] data servers and sentinels.
+//! A group whose servers and sentinels are at addresses of the test's choice: host names, IPv6, or several IPs.
 
-use std::path::Path;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-
-use super::located::{Located, PrivateNames};
-use super::ports::Port;
-use super::wait::wait_for;
+use integration::harness::names::PrivateNames;
+use integration::harness::redis::Access;
+use integration::harness::sentinel::Program;
+use integration::harness::wait::wait_for;
+use integration::harness::{Daemon, Deployment};
 
 /// Longest wait of a scenario for anything.
-pub const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Where its processes are.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub(crate) struct Place {
     /// IP and port of each data server; the first one is the master at the start.
-    pub servers: Vec<(String, u16)>,
+    pub(crate) servers: Vec<(String, u16)>,
     /// The same of each sentinel.
-    pub nodes: Vec<(String, u16)>,
+    pub(crate) nodes: Vec<(String, u16)>,
 }
 
-/// Running processes and their folder; everything ends with it.
-#[derive(Debug)]
-pub struct LocatedGroup {
-    /// Name of the group in `sentinel monitor`.
-    pub name: &'static str,
-    /// Data servers, in the order of the place.
-    pub servers: Vec<Located>,
-    /// Sentinels, in the order of the place.
-    pub nodes: Vec<Located>,
-    _ports: Vec<Port>,
-    _folder: tempfile::TempDir,
+pub(crate) struct LocatedGroup {
+    name: &'static str,
+    deployment: Deployment,
+}
+
+impl Deref for LocatedGroup {
+    type Target = Deployment;
+    fn deref(&self) -> &Deployment {
+        &self.deployment
+    }
+}
+
+impl DerefMut for LocatedGroup {
+    fn deref_mut(&mut self) -> &mut Deployment {
+        &mut self.deployment
+    }
 }
 
 impl LocatedGroup {
-    /// Starts all; `server` and `node` give the lines of the file of the process with that index, `names` the hosts of
-    /// each process where they are not the machine's.
-    pub fn start(
+    /// `server` and `node` give the lines of the file of the process with that index.
+    pub(crate) fn start(
         name: &'static str,
         place: &Place,
-        (folder, ports): (tempfile::TempDir, Vec<Port>),
+        mut deployment: Deployment,
         names: Option<&PrivateNames>,
         (server, node): (&dyn Fn(usize) -> String, &dyn Fn(usize) -> String),
     ) -> Result<Self> {
-        let base: &Path = folder.path();
-        let (mut servers, mut nodes) = (Vec::new(), Vec::new());
         for (index, (ip, port)) in place.servers.iter().enumerate() {
-            let title = format!("redis-{index}");
-            let mut process = Located::redis(&title, base, (ip, *port), &server(index), names)?;
+            let lines = format!("protected-mode no\n{}", server(index));
+            let mut process = Daemon::server(
+                &format!("redis-{index}"),
+                deployment.base(),
+                (ip, *port),
+                Access::Open,
+                &lines,
+            )?
+            .with_names(names);
             process.start()?;
-            servers.push(process);
+            deployment.servers.push(process);
         }
         for (index, (ip, port)) in place.nodes.iter().enumerate() {
-            let title = format!("sentinel-{index}");
-            let mut process = Located::sentinel(&title, base, (ip, *port), &node(index), names)?;
-            process.launch()?;
-            nodes.push(process);
+            let process = Daemon::prepare(
+                &format!("sentinel-{index}"),
+                deployment.base(),
+                &Program::ours()?,
+                (ip, *port),
+            )?;
+            process.write(&format!(
+                "port {port}\nbind {ip}\nlogfile process.log\nadmin-port 0\n{}",
+                node(index)
+            ))?;
+            deployment.nodes.push(process.with_names(names));
         }
-        nodes.iter_mut().try_for_each(Located::wait_ping)?;
-        Ok(Self {
-            name,
-            servers,
-            nodes,
-            _ports: ports,
-            _folder: folder,
-        })
+        deployment.start_nodes(&Vec::from_iter(0..place.nodes.len()))?;
+        Ok(Self { name, deployment })
     }
 
     /// Every sentinel sees two replicas, two sentinels and a healthy master, and says that its group acts on it.
-    pub fn wait_ready(&self) -> Result<()> {
+    pub(crate) fn wait_ready(&self) -> Result<()> {
         for node in &self.nodes {
             wait_for("a sentinel sees the whole deployment", PATIENCE, || {
-                let master = node.master(self.name)?;
+                let master = node.master_of(self.name)?;
                 for (field, wanted) in [
                     ("num-slaves", "2"),
                     ("num-other-sentinels", "2"),
@@ -88,7 +99,7 @@ impl LocatedGroup {
     }
 
     /// All sentinels name one address (`host port`) that is not `old`; which.
-    pub fn wait_new_master(&self, old: &str) -> Result<String> {
+    pub(crate) fn wait_new_master(&self, old: &str) -> Result<String> {
         wait_for("all sentinels name the same new master", PATIENCE, || {
             let named = self.nodes.iter().map(|node| node.master_address(self.name));
             let named: Vec<String> = named.collect::<Result<_>>()?;
@@ -101,7 +112,7 @@ impl LocatedGroup {
     }
 
     /// A data server is attached to the master at this host and port.
-    pub fn wait_replica_of(&self, replica: usize, (host, port): (&str, u16)) -> Result<()> {
+    pub(crate) fn wait_replica_of(&self, replica: usize, (host, port): (&str, u16)) -> Result<()> {
         wait_for(
             &format!("server {replica} follows {host} {port}"),
             PATIENCE,
@@ -116,19 +127,12 @@ impl LocatedGroup {
     }
 
     /// Every sentinel's log has this text: a state is shown a moment before its events are logged.
-    pub fn wait_logged(&self, text: &str) -> Result<()> {
+    pub(crate) fn wait_logged(&self, text: &str) -> Result<()> {
         self.nodes.iter().try_for_each(|node| {
             wait_for(text, PATIENCE, || {
                 ensure!(node.log().contains(text), "not in the log");
                 Ok(())
             })
         })
-    }
-
-    /// Ends of all logs, for the report of a failure.
-    #[must_use]
-    pub fn tails(&self) -> String {
-        let processes = self.nodes.iter().chain(&self.servers);
-        processes.map(|process| process.tails(40)).collect()
     }
 }

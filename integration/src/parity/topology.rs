@@ -7,19 +7,20 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
 
-use super::client::Writer;
 use super::sidecars::{Chart, Scripts};
 use super::stalls;
 use crate::harness::conditions::{Conditions, SlowDisks, SlowNetwork, tls_files};
-use crate::harness::located::PrivateNames;
+use crate::harness::names::PrivateNames;
 use crate::harness::ports::Port;
 use crate::harness::process::{Process, tail};
+use crate::harness::redis::role_of;
 use crate::harness::redis::{self, info_fields};
 use crate::harness::resp::{Client, Value};
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::wait::wait_for_every;
+use crate::harness::writer::Writer;
+use crate::harness::{Daemon, Deployment};
 
 /// The indices of the servers, and of the sentinels.
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
@@ -168,16 +169,17 @@ impl Network {
 
 /// The running processes. All end when it is dropped.
 #[derive(Debug)]
-pub(super) struct Deployment {
+pub(super) struct Topology {
     pub(super) client: Writer,
+    /// When each step of a sequence ended.
+    pub(super) steps: Vec<std::time::Instant>,
     pub(super) network: Arc<Network>,
     pub(super) setup: Setup,
     /// The group failed to recover from a step by itself.
     pub(super) is_stuck: bool,
     /// The address at which an unrelated server answers.
     pub(super) unrelated: Option<usize>,
-    servers: [Option<Process>; 4],
-    pub(super) sentinels: [Option<Process>; SLOTS],
+    pub(super) deployment: Deployment,
     pub(super) program: Program,
     /// Further lines for the sentinels' files.
     pub(super) lines: String,
@@ -189,10 +191,9 @@ pub(super) struct Deployment {
     /// Our sentinels start with an admin token.
     pub(super) has_token: bool,
     _slow_network: Option<SlowNetwork>,
-    folder: TempDir,
 }
 
-impl Deployment {
+impl Topology {
     pub(super) fn start(setup: Setup, program: &Program) -> Result<Self> {
         let mut this = match setup.chart {
             Some(_) => Self::without_processes(setup, program)?,
@@ -212,11 +213,8 @@ impl Deployment {
     }
 
     fn without_processes(setup: Setup, program: &Program) -> Result<Self> {
-        let is_kept = std::env::var_os("SENTINEL_TEST_KEEP").is_some();
-        let folder = tempfile::Builder::new()
-            .prefix("sentinel-parity-")
-            .disable_cleanup(is_kept)
-            .tempdir()?;
+        let mut deployment = Deployment::new()?;
+        let folder = &deployment.base().to_owned();
         let slow_network = SlowNetwork::enter(setup.conditions)?;
         let network = Arc::new(Network {
             tls_ports: match setup.conditions.has_tls {
@@ -232,26 +230,32 @@ impl Deployment {
             has_names: setup.has_names,
             has_password: setup.chart.is_some_and(|chart| chart.scripts == Scripts::Bitnami),
         });
+        let names = setup.has_names.then(|| PrivateNames::new(folder)).transpose()?;
+        // Their addresses move, so the test reaches them through `network`.
+        let daemon = |kind: &str, index: usize| {
+            let file = folder.join(format!("{kind}-{index}.conf"));
+            Daemon::on_file(kind, file, Path::new(""), ("", 0))
+                .logging_to_stdout()
+                .with_names(names.as_ref())
+        };
+        deployment.servers = (0..=OUTSIDER).map(|index| daemon("redis", index)).collect();
+        deployment.nodes = (0..SLOTS).map(|index| daemon("sentinel", index)).collect();
         let this = Self {
             has_token: true,
             client: Writer::default(),
+            steps: Vec::new(),
             network,
             setup,
             is_stuck: false,
             unrelated: None,
-            servers: Default::default(),
-            sentinels: Default::default(),
+            deployment,
             program: program.clone(),
             lines: String::new(),
             hung: None,
-            disks: SlowDisks::new(setup.conditions, folder.path())?,
+            disks: SlowDisks::new(setup.conditions, folder)?,
             stalls: None,
             _slow_network: slow_network,
-            names: setup
-                .has_names
-                .then(|| PrivateNames::new(folder.path()))
-                .transpose()?,
-            folder,
+            names,
         };
         this.rotate_ips()?;
         Ok(this)
@@ -283,12 +287,19 @@ impl Deployment {
     }
 
     pub(super) fn start_client(&mut self) {
-        self.client = Writer::start(Arc::clone(&self.network));
+        let (network, mut sentinel) = (Arc::clone(&self.network), 0);
+        let connect = move || {
+            sentinel = (sentinel + 1) % SLOTS;
+            let mut master = network.connect(network.master_at(sentinel)?, Duration::from_millis(500))?;
+            ensure!(role_of(&mut master)? == "master", "not a master");
+            Ok(master)
+        };
+        self.client = Writer::through(connect, Duration::from_millis(20), |_| Ok(true));
     }
 
     /// A sentinel's `dir`.
     pub(super) fn volume(&self, sentinel: usize) -> PathBuf {
-        self.folder.path().join(format!("volume-{sentinel}"))
+        self.deployment.base().join(format!("volume-{sentinel}"))
     }
 
     /// The data directory of one of our sentinels.
@@ -329,36 +340,43 @@ impl Deployment {
     }
 
     pub(super) fn dir(&self, server: usize) -> PathBuf {
-        self.folder.path().join(format!("data-{server}"))
+        self.deployment.base().join(format!("data-{server}"))
     }
 
     pub(super) fn file(&self, kind: &str, index: usize, extension: &str) -> PathBuf {
-        self.folder.path().join(format!("{kind}-{index}.{extension}"))
+        self.deployment.base().join(format!("{kind}-{index}.{extension}"))
     }
 
+    /// Replaces the process of a server or a sentinel.
     pub(super) fn spawn(
-        &self,
+        &mut self,
         kind: &str,
         index: usize,
         program: &Path,
         options: &[String],
-    ) -> Result<Process> {
+    ) -> Result<()> {
         let args = [&[self.file(kind, index, "conf").display().to_string()], options].concat();
         let (program, args) = match self.disks.as_ref().filter(|_| kind == "sentinel") {
             Some(disks) => disks.wrap(index, program, &args)?,
             None => (program.to_owned(), args),
         };
-        let (program, args) = match &self.names {
-            Some(names) => names.wrap(&program, &args)?,
-            None => (program, args),
+        let daemon = if kind == "sentinel" {
+            &mut self.deployment.nodes[index]
+        } else {
+            &mut self.deployment.servers[index]
         };
-        Process::spawn(
-            kind,
-            &program,
-            &args,
-            self.folder.path(),
-            &self.file(kind, index, "log"),
-        )
+        daemon.discard();
+        daemon.launch_command(&program, &args)
+    }
+
+    pub(super) fn kill_all_sentinels(&mut self) {
+        self.deployment.nodes.iter_mut().for_each(Daemon::discard);
+    }
+
+    pub(super) fn kill_sentinels(&mut self, sentinels: &[usize]) {
+        sentinels
+            .iter()
+            .for_each(|sentinel| self.deployment.nodes[*sentinel].discard());
     }
 
     /// Starts a server from a newly written file, as configuration management does.
@@ -405,7 +423,7 @@ impl Deployment {
             options.extend(["--bind-source-addr", &ip, "--enable-debug-command", "yes"].map(str::to_owned));
         }
         options.extend(self.network.tls_options(0));
-        self.servers[server] = Some(self.spawn("redis", server, &program, &options)?);
+        self.spawn("redis", server, &program, &options)?;
         self.wait("the server answers", || self.tell(server, &["DBSIZE"]))
     }
 
@@ -448,46 +466,32 @@ impl Deployment {
             .chain(["--dir".to_owned(), volume.display().to_string()])
             .chain(network.tls_options(1))
             .collect();
-        self.sentinels[sentinel] = Some(self.spawn("sentinel", sentinel, &self.program.path()?, &options)?);
-        Ok(())
+        self.spawn("sentinel", sentinel, &self.program.path()?, &options)
     }
 
     /// Starts a proxy that trusts the test CA, has no certificate, and asks one sentinel over TLS.
     #[cfg(test)]
-    pub(super) fn start_proxy(&self, sentinel: usize) -> Result<(Process, Port)> {
-        let (port, [_, tls_port]) = (
-            Port::reserve()?,
-            self.network.tls_ports.as_ref().context("no TLS")?,
-        );
+    pub(super) fn start_proxy(&self, sentinel: usize) -> Result<crate::harness::proxy::Proxy> {
+        let [_, tls_port] = self.network.tls_ports.as_ref().context("no TLS")?;
         let ca = tls_files()
             .into_iter()
             .skip_while(|word| word != "--tls-ca-cert-file")
-            .nth(1);
-        let args = format!(
-            "proxy {GROUP} {} --sentinel {}:{} --tls-servers --tls-sentinels --tls-ca-cert-file {}",
-            port.number(),
-            self.network.sentinel_ip(sentinel),
-            tls_port.number(),
-            ca.context("no CA")?
-        );
-        let args: Vec<String> = args.split(' ').map(str::to_owned).collect();
-        let proxy = Process::spawn(
-            "proxy",
-            &self.program.path()?,
-            &args,
-            self.folder.path(),
-            &self.file("proxy", 0, "log"),
-        )?;
-        Ok((proxy, port))
+            .nth(1)
+            .context("no CA")?;
+        let address = format!("{}:{}", self.network.sentinel_ip(sentinel), tls_port.number());
+        crate::harness::proxy::Proxy::start(
+            &[address],
+            &format!("--tls-servers --tls-sentinels --tls-ca-cert-file {ca}"),
+        )
     }
 
     pub(super) fn process(&mut self, server: usize) -> Result<&mut Process> {
-        self.servers[server].as_mut().context("the server is not running")
+        self.deployment.servers[server].process()
     }
 
     /// SIGKILL.
     pub(super) fn kill(&mut self, server: usize) -> Result<()> {
-        self.servers[server] = None;
+        self.deployment.servers[server].discard();
         if self.setup.persistence == Persistence::None {
             self.wipe(server)
         } else {
@@ -547,12 +551,13 @@ impl Deployment {
 
     /// Those whose disk works.
     pub(super) fn running_sentinels(&self) -> impl Iterator<Item = usize> {
-        (0..SLOTS).filter(|sentinel| self.sentinels[*sentinel].is_some() && self.hung != Some(*sentinel))
+        (0..SLOTS)
+            .filter(|sentinel| self.deployment.nodes[*sentinel].is_started() && self.hung != Some(*sentinel))
     }
 
     fn running_servers(&self) -> impl Iterator<Item = usize> {
         ALL.into_iter()
-            .filter(|server| self.servers[*server].is_some() && self.unrelated != Some(*server))
+            .filter(|server| self.deployment.servers[*server].is_started() && self.unrelated != Some(*server))
     }
 
     pub(super) fn writable_masters(&self) -> usize {
@@ -615,7 +620,11 @@ impl Deployment {
     /// Takes the result of waiting for the sentinels. If they did not act, an operator is needed.
     fn note(&mut self, recovery: Result<()>) -> bool {
         if let Err(why) = &recovery {
-            eprintln!("{:?}, {}: {why:#}", self.program, self.folder.path().display());
+            eprintln!(
+                "{:?}, {}: {why:#}",
+                self.program,
+                self.deployment.base().display()
+            );
             self.is_stuck = true;
         }
         recovery.is_ok()
@@ -623,10 +632,14 @@ impl Deployment {
 
     /// Waits until the group has been healthy for two seconds of writes.
     pub(super) fn settle(&mut self) {
-        let mut since = self.client.count();
+        let mut since = self.client.acknowledged();
         let settled = self.wait("the group is healthy", || {
-            self.is_healthy().inspect_err(|_| since = self.client.count())?;
-            ensure!(self.client.count() >= since + 100, "the client does not write");
+            self.is_healthy()
+                .inspect_err(|_| since = self.client.acknowledged())?;
+            ensure!(
+                self.client.acknowledged() >= since + 100,
+                "the client does not write"
+            );
             Ok(())
         });
         self.note(settled);
@@ -643,15 +656,15 @@ impl Deployment {
     }
 
     pub(super) fn logs(&self) -> String {
-        let of = |kind: &str| {
-            ALL.map(|index| {
+        let daemons = self.deployment.nodes.iter().chain(&self.deployment.servers);
+        daemons
+            .map(|daemon| {
                 format!(
-                    "--- {kind} {index}\n{}\n",
-                    tail(&self.file(kind, index, "log"), 20)
+                    "--- {}\n{}\n",
+                    daemon.log_path().display(),
+                    tail(&daemon.log_path(), 20)
                 )
             })
-            .concat()
-        };
-        of("sentinel") + &of("redis")
+            .collect()
     }
 }

@@ -1,15 +1,15 @@
-//! Data servers and sentinels on files of the test's own, on free ports, in one folder: what the tests of groups are made of.
+//! The servers and sentinels of one test or benchmark, with their ports and folder. [`super::Cluster`] is the usual one, ready made.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::daemon::Daemon;
 use super::members::Members;
 use super::ports::Port;
-use super::redis::{self, Access};
+use super::redis::Access;
 use super::sentinel::Program;
 use super::time::now;
 use super::wait::wait_for;
@@ -19,35 +19,39 @@ const READY: Duration = Duration::from_secs(40);
 
 /// Running processes; all end when this is dropped.
 #[derive(Debug)]
-pub struct World {
+pub struct Deployment {
     /// Data servers.
     pub servers: Vec<Daemon>,
     /// Sentinels.
     pub nodes: Vec<Daemon>,
-    program: PathBuf,
+
     ports: Vec<Port>,
-    folder: Option<TempDir>,
+    folder: TempDir,
 }
 
-impl World {
-    /// An empty folder.
+impl Deployment {
+    /// An empty folder, which `SENTINEL_TEST_KEEP` keeps.
     pub fn new() -> Result<Self> {
-        let Program::Ours(program) = Program::from_environment()? else {
-            bail!("these tests are about our node: unset SENTINEL_PROGRAM, or name a sentinel-node");
-        };
-        let folder = tempfile::Builder::new().prefix("sentinel-test-").tempdir()?;
+        let is_kept = std::env::var_os("SENTINEL_TEST_KEEP").is_some();
+        let folder = tempfile::Builder::new()
+            .prefix("sentinel-test-")
+            .disable_cleanup(is_kept)
+            .tempdir()?;
+        if is_kept {
+            eprintln!("kept: {}", folder.path().display());
+        }
         Ok(Self {
             servers: Vec::new(),
             nodes: Vec::new(),
-            program,
             ports: Vec::new(),
-            folder: Some(folder),
+            folder,
         })
     }
 
     /// Where everything is.
-    pub fn base(&self) -> Result<&Path> {
-        self.folder.as_ref().map(TempDir::path).context("no folder")
+    #[must_use]
+    pub fn base(&self) -> &Path {
+        self.folder.path()
     }
 
     /// A port that is ours until the end.
@@ -63,37 +67,19 @@ impl World {
         (0..count).map(|_| self.port()).collect()
     }
 
-    /// The sentinel that is tested.
-    #[must_use]
-    pub fn program(&self) -> &Path {
-        &self.program
-    }
-
     /// Starts a data server with these lines, besides what every one has; its index.
     pub fn server(&mut self, access: Access, lines: &str) -> Result<usize> {
         let port = self.port()?;
-        self.server_at(port, access, lines)
+        self.server_on(port, access, lines)
     }
 
     /// The same at a port that was reserved.
-    pub fn server_at(&mut self, port: u16, access: Access, lines: &str) -> Result<usize> {
-        let index = self.servers.len();
-        let server = Daemon::prepare(
-            &format!("redis-{index}"),
-            self.base()?,
-            &redis::program()?,
-            ("127.0.0.1", port),
-        )?;
-        let mut server = server.with_credentials(access.credentials());
-        server.write(&format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nlogfile process.log\nsave \"\"\nappendonly no\n\
-             repl-diskless-sync yes\nrepl-diskless-sync-delay 0\nenable-debug-command yes\n{}{lines}",
-            server.dir().display(),
-            access.config(),
-        ))?;
+    pub fn server_on(&mut self, port: u16, access: Access, lines: &str) -> Result<usize> {
+        let name = format!("redis-{}", self.servers.len());
+        let mut server = Daemon::server(&name, self.base(), ("127.0.0.1", port), access, lines)?;
         server.start()?;
         self.servers.push(server);
-        Ok(index)
+        Ok(self.servers.len() - 1)
     }
 
     /// Starts a master and some replicas of it, attached; index of the master.
@@ -136,8 +122,8 @@ impl World {
         let index = self.nodes.len();
         let node = Daemon::prepare(
             &format!("sentinel-{index}"),
-            self.base()?,
-            &self.program,
+            self.base(),
+            &Program::ours()?,
             ("127.0.0.1", port),
         )?;
         let node = node.with_args(&["--admin-port", "0"]);
@@ -174,7 +160,7 @@ impl World {
         Ok(first.clone())
     }
 
-    /// Waits for [`World::acting`]; how long after `since` it was.
+    /// Waits for [`Deployment::acting`]; how long after `since` it was.
     pub fn wait_acting(
         &self,
         nodes: &[usize],
@@ -199,8 +185,8 @@ impl World {
 
     /// Kills the master of `name`, and waits until all these nodes name the same other one; from where to where.
     pub fn fail_over(&mut self, nodes: &[usize], name: &str, deadline: Duration) -> Result<(u16, u16)> {
-        let old = self.nodes[*nodes.first().context("no node")?].master_port(name)?;
-        self.server_of_mut(old)?.process()?.kill9()?;
+        let old = self.nodes[*nodes.first().context("no node")?].master_port_of(name)?;
+        self.server_at_mut(old)?.process()?.kill9()?;
         let new = self.wait_new_master(nodes, name, old, deadline)?;
         Ok((old, new))
     }
@@ -211,7 +197,7 @@ impl World {
             &format!("nodes {nodes:?} name the same new master"),
             deadline,
             || {
-                let named = nodes.iter().map(|index| self.nodes[*index].master_port(name));
+                let named = nodes.iter().map(|index| self.nodes[*index].master_port_of(name));
                 let named: Vec<u16> = named.collect::<Result<_>>()?;
                 let first = *named.first().context("no node")?;
                 ensure!(
@@ -224,7 +210,7 @@ impl World {
     }
 
     /// The server at a port.
-    pub fn server_of(&self, port: u16) -> Result<&Daemon> {
+    pub fn server_at(&self, port: u16) -> Result<&Daemon> {
         self.servers
             .iter()
             .find(|server| server.port() == port)
@@ -232,7 +218,7 @@ impl World {
     }
 
     /// The server at a port, to do something to it.
-    pub fn server_of_mut(&mut self, port: u16) -> Result<&mut Daemon> {
+    pub fn server_at_mut(&mut self, port: u16) -> Result<&mut Daemon> {
         self.servers
             .iter_mut()
             .find(|server| server.port() == port)
@@ -241,14 +227,14 @@ impl World {
 
     /// Starts a dead server again, and waits until it is a replica of the one at `master`.
     pub fn return_as_replica(&mut self, port: u16, master: u16, deadline: Duration) -> Result<()> {
-        self.server_of_mut(port)?.start()?;
+        self.server_at_mut(port)?.start()?;
         self.wait_replica(port, master, deadline)
     }
 
     /// Waits until the server at `port` is a replica of the one at `master`, attached.
     pub fn wait_replica(&self, port: u16, master: u16, deadline: Duration) -> Result<()> {
         wait_for(&format!("{port} follows {master}"), deadline, || {
-            let info = self.server_of(port)?.info("replication")?;
+            let info = self.server_at(port)?.info("replication")?;
             let field = |name: &str| info.get(name).map_or("", String::as_str);
             let seen = ["role", "master_port", "master_link_status"].map(field);
             ensure!(seen == ["slave", &master.to_string(), "up"], "{seen:?}");
@@ -272,17 +258,5 @@ impl World {
             text.push_str(&format!("--- members as {} says\n{members}\n", node.name()));
         }
         text
-    }
-}
-
-impl Drop for World {
-    fn drop(&mut self) {
-        self.nodes.clear();
-        self.servers.clear();
-        if std::env::var_os("SENTINEL_TEST_KEEP").is_some() {
-            if let Some(folder) = self.folder.take() {
-                eprintln!("kept: {}", folder.keep().display());
-            }
-        }
     }
 }

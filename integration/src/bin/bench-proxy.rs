@@ -1,0 +1,312 @@
+//! Compares the proxy with direct connections and HAProxy. Exits with 1 if a measurement misses its budget.
+//!
+//! Compared cases take turns, so that noise affects them alike.
+
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use integration::bench::queries::requests_per_second;
+use integration::bench::stats::percentile;
+use integration::harness::process::find_program;
+use integration::harness::proxy::Proxy;
+use integration::harness::resp::{Client, Value};
+use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::wait::wait_for;
+use integration::harness::writer::Writer;
+use integration::harness::{Cluster, ClusterOptions, Daemon, http, ports::Port};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+const PATIENCE: Duration = Duration::from_secs(40);
+const HAPROXY_BUDGET: f64 = 0.85;
+/// Connections, pipeline depth, and the least throughput of `sync` relative to a direct connection.
+const CASES: [(u32, u32, Option<f64>); 4] = [
+    (1, 1, Some(0.15)),
+    (50, 1, Some(0.30)),
+    (1, 16, None),
+    (50, 16, None),
+];
+const SAMPLE_SECONDS: f64 = 0.4;
+const IDLE_CONNECTIONS: u64 = 10_000;
+const IDLE_MIB: f64 = 200.0;
+/// The proxy keeps 256 for itself, and earlier connections may still be closing.
+const RESERVED_DESCRIPTORS: u64 = 280;
+
+#[derive(Parser)]
+struct Args {
+    /// A release build of sentinel-node [default: the one beside this program]
+    #[arg(long)]
+    node: Option<PathBuf>,
+    /// Redis 7.0 or later, or Valkey [default: redis-server]
+    #[arg(long)]
+    server: Option<PathBuf>,
+    /// Samples per median
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+}
+
+struct Group {
+    cluster: Cluster,
+    proxy: Proxy,
+    is_sync: bool,
+}
+
+impl Group {
+    fn start(program: &Program, is_sync: bool) -> Result<Self> {
+        let mut options = ClusterOptions {
+            program: Some(program.clone()),
+            ..ClusterOptions::default()
+        };
+        options
+            .settings
+            .extra
+            .extend(is_sync.then(|| format!("sentinel durability {GROUP} sync")));
+        let cluster = Cluster::start(options)?;
+        let sentinels: Vec<String> = cluster
+            .sentinel_ports()
+            .iter()
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect();
+        let proxy = Proxy::start_program(
+            &program.path()?,
+            &sentinels,
+            if is_sync { "--require-sync" } else { "" },
+        )?;
+        let mut group = Self {
+            cluster,
+            proxy,
+            is_sync,
+        };
+        group.settle()?;
+        Ok(group)
+    }
+
+    /// Waits until the group is healthy. Returns the master's port.
+    fn settle(&mut self) -> Result<u16> {
+        self.cluster.wait_ready()?;
+        wait_for("the group is healthy", PATIENCE, || {
+            for node in &self.cluster.nodes {
+                let why = http::get_json(node.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+                ensure!(why["state"] == "healthy" && why["can_fail_over"] == true, "{why}");
+                ensure!(!self.is_sync || why["durability"]["state"] == "healthy", "{why}");
+            }
+            let mut master = self.cluster.master_server()?.client()?;
+            master
+                .command(&["CONFIG", "SET", "maxclients", "11000"])?
+                .text()?;
+            master.command(&["SET", "probe", "1"])?.text()?;
+            ensure!(
+                matches!(master.command(&["WAIT", "2", "100"])?, Value::Int(2)),
+                "a replica is behind"
+            );
+            self.proxy.session()?;
+            self.cluster.master_port()
+        })
+    }
+
+    /// The longest gap, in milliseconds, for a client that writes through the proxy every millisecond.
+    fn interruption(&mut self, is_crash: bool) -> Result<f64> {
+        let (old, port) = (self.settle()?, self.proxy.port());
+        let writer = Writer::through(
+            move || Client::connect(port, PATIENCE),
+            Duration::from_millis(1),
+            |_| Ok(true),
+        );
+        writer.wait_more(50, PATIENCE)?;
+        match is_crash {
+            true => self.cluster.server_at_mut(old)?.kill()?,
+            false => self.cluster.node(0)?.do_it(&["SENTINEL", "FAILOVER", GROUP])?,
+        }
+        let new = self.cluster.wait_new_master(old, PATIENCE)?;
+        writer.wait_more(100, PATIENCE)?;
+        let gap = writer.stop()?.longest_gap();
+        if is_crash {
+            let source = if self.is_sync { old } else { new };
+            self.cluster
+                .server_at_mut(old)?
+                .launch_as(&["--replicaof", "127.0.0.1", &source.to_string()].map(str::to_owned))?;
+        }
+        Ok(gap.as_secs_f64() * 1_000.0)
+    }
+
+    /// The proxy's resident MiB, with connections that have each been served one command.
+    fn idle_memory(&mut self, count: u64) -> Result<f64> {
+        self.settle()?;
+        let _sockets = (0..count)
+            .map(|_| self.proxy.session()?.handle())
+            .collect::<Result<Vec<_>>>()?;
+        Ok(self.proxy.process.resident_bytes().context("no /proc")? as f64 / 1_048_576.0)
+    }
+}
+
+fn haproxy(cluster: &Cluster) -> Result<Daemon> {
+    let (program, port) = (
+        find_program("haproxy").context("haproxy is not installed")?,
+        Port::reserve()?,
+    );
+    let mut daemon = Daemon::prepare("haproxy", cluster.base(), &program, ("127.0.0.1", port.number()))?
+        .with_ports(port)?;
+    daemon.write(&format!(
+        "global\nmaxconn 1000\nlisten redis\nmode tcp\nbind 127.0.0.1:{}\ntimeout connect 60s\ntimeout client 60s\n\
+         timeout server 60s\nserver master 127.0.0.1:{}\n",
+        daemon.port(),
+        cluster.master_port()?
+    ))?;
+    daemon.launch_command(
+        &program,
+        &["-db", "-f", &daemon.file().display().to_string()].map(str::to_owned),
+    )?;
+    wait_for("HAProxy answers", PATIENCE, || daemon.command(&["PING"]))?;
+    Ok(daemon)
+}
+
+/// The median `SET`s per second for each port. An uncounted first run sizes the samples.
+fn throughput(ports: [u16; 4], connections: u32, pipeline: u32, rounds: u16) -> Result<[f64; 4]> {
+    let batch = connections * pipeline;
+    let rate = |port, requests: f64| {
+        requests_per_second(
+            port,
+            connections,
+            pipeline,
+            (requests as u32 / batch).max(1) * batch,
+            &["-t", "set"],
+        )
+    };
+    let mut rates = [const { Vec::new() }; 4];
+    for turn in 0..=usize::from(rounds) {
+        for nth in (0..4).map(|step| (turn + step) % 4) {
+            let requests = match turn {
+                0 => f64::from((500 + 50 * connections) * pipeline),
+                _ => percentile(&rates[nth], 50) * SAMPLE_SECONDS,
+            };
+            rates[nth].push(rate(ports[nth], requests)?);
+        }
+    }
+    Ok(rates.map(|rates| percentile(&rates[1..], 50)))
+}
+
+/// Counts the missed budgets.
+#[derive(Default)]
+struct Verdicts(u32);
+
+impl Verdicts {
+    fn judge(&mut self, value: f64, sign: &str, budget: f64) -> String {
+        let is_met = if sign == "<=" {
+            value <= budget
+        } else {
+            value >= budget
+        };
+        self.0 += u32::from(!is_met);
+        format!(
+            "{value:.2} ({sign} {budget}: {})",
+            if is_met { "met" } else { "MISSED" }
+        )
+    }
+}
+
+fn row(title: &str, values: &[impl std::fmt::Display], ratios: &[impl std::fmt::Display]) {
+    let values: String = values.iter().map(|value| format!("{value:>11}")).collect();
+    let ratios: String = ratios.iter().map(|ratio| format!("   {ratio:23}")).collect();
+    println!("{title:28}{values}{}", ratios.trim_end());
+}
+
+fn main() -> Result<ExitCode> {
+    let args = Args::parse();
+    // The harness takes the server from the environment.
+    if let Some(server) = args
+        .server
+        .filter(|server| std::env::var_os("REDIS_SERVER").as_deref() != Some(server.as_os_str()))
+    {
+        let status = Command::new(std::env::current_exe()?)
+            .args(std::env::args_os().skip(1))
+            .env("REDIS_SERVER", server)
+            .status()?;
+        return Ok(ExitCode::from(u8::from(!status.success())));
+    }
+    let program = match args.node {
+        Some(node) => Program::Ours(std::path::absolute(node)?),
+        None => Program::built_here()?,
+    };
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )?;
+    let [mut plain, mut sync] = [Group::start(&program, false)?, Group::start(&program, true)?];
+    let (haproxy, mut verdicts) = (haproxy(&plain.cluster)?, Verdicts::default());
+    let ports = [
+        plain.settle()?,
+        haproxy.port(),
+        plain.proxy.port(),
+        sync.proxy.port(),
+    ];
+
+    println!("Medians of {}, with two replicas\n", args.rounds);
+    row(
+        "SET per second",
+        &["direct", "HAProxy", "async", "sync"],
+        &["async / HAProxy", "sync / direct"],
+    );
+    for (connections, pipeline, budget) in CASES {
+        let rates @ [direct, haproxy, plain, sync] = throughput(ports, connections, pipeline, args.rounds)?;
+        let ratios = [
+            verdicts.judge(plain / haproxy, ">=", HAPROXY_BUDGET),
+            budget.map_or(format!("{:.2}", sync / direct), |budget| {
+                verdicts.judge(sync / direct, ">=", budget)
+            }),
+        ];
+        row(
+            &format!("connections {connections}, pipeline {pipeline}"),
+            &rates.map(f64::round),
+            &ratios,
+        );
+    }
+
+    row("\nMilliseconds", &[" async", " sync"], &["sync / async"]);
+    for (title, is_crash, budget) in [
+        ("Switchover pause", false, 5.0),
+        ("Outage after a crash", true, 1.2),
+    ] {
+        let mut gaps = [Vec::new(), Vec::new()];
+        for _ in 0..args.rounds {
+            gaps[0].push(plain.interruption(is_crash)?);
+            gaps[1].push(sync.interruption(is_crash)?);
+        }
+        let medians = gaps.each_ref().map(|gaps| percentile(gaps, 50));
+        row(
+            title,
+            &medians.map(|ms| format!("{ms:.1}")),
+            &[verdicts.judge(medians[1] / medians[0], "<=", budget)],
+        );
+        row(
+            "  range",
+            &gaps.map(|gaps| format!("{:.0}-{:.0}", percentile(&gaps, 1), percentile(&gaps, 100))),
+            &[""],
+        );
+    }
+
+    // Each connection needs two of the proxy's descriptors.
+    let count = IDLE_CONNECTIONS.min(maximum.unwrap_or(u64::MAX).saturating_sub(RESERVED_DESCRIPTORS) / 2);
+    let sizes = [plain.idle_memory(count)?, sync.idle_memory(count)?];
+    row(
+        "\nResident MiB",
+        &[" async", " sync"],
+        &[format!("larger, per {IDLE_CONNECTIONS}")],
+    );
+    let verdict = verdicts.judge(
+        sizes[0].max(sizes[1]) * IDLE_CONNECTIONS as f64 / count as f64,
+        "<=",
+        IDLE_MIB,
+    );
+    row(
+        &format!("{count} idle connections"),
+        &sizes.map(|size| format!("{size:.1}")),
+        &[verdict],
+    );
+    Ok(ExitCode::from(u8::from(verdicts.0 > 0)))
+}

@@ -1,0 +1,101 @@
+//! A running `sentinel-node proxy`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+
+use super::http;
+use super::ports::Port;
+use super::process::{Process, tail};
+use super::resp::Client;
+use super::sentinel::{GROUP, Program};
+use super::wait::wait_for;
+
+const PATIENCE: Duration = Duration::from_secs(45);
+
+/// It ends when this is dropped.
+#[derive(Debug)]
+pub struct Proxy {
+    /// Its process.
+    pub process: Process,
+    port: Port,
+    http: Port,
+    folder: TempDir,
+}
+
+impl Proxy {
+    /// Starts the proxy under test for [`GROUP`]. `sentinels` are `host:port` addresses.
+    pub fn start(sentinels: &[String], options: &str) -> Result<Self> {
+        Self::start_program(&Program::ours()?, sentinels, options)
+    }
+
+    /// The same with another `sentinel-node`.
+    pub fn start_program(program: &Path, sentinels: &[String], options: &str) -> Result<Self> {
+        let (port, http, folder) = (Port::reserve()?, Port::reserve()?, tempfile::tempdir()?);
+        let line = format!(
+            "proxy {GROUP} 127.0.0.1:{} --http 127.0.0.1:{} --sentinel {} {options}",
+            port.number(),
+            http.number(),
+            sentinels.join(" ")
+        );
+        let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        let process = Process::spawn("proxy", program, &args, folder.path(), &folder.path().join("log"))?;
+        let proxy = Self {
+            process,
+            port,
+            http,
+            folder,
+        };
+        proxy.await_page("/healthz", 200, "ok")?;
+        Ok(proxy)
+    }
+
+    /// The port for clients.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port.number()
+    }
+
+    /// A new connection.
+    pub fn connect(&self) -> Result<Client> {
+        Client::connect(self.port(), PATIENCE)
+    }
+
+    /// A connection that has reached the master.
+    pub fn session(&self) -> Result<Client> {
+        let mut client = self.connect()?;
+        let reply = client.command(&["PING"])?.text()?;
+        ensure!(reply == "PONG", "{reply}");
+        Ok(client)
+    }
+
+    /// Waits until an HTTP path answers with this status and contains this text.
+    pub fn await_page(&self, path: &str, status: u16, text: &str) -> Result<()> {
+        wait_for(
+            &format!("the proxy's {path} answers {status} with {text:?}"),
+            PATIENCE,
+            || {
+                let answer = http::get(self.http.number(), path)?;
+                ensure!(
+                    answer.0 == status && answer.1.contains(text),
+                    "{answer:?}\n{}",
+                    self.log()
+                );
+                Ok(())
+            },
+        )
+    }
+
+    /// Waits for a sample, given without the prefix of its name.
+    pub fn await_metric(&self, sample: &str) -> Result<()> {
+        self.await_page("/metrics", 200, &format!("\nsentinel_proxy_{sample}\n"))
+    }
+
+    /// The end of its log.
+    #[must_use]
+    pub fn log(&self) -> String {
+        tail(&self.folder.path().join("log"), 30)
+    }
+}
