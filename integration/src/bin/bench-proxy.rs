@@ -237,23 +237,30 @@ fn main() -> Result<ExitCode> {
             maximum,
         },
     )?;
-    let [mut plain, mut sync] = [Group::start(&program, false)?, Group::start(&program, true)?];
-    let (haproxy, mut verdicts) = (haproxy(&plain.cluster)?, Verdicts::default());
+    let mut groups = [Group::start(&program, false)?, Group::start(&program, true)?];
+    let mut verdicts = Verdicts::default();
+    println!("Medians of {}, with two replicas\n", args.rounds);
+    report_throughput(&mut groups, args.rounds, &mut verdicts)?;
+    report_interruptions(&mut groups, args.rounds, &mut verdicts)?;
+    report_memory(&mut groups, maximum, &mut verdicts)?;
+    Ok(ExitCode::from(u8::from(verdicts.0 > 0)))
+}
+
+fn report_throughput([plain, sync]: &mut [Group; 2], rounds: u16, verdicts: &mut Verdicts) -> Result<()> {
+    let haproxy = haproxy(&plain.cluster)?;
     let ports = [
         plain.settle()?,
         haproxy.port(),
         plain.proxy.port(),
         sync.proxy.port(),
     ];
-
-    println!("Medians of {}, with two replicas\n", args.rounds);
     row(
         "SET per second",
         &["direct", "HAProxy", "async", "sync"],
         &["async / HAProxy", "sync / direct"],
     );
     for (connections, pipeline, budget) in CASES {
-        let rates @ [direct, haproxy, plain, sync] = throughput(ports, connections, pipeline, args.rounds)?;
+        let rates @ [direct, haproxy, plain, sync] = throughput(ports, connections, pipeline, rounds)?;
         let ratios = [
             verdicts.judge(plain / haproxy, ">=", HAPROXY_BUDGET),
             budget.map_or(format!("{:.2}", sync / direct), |budget| {
@@ -267,13 +274,17 @@ fn main() -> Result<ExitCode> {
         );
     }
 
+    Ok(())
+}
+
+fn report_interruptions([plain, sync]: &mut [Group; 2], rounds: u16, verdicts: &mut Verdicts) -> Result<()> {
     row("\nMilliseconds", &[" async", " sync"], &["sync / async"]);
     for (title, is_crash, budget) in [
         ("Switchover pause", false, 5.0),
         ("Outage after a crash", true, 1.2),
     ] {
         let mut gaps = [Vec::new(), Vec::new()];
-        for _ in 0..args.rounds {
+        for _ in 0..rounds {
             gaps[0].push(plain.interruption(is_crash)?);
             gaps[1].push(sync.interruption(is_crash)?);
         }
@@ -290,8 +301,21 @@ fn main() -> Result<ExitCode> {
         );
     }
 
+    Ok(())
+}
+
+fn report_memory(
+    [plain, sync]: &mut [Group; 2],
+    descriptors: Option<u64>,
+    verdicts: &mut Verdicts,
+) -> Result<()> {
     // Each connection needs two of the proxy's descriptors.
-    let count = IDLE_CONNECTIONS.min(maximum.unwrap_or(u64::MAX).saturating_sub(RESERVED_DESCRIPTORS) / 2);
+    let count = IDLE_CONNECTIONS.min(
+        descriptors
+            .unwrap_or(u64::MAX)
+            .saturating_sub(RESERVED_DESCRIPTORS)
+            / 2,
+    );
     let sizes = [plain.idle_memory(count)?, sync.idle_memory(count)?];
     row(
         "\nResident MiB",
@@ -308,5 +332,5 @@ fn main() -> Result<ExitCode> {
         &sizes.map(|size| format!("{size:.1}")),
         &[verdict],
     );
-    Ok(ExitCode::from(u8::from(verdicts.0 > 0)))
+    Ok(())
 }

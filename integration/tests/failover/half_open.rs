@@ -36,6 +36,18 @@ fn answered_since(made: Instant, last_ok_ms: &str) -> Result<()> {
     Ok(())
 }
 
+/// Monitors the same server under another name: a group of its own, whose only way to it is the proxy.
+fn monitor_through(cluster: &Cluster, proxy: &Relay) -> Result<()> {
+    let port = proxy.port().to_string();
+    for words in [
+        &["SENTINEL", "MONITOR", "proxied", "127.0.0.1", &port, "1"][..],
+        &["SENTINEL", "SET", "proxied", "down-after-milliseconds", "3000"],
+    ] {
+        cluster.node(0)?.do_it(words)?;
+    }
+    Ok(())
+}
+
 fn half_open(cluster: &mut Cluster) -> Result<()> {
     let server = cluster.master_port()?;
     // Connections with a lower number carry nothing any more, without being closed.
@@ -47,15 +59,7 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
         }
         Verdict::Forward(bytes.len())
     })?;
-    // The same server under another name: a group of its own, whose only way to it is the proxy.
-    let port = proxy.port().to_string();
-    for words in [
-        &["SENTINEL", "MONITOR", "proxied", "127.0.0.1", &port, "1"][..],
-        &["SENTINEL", "SET", "proxied", "down-after-milliseconds", "3000"],
-    ] {
-        let reply = cluster.node(0)?.command(words)?;
-        ensure!(reply.is_ok(), "{words:?} was answered {reply}");
-    }
+    monitor_through(cluster, &proxy)?;
     let field = |name: &str| -> Result<String> {
         let reply = cluster.node(0)?.command(&["SENTINEL", "MASTER", "proxied"])?;
         reply.pairs()?.get(name).cloned().context("no such field")

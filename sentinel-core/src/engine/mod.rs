@@ -36,6 +36,7 @@ use crate::groups::tilt::Tilt;
 use crate::groups::{GroupSoft, GroupsEffect, GroupsInput, Times};
 use crate::instance::{InstanceFacts, Progress};
 use crate::monitor::{CROWD, Conditions, Periods};
+use crate::operation::Wish;
 use crate::quorum::{Explanation, heard, next_to_forget};
 use crate::replicated::State;
 use crate::settle::Presence;
@@ -203,12 +204,7 @@ impl Engine {
             GroupsInput::WentOn(name, address, progress) => self
                 .take_progress(name, &address, progress, (now, wall))
                 .map_or(Touched::None, Touched::One),
-            GroupsInput::InstanceGone(name, address) => {
-                if let Some(executor) = self.executor.get(&name) {
-                    executor.forget_repairs(Some(&address));
-                }
-                self.tell(name, |soft| soft.forget_instance(&address))
-            }
+            GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),
             GroupsInput::Listed(name, by, listing) => {
                 self.tell(name, |soft| soft.listed = Some((by, listing)))
             }
@@ -231,14 +227,7 @@ impl Engine {
                 );
                 Touched::One(guard.master)
             }
-            GroupsInput::Ask { number, wish } => {
-                let name = wish.master.clone();
-                if self.executor.ask(&self.core, number, wish, effects) {
-                    Touched::One(name)
-                } else {
-                    Touched::None
-                }
-            }
+            GroupsInput::Ask { number, wish } => self.take_wish(number, wish, effects),
             GroupsInput::Surveyed(name, on, found) => self.tell(name, |soft| soft.surveyed = (on, found)),
             GroupsInput::Arm(crashes) => {
                 self.core.armed = crashes;
@@ -249,6 +238,22 @@ impl Engine {
                 Touched::None
             }
             GroupsInput::Timer => Touched::Some(self.core.agenda.due(now)),
+        }
+    }
+
+    fn take_departure(&mut self, name: MasterName, address: &HostPort) -> Touched {
+        if let Some(executor) = self.executor.get(&name) {
+            executor.forget_repairs(Some(address));
+        }
+        self.tell(name, |soft| soft.forget_instance(address))
+    }
+
+    fn take_wish(&mut self, number: u64, wish: Wish, effects: &mut Vec<GroupsEffect>) -> Touched {
+        let name = wish.master.clone();
+        if self.executor.ask(&self.core, number, wish, effects) {
+            Touched::One(name)
+        } else {
+            Touched::None
         }
     }
 

@@ -255,10 +255,6 @@ fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>
         cx.work.tenure = Tenure::new(cx, plan);
         cx.work.repairs.attempts.clear();
     }
-    // An operator has turned `durability sync` off in the middle of the plan.
-    if !is_switched && cx.group.ledger.is_none() && matches!(procedure.as_deref(), Some(Procedure::Sync(_))) {
-        (*procedure, cx.work.tenure.may_have_begun) = (None, true);
-    }
     let procedure = procedure.get_or_insert_with(|| Box::new(Procedure::new(cx.group, plan)));
     let has_crashed = is_new && !is_switched && cx.crash_if_armed(Crash::AfterOpen)
         || matches!(plan.phase, Phase::Chosen { .. }) && cx.crash_if_armed(Crash::AfterChoose)

@@ -91,10 +91,10 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
         "round-trip" => ms(&rest.concat()).map(|time| schedule.travel.steady.round_trip = time),
         "fsync" => ms(&rest.concat()).map(|time| schedule.travel.steady.fsync = time),
         "durability" if rest == ["sync"] => {
-    schedule.durability = super::Durability::Sync;
-    Ok(())
-}
-"log" if rest == ["is", "late"] => {
+            schedule.durability = super::Durability::Sync;
+            Ok(())
+        }
+        "log" if rest == ["is", "late"] => {
             schedule.travel.log_trouble = 3_000;
             Ok(())
         }

@@ -272,11 +272,11 @@ impl Promotion {
                 self.backoff.fail(cx.now)
             }
             // A replica that is busy with a script would refuse the promotion too.
-(Operation::ReadRole, Refused(_)) if self.status == Status::Unknown => {
-    self.has_refused = true;
-    self.backoff.fail(cx.now);
-}
-(Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
+            (Operation::ReadRole, Refused(_)) if self.status == Status::Unknown => {
+                self.has_refused = true;
+                self.backoff.fail(cx.now);
+            }
+            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
                 if reports_role(reply.role(), reply.report(), ReportedRole::Replica) {
                     self.status = Status::Replica;
                 }

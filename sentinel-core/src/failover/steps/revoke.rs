@@ -360,17 +360,20 @@ impl Revocation {
             (Operation::StepUp { .. }, Refused(_) | Unfit(_)) => {
                 self.restore_after = Some(cx.now.plus(ASK_AGAIN_MS))
             }
-            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
-                if let Stage::Comparing(catch_up) = &mut self.stage
-                    && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.take(reply)
-                {
-                    promotion.has_diverged |= progress == Progress::Diverged;
-                    promotion.backoff.not_before = None;
-                }
-            }
+            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => self.compare(promotion, reply),
             _ => {}
         }
         rollback
+    }
+
+    /// Takes the replica's position. Once it is final, the promotion need not wait.
+    fn compare(&mut self, promotion: &mut Promotion, reply: &Reply<'_>) {
+        if let Stage::Comparing(catch_up) = &mut self.stage
+            && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.take(reply)
+        {
+            promotion.has_diverged |= progress == Progress::Diverged;
+            promotion.backoff.not_before = None;
+        }
     }
 
     /// Takes the master's final offset. If it may have taken a write since the pause, the replica is compared again.
