@@ -75,13 +75,14 @@ parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--rando
 chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync side by side (needs root; ARGS="--faults 200 --seed 1")
 	@deploy/install-deps.sh sentinel network python
 	$(CARGO) build --release --locked -p sentinel-node
-	@for conditions in $(or $(CONDITIONS),none); do \
+	@for conditions in $(or $(CONDITIONS),mixed); do \
 		python3 integration/chaos --node $(TARGET)/release/sentinel-node --conditions $$conditions $(ARGS) || exit; \
 	done
 
 upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
 	@integration/build-releases
-	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build::
+	@integration/install-servers
+	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrade_tests:: earlier_build:: mixed_versions_
 
 sim: ## The simulator: 20,000 histories of data under each durability and of evictions, 6,000 of members, every mutation, and slow links and disks
 	$(CARGO) run --profile soak --quiet -p simulator -- --histories 6000

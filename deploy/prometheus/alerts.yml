@@ -142,7 +142,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Durability sync is configured for {{ $labels.master }}, but not in force"
-          description: "A failover can lose writes. 'sentinel-node why {{ $labels.master }}' shows what makes the group unsuitable."
+          description: >-
+            A failover can lose writes. See 'sentinel-node why {{ $labels.master }}'.
+            {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{master=%q})" $labels.master | query }}
+            {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
       - alert: RedisDurabilityDegraded
         expr: max by (master) (sentinel_durability_state{state="degraded"}) == 1
@@ -150,7 +153,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Another failure may stop {{ $labels.master }}"
-          description: "Confirmed writes are safe, but a missing sync replica blocks failovers. 'sentinel-node why {{ $labels.master }}' names it."
+          description: >-
+            Confirmed writes are safe, but a failover may not work. See 'sentinel-node why {{ $labels.master }}'.
+            {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{master=%q})" $labels.master | query }}
+            {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
       - alert: RedisDurabilityHeld
         expr: max by (master) (sentinel_durability_state{state="held"}) == 1
@@ -158,14 +164,20 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.master }} is down, and no server is proven to have every confirmed write"
-          description: "'sentinel-node why {{ $labels.master }}' names the server to bring back. Only accept the loss if that is impossible."
+          description: >-
+            Only accept the loss if no server can be brought back. See 'sentinel-node why {{ $labels.master }}'.
+            {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{master=%q})" $labels.master | query }}
+            {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
       - alert: RedisDurabilityVoid
         expr: max by (master) (sentinel_durability_state{state="void"}) == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.master }} may lose confirmed writes"
-          description: "An assumption of durability sync is broken. 'sentinel-node why {{ $labels.master }}' shows which."
+          description: >-
+            An assumption of durability sync is broken. See 'sentinel-node why {{ $labels.master }}'.
+            {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{master=%q})" $labels.master | query }}
+            {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
       - alert: SentinelProxyNotReady
         expr: sentinel_proxy_ready == 0
@@ -174,3 +186,11 @@ groups:
         annotations:
           summary: "The proxy {{ $labels.instance }} has no usable master"
           description: "Its /readyz page and its log give the reason."
+
+      - alert: SentinelProxyLoginRejected
+        expr: sentinel_proxy_login_ok == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The master rejects new logins of the proxy {{ $labels.instance }}"
+          description: "The proxy could not follow a failover. Correct its --user and --password, and restart it."

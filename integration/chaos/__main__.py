@@ -21,8 +21,8 @@ import report
 from cluster import wait_for
 from network import UNSHARE
 
-FAULTS_PER_SHARD = 50
-MAX_SHARDS = 4
+FAULTS_PER_SHARD = 40
+MAX_SHARDS = len(conditions.MIXED)
 
 
 def program(name: str) -> str:
@@ -41,11 +41,12 @@ def arguments() -> argparse.Namespace:
     add("--seed", type=int, default=1, help="selects the faults (default: 1)")
     add("--modes", nargs="+", choices=report.TITLES, default=list(report.TITLES))
     add("--shards", type=int, help=f"concurrent groups per mode (default: up to {MAX_SHARDS})")
-    add("--conditions", default="none", help=conditions.SYNTAX)
+    add("--conditions", default="mixed", help=f"{conditions.SYNTAX} (default: mixed, a different one per shard)")
     add("--keep", action="store_true", help="keep logs and histories even if the run passes")
     args = parser.parse_args()
+    args.mix = conditions.MIXED if args.conditions == "mixed" else (args.conditions,)
     try:
-        conditions.parse(args.conditions)
+        conditions.parse(args.mix[0])
     except ValueError as error:
         parser.error(str(error))
     if args.shards is None:
@@ -53,6 +54,15 @@ def arguments() -> argparse.Namespace:
     if not 1 <= args.shards <= args.faults:
         parser.error("there must be at least one shard, and one fault per shard")
     return args
+
+
+def deal(faults: int, shards: list[str]) -> list[list[int]]:
+    """Each shard's fault numbers. Slow shards get fewer, so that all end at about the same time."""
+    scales = [conditions.parse(text).scale for text in shards]
+    hands: list[list[int]] = [[] for _ in shards]
+    for number in range(faults):
+        hands[min(range(len(shards)), key=lambda index: len(hands[index]) * scales[index])].append(number)
+    return hands
 
 
 def require_namespaces() -> None:
@@ -80,10 +90,12 @@ def main() -> int:
     print(f"Logs are in {root}", flush=True)
     totals: dict[str, Counter[str]] = {mode: Counter() for mode in args.modes}
     shards = []
+    mix = [args.mix[index % len(args.mix)] for index in range(args.shards)]
     for mode in totals:
-        for index in range(args.shards):
+        for index, numbers in enumerate(deal(args.faults, mix)):
             directory = root / f"{mode}-{index}"
-            shards.append((mode, directory, start(directory, vars(args) | {"mode": mode, "shard": index})))
+            job = vars(args) | {"mode": mode, "numbers": numbers, "conditions": mix[index]}
+            shards.append((mode, directory, start(directory, job)))
     while not wait_for(lambda: all(process.poll() is not None for _, _, process in shards), 60):
         done = sum(path.read_text().count("\n") for path in root.glob("*/outcomes.jsonl"))
         print(f"{done} of {args.faults * len(totals)} faults done", flush=True)
@@ -95,6 +107,10 @@ def main() -> int:
             totals[mode].update(report.tally(directory))
     failures += [failure for mode, counts in totals.items() for failure in report.failures(mode, counts)]
     print(f"\n{report.table(totals)}\n")
+    worse = report.needed_operator(root, "async") - report.needed_operator(root, "sentinel")
+    if worse and "sentinel" in totals:
+        print(f"After faults {sorted(worse)}, async needed an operator and Redis Sentinel did not. The logs are kept.")
+        args.keep = True
     print(*failures, f"{'FAILED' if failures else 'Passed'} in {time.monotonic() - began:.0f} s", sep="\n")
     if not failures and not args.keep:
         shutil.rmtree(root)

@@ -67,6 +67,11 @@ class Cluster:
         yield
         self.conditions.set_hung(host, False)
 
+    def request_switchover(self, host: str) -> None:
+        """Does not wait for its end, and it may be refused."""
+        with suppress(OSError):
+            call(host, f"SENTINEL FAILOVER {NAME}")
+
     def stall(self, host: str) -> None:
         """Does not wait for the stall to end."""
         with suppress(TimeoutError):
@@ -83,6 +88,7 @@ class Cluster:
             _replace_tree(f"backup/{host}", host)
         elif action == "empty" and host in SERVERS:
             Path(host, "dump.rdb").unlink(missing_ok=True)
+            shutil.rmtree(Path(host, "appendonlydir"), ignore_errors=True)
         elif action == "empty":
             shutil.rmtree(host)
             self._configure(host)
@@ -97,6 +103,8 @@ class Cluster:
         if host in SERVERS:
             lines += ['save ""', "shutdown-on-sigterm save now", "repl-diskless-sync-delay 0"]
             lines.append("enable-debug-command yes")
+            if self.conditions.aof:
+                lines += ["appendonly yes", "shutdown-on-sigterm save now force"]
             if host != SERVERS[0]:
                 lines.append(f"replicaof {first}")
         else:
@@ -136,4 +144,4 @@ class Cluster:
 
 def _replace_tree(source: str, target: str) -> None:
     shutil.rmtree(target, ignore_errors=True)
-    shutil.copytree(source, target)
+    shutil.copytree(source, target, ignore=shutil.ignore_patterns("temp-*"))

@@ -9,7 +9,9 @@ ROOT = Path(__file__).resolve().parents[2]
 HELPERS = ROOT / "integration/conditions"
 CERTIFICATES = ROOT / "sentinel-node/src/tls/testdata"
 TLS_FILES = {"tls-cert-file": "ec.crt", "tls-key-file": "ec.key", "tls-ca-cert-file": "ca.crt"}
-SYNTAX = "rtt=MS, loss=PERCENT, fsync=MS, hung-disk, stall=MS, tls or none, separated by commas"
+SYNTAX = "rtt=MS, loss=PERCENT, fsync=MS, hung-disk, stall=MS, tls, aof or none, separated by commas"
+# Without --conditions, each shard has one of these.
+MIXED = ("none", "aof", "tls", "aof,tls", "rtt=70,tls")
 
 
 @dataclass(frozen=True)
@@ -20,11 +22,12 @@ class Conditions:
     stall: int = 0
     hung_disk: bool = False
     tls: bool = False
+    aof: bool = False
 
     @property
     def scale(self) -> int:
         """Timeouts are five times longer on slow infrastructure, for which down-after must be 5 s."""
-        return 1 if self in (Conditions(), Conditions(tls=True)) else 5
+        return 1 if self == Conditions(tls=self.tls, aof=self.aof) else 5
 
     def start_link(self, routers: list[str]) -> subprocess.Popen[bytes] | None:
         """The link lasts as long as the returned process."""
@@ -62,7 +65,7 @@ def parse(text: str) -> Conditions:
         name, _, value = part.partition("=")
         if name in numbers and value.isdecimal():
             numbers[name] = int(value)
-        elif part not in ("hung-disk", "tls", "none"):
+        elif part not in ("hung-disk", "tls", "aof", "none"):
             raise ValueError(f"unknown condition '{part}': use {SYNTAX}")
     rtt, loss, fsync, stall = numbers.values()
-    return Conditions(rtt, loss, fsync, stall, "hung-disk" in parts, "tls" in parts)
+    return Conditions(rtt, loss, fsync, stall, "hung-disk" in parts, "tls" in parts, "aof" in parts)

@@ -30,7 +30,9 @@ def healthy_master(mode: str) -> str:
     if head["role"] != "master" or sum("state=online" in value for value in head.values()) != 2:
         raise Unhealthy(f"{master} is not a master with two replicas")
     for host in set(SERVERS) - {master}:
-        replica = info(host, "replication")
+        replica = info(host, "replication persistence")
+        if "1" in (replica["aof_rewrite_in_progress"], replica["aof_rewrite_scheduled"]):
+            raise Unhealthy(f"{host} has not written its AOF yet")
         is_linked = replica.get("master_host") in named and replica["master_link_status"] == "up"
         if not is_linked or int(replica["master_repl_offset"]) < int(head["master_repl_offset"]):
             raise Unhealthy(f"{host} has not caught up with {master}")

@@ -39,6 +39,11 @@ def tally(shard: Path) -> Counter[str]:
     return counts
 
 
+def needed_operator(root: Path, mode: str) -> set[int]:
+    outcomes = (outcome for path in root.glob(f"{mode}-*/outcomes.jsonl") for outcome in load(path))
+    return {outcome["number"] for outcome in outcomes if outcome["interventions"]}
+
+
 def table(totals: dict[str, Counter[str]]) -> str:
     rows = [("", [TITLES[mode] for mode in totals])]
     rows += [(title, [cell(counts) for counts in totals.values()]) for title, cell in ROWS.items()]

@@ -16,8 +16,8 @@ ROLES = SERVER_ROLES + SENTINELS + PROXIES
 
 # `isolate` separates its targets from all other hosts; `cut` separates the first target from the others.
 # `kill`, `stale` and `empty` send SIGKILL, and restart with the current files, a backup, or no data.
-# `shutdown` restarts a server with all of its data.
-Action = Literal["isolate", "cut", "pause", "kill", "stale", "empty", "shutdown"]
+# `shutdown` restarts a server with all of its data. `switchover` sends SENTINEL FAILOVER to its target.
+Action = Literal["isolate", "cut", "pause", "kill", "stale", "empty", "shutdown", "switchover"]
 CRASHES: tuple[Action, ...] = ("kill", "stale", "empty")
 FAILURES: tuple[Action, ...] = ("isolate", "pause", *CRASHES)
 
@@ -40,9 +40,9 @@ class Fault:
 
 def draw(seed: int, count: int) -> list[Fault]:
     rng = Random(seed)
-    kinds = (_server, _quick_restart, _stranded, _partition, _bystander, _lagging, _restarts, _combined)
+    kinds = (_server, _quick_restart, _stranded, _partition, _bystander, _lagging, _restarts, _combined, _planned)
     # The first fault is one that loses asynchronous writes, so even a short run tests the checker.
-    chosen = [_stranded, *rng.choices(kinds, (25, 8, 10, 10, 12, 8, 5, 22), k=count - 1)]
+    chosen = [_stranded, *rng.choices(kinds, (22, 8, 8, 8, 10, 8, 5, 18, 13), k=count - 1)]
     return [kind(rng) for kind in chosen]
 
 
@@ -105,3 +105,11 @@ def _combined(rng: Random) -> Fault:
     if rng.random() < 0.3:
         steps.append(replace(_partition(rng).steps[0], start=round(rng.uniform(0, 2.5), 2)))
     return Fault(tuple(steps))
+
+
+def _planned(rng: Random) -> Fault:
+    """A switchover: alone, while a replica is unreachable, or with a failure in the middle of it."""
+    order = _step(rng, "switchover", rng.choice(SENTINELS), start=2)
+    missing = replace(_step(rng, rng.choice(FAILURES), rng.choice(REPLICAS)), seconds=5)
+    during = _step(rng, rng.choice(("isolate", "pause", "kill")), rng.choice(ROLES), start=rng.uniform(2, 2.03))
+    return Fault(rng.choice(((order,), (missing, order), (order, during))))

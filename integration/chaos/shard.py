@@ -35,8 +35,8 @@ class Shard:
         self.scale = cluster.conditions.scale
         self.turns = itertools.cycle(zip(network.SERVERS, SENTINELS, strict=True))
 
-    def run(self, fault: Fault) -> dict[str, float]:
-        log(f"master is {self.master}; {fault}")
+    def run(self, number: int, fault: Fault) -> dict[str, float]:
+        log(f"fault {number}; master is {self.master}; {fault}")
         start = time.monotonic()
         with self._infrastructure(fault):
             recovered = self._inject(fault)
@@ -50,6 +50,7 @@ class Shard:
             except OSError as error:
                 log(f"operator is refused: {error}")
         return {
+            "number": number,
             "start": start,
             "end": time.monotonic(),
             "interventions": interventions,
@@ -124,6 +125,9 @@ class Shard:
             return network.partition(hosts, [host for host in network.HOSTS if host not in hosts], index + 1)
         if step.action == "cut":
             return network.partition(hosts[:1], hosts[1:], index + 1)
+        if step.action == "switchover":
+            self.cluster.request_switchover(hosts[0])
+            return nullcontext()
         if hosts[0] not in self.cluster.processes:
             return nullcontext()  # Redis Sentinel has no proxies.
         if step.action == "pause":
@@ -143,10 +147,11 @@ def main() -> None:
         with shard.workload.running():
             if not shard.heals():
                 raise RuntimeError("the group did not become healthy after it started")
-            for index, fault in enumerate(draw(job["seed"], job["faults"])[job["shard"] :: job["shards"]]):
-                if index % FAULTS_PER_BACKUP == 0:
+            faults = draw(job["seed"], job["faults"])
+            for done, number in enumerate(job["numbers"]):
+                if done % FAULTS_PER_BACKUP == 0:
                     cluster.back_up()
-                print(json.dumps(shard.run(fault)), file=outcomes, flush=True)
+                print(json.dumps(shard.run(number, faults[number])), file=outcomes, flush=True)
         if not wait_for(lambda: healthy_master(cluster.mode) == shard.master, PATIENCE):
             raise RuntimeError("the group did not stay healthy after the last fault")
         shard.workload.read_final(shard.master)

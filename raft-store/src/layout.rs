@@ -37,6 +37,10 @@ const PROTECTED: u32 = 4;
 const LEDGERS: u32 = 5;
 /// [`State::recovery`].
 const RECOVERY: u32 = 6;
+/// The strays of all ledgers.
+const STRAYS: u32 = 7;
+
+type Strays = BTreeMap<MasterName, sentinel_core::durability::Strays>;
 
 type Ledgers = BTreeMap<MasterName, Box<sentinel_core::durability::Ledger>>;
 
@@ -107,13 +111,7 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     if !protected.is_empty() {
         parts.insert(PROTECTED, codec::encode(&protected)?);
     }
-    let ledgers: Ledgers = groups
-        .iter()
-        .filter_map(|(name, group)| Some((name.clone(), group.ledger.clone()?)))
-        .collect();
-    if !ledgers.is_empty() {
-        parts.insert(LEDGERS, codec::encode(&ledgers)?);
-    }
+    encode_ledgers(groups, &mut parts)?;
     if *recovery != sentinel_core::replicated::Recovery::default() {
         parts.insert(RECOVERY, codec::encode(recovery)?);
     }
@@ -128,6 +126,24 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         0..=MAX_FRAME_BYTES => Ok(bytes),
         bytes => Err(CodecError::TooLarge { bytes }),
     }
+}
+
+fn encode_ledgers(groups: &ByName<Arc<Group>>, parts: &mut BTreeMap<u32, Vec<u8>>) -> Result<(), CodecError> {
+    let ledgers: Ledgers = groups
+        .iter()
+        .filter_map(|(name, group)| Some((name.clone(), group.ledger.clone()?)))
+        .collect();
+    let strays: Strays = ledgers
+        .iter()
+        .filter_map(|(name, ledger)| Some((name.clone(), ledger.strays.clone()?)))
+        .collect();
+    if !strays.is_empty() {
+        parts.insert(STRAYS, codec::encode(&strays)?);
+    }
+    if !ledgers.is_empty() {
+        parts.insert(LEDGERS, codec::encode(&ledgers)?);
+    }
+    Ok(())
 }
 
 /// Decodes exactly one state, of this build, an earlier or a later one.
@@ -159,7 +175,9 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
             Arc::make_mut(&mut Arc::make_mut(group).lineage).protected = protected;
         }
     }
-    for (name, ledger) in take::<Ledgers>(&mut unknown, LEDGERS)? {
+    let mut strays: Strays = take(&mut unknown, STRAYS)?;
+    for (name, mut ledger) in take::<Ledgers>(&mut unknown, LEDGERS)? {
+        ledger.strays = strays.remove(&name);
         if let Some(group) = groups.get_mut(&name) {
             Arc::make_mut(group).ledger = Some(ledger);
         }
@@ -259,6 +277,7 @@ mod tests {
         let mut state = with(&monitor());
         let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());
         group.options.is_sync = true;
+        group.ledger.get_or_insert_default().strays = Some(BTreeMap::new());
         group.ledger.get_or_insert_default().alarm = Some(HostPort::new("10.0.0.2", 6379));
         assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
     }

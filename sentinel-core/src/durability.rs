@@ -5,6 +5,10 @@
 //! is attached, and is released only by raising the floor. So once all are released, any server at the floor has every
 //! confirmed write, and the old master has no replica left to confirm another.
 //!
+//! A parked master process has every confirmed write, so it can vouch for a sync replica that cannot be reached. That replica is
+//! then a **stray**: it still replicates from its master's address, and would acknowledge writes if a master appeared there. So
+//! it is enrolled again before a server at that address is promoted.
+//!
 //! Offsets are comparable only within one replication ID, so the floor holds one offset for each ID that can still satisfy it,
 //! oldest first. Raising it drops the older IDs. That is why a diverged server's higher offset never counts.
 
@@ -15,6 +19,7 @@ use sentinel_proto::types::HostPort;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use crate::fitness::Defects;
 use crate::history::Position;
 
 /// Forgetting an old ID can block a failover, and forgetting an old process can raise the alarm. Neither can lose a write.
@@ -37,7 +42,13 @@ pub struct Ledger {
     pub alarm: Option<HostPort>,
     /// Processes that the sentinels gave a role earlier, and that may still have it.
     former: Vec<SmolStr>,
+    /// Stored and sent beside the rest. `None` until every sentinel understands strays; until then none are made or remembered.
+    #[serde(skip)]
+    pub strays: Option<Strays>,
 }
+
+/// Replicas that were released without being parked, each with the address that it replicates from.
+pub type Strays = BTreeMap<HostPort, (HostPort, SyncReplica)>;
 
 /// An enrolled process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +68,9 @@ pub struct Receipt {
     pub(crate) fork: Option<Position>,
     pub(crate) priority: u32,
     pub(crate) keys: u64,
+    pub(crate) defects: Defects,
+    /// It flushed its data for a full copy that it could not load, and still shows its old offset.
+    pub(crate) has_failed_load: bool,
 }
 
 /// Receipts by server.
@@ -75,6 +89,10 @@ impl Receipt {
             fork: Position::before(info),
             priority: u32::try_from(info.priority()).ok()?,
             keys: info.keys.unwrap_or(0),
+            defects: Defects::of(info),
+            has_failed_load: info.is_empty()
+                && info.slave_repl_offset == Some(1)
+                && info.master_repl_offset > Some(1),
         })
     }
 }
@@ -123,16 +141,18 @@ impl Ledger {
         self.floor.last().map_or(0, |floor| floor.offset)
     }
 
-    pub(crate) fn is_destroyed(&self, server: &HostPort) -> bool {
-        self.replicas
-            .get(server)
-            .is_some_and(|replica| replica.run_id.is_none())
-    }
-
     pub(crate) fn is_enrolled(&self, server: &HostPort, run_id: &str) -> bool {
         self.replicas
             .get(server)
             .is_some_and(|replica| replica.run_id.as_deref() == Some(run_id))
+    }
+
+    /// The address under which a process is enrolled.
+    pub(crate) fn address_of(&self, run_id: &SmolStr) -> Option<&HostPort> {
+        self.replicas
+            .iter()
+            .find(|(_, replica)| replica.run_id.as_ref() == Some(run_id))
+            .map(|(server, _)| server)
     }
 
     /// Whether the sentinels ever gave this process a role. Any other must be parked.
@@ -140,9 +160,37 @@ impl Ledger {
         self.master == *run_id
             || self.former.contains(run_id)
             || self
-                .replicas
-                .values()
+                .strays
+                .iter()
+                .flatten()
+                .map(|(_, (_, stray))| stray)
+                .chain(self.replicas.values())
                 .any(|replica| replica.run_id.as_ref() == Some(run_id))
+    }
+
+    /// The strays of an address.
+    pub(crate) fn strays_of<'a>(
+        &'a self,
+        address: &'a HostPort,
+    ) -> impl Iterator<Item = (&'a HostPort, &'a SyncReplica)> {
+        self.strays
+            .iter()
+            .flatten()
+            .filter(move |(_, (of, _))| of == address)
+            .map(|(server, (_, replica))| (server, replica))
+    }
+
+    /// After an operator has declared a replica destroyed. It stays enrolled, without a process, until the floor has been raised.
+    pub(crate) fn without(mut self, server: &HostPort) -> Self {
+        self.forget_stray(server);
+        self.replicas
+            .entry(server.clone())
+            .and_modify(|replica| replica.run_id = None);
+        self
+    }
+
+    fn forget_stray(&mut self, server: &HostPort) {
+        self.strays.as_mut().and_then(|strays| strays.remove(server));
     }
 
     /// How far a server is in the floor's IDs, whether or not it has reached the floor.
@@ -203,6 +251,7 @@ impl Ledger {
             enrolled_at: parked.position.clone(),
         };
         self.replicas.insert(server.clone(), replica);
+        self.forget_stray(server);
     }
 
     fn remember(&mut self, run_id: SmolStr) {
@@ -216,13 +265,37 @@ impl Ledger {
         }
     }
 
+    /// Releases every sync replica. Those that are not parked become strays of `address`, unless they are strays already.
+    fn release_all(&mut self, parked: &Receipts, address: &HostPort) {
+        let running = self
+            .replicas
+            .iter()
+            .filter(|(_, replica)| replica.run_id.is_some());
+        if let Some(strays) = &mut self.strays {
+            for (server, replica) in running {
+                strays
+                    .entry(server.clone())
+                    .or_insert((address.clone(), replica.clone()));
+            }
+            strays.retain(|server, _| !parked.contains_key(server));
+        }
+        for server in self.replicas.keys().cloned().collect::<Vec<_>>() {
+            self.release(&server);
+        }
+    }
+
     /// Between failovers: releases restarted and destroyed replicas, and enrols the `parked` servers.
     /// `master` must have been read after those were.
     pub(crate) fn maintained(&self, master: &Receipt, parked: &Receipts) -> Option<Self> {
         let mut next = (master.run_id == self.master).then(|| self.clone())?;
         next.observe(master);
         for (server, replica) in &self.replicas {
-            if replica.run_id.is_none() || parked.contains_key(server) {
+            // Earlier releases enrolled a process once for each of its addresses.
+            let is_second_address = self
+                .replicas
+                .range(..server)
+                .any(|(_, other)| other.run_id == replica.run_id);
+            if replica.run_id.is_none() || parked.contains_key(server) || is_second_address {
                 next.raise(&master.position);
                 next.release(server);
             }
@@ -239,14 +312,16 @@ impl Ledger {
 
     /// Releases every sync replica. `keeps_all` also requires the unconfirmed writes of a parked master.
     pub(crate) fn released(&self, parked: &Receipts, keeps_all: bool) -> Result<Self, Blocker> {
-        let master = parked.values().find(|server| server.run_id == self.master);
+        let voucher = parked.iter().find(|(_, server)| server.run_id == self.master);
+        let master = voucher.map(|(_, master)| master);
         let mut next = self.clone();
         master.into_iter().for_each(|master| next.observe(master));
         let mut reached: Vec<&Receipt> = master.filter(|_| keeps_all).into_iter().collect();
         for (server, replica) in &self.replicas {
             let by_master = |blocker: fn(HostPort) -> Blocker| master.ok_or_else(|| blocker(server.clone()));
             match (parked.get(server), &replica.run_id) {
-                (None, Some(_)) => return Err(Blocker::Unreachable(server.clone())),
+                (None, Some(_)) if self.strays.is_none() => return Err(Blocker::Unreachable(server.clone())),
+                (None, Some(_)) => reached.push(by_master(Blocker::Unreachable)?),
                 (Some(receipt), Some(run_id)) if receipt.run_id == *run_id => {
                     match next.index_of(&receipt.position) {
                         _ if receipt.position == replica.enrolled_at => {}
@@ -256,34 +331,46 @@ impl Ledger {
                 }
                 _ => reached.push(by_master(Blocker::Restarted)?),
             }
-            next.release(server);
         }
+        // Without a voucher, every running replica is parked and none becomes a stray.
+        next.release_all(
+            parked,
+            voucher.map_or(&HostPort::nowhere(), |(address, _)| address),
+        );
         reached
             .into_iter()
             .for_each(|receipt| next.raise(&receipt.position));
         Ok(next)
     }
 
-    /// Releases every sync replica for a planned failover. Beyond `paused_at`, the master's stream has only `PING`s.
-    pub(crate) fn handed_over(&self, parked: &Receipts, paused_at: Option<u64>) -> Result<Self, Blocker> {
-        let next = self.released(parked, false)?;
-        match (next.floor.as_slice(), paused_at) {
-            ([floor], Some(offset)) if floor.offset >= offset => Ok(next),
-            _ => self.released(parked, true),
+    /// Releases every sync replica for a planned failover, which also keeps the master's unconfirmed writes. If the master is known
+    /// to have sent only `PING`s beyond `last_write`, no candidate needs those.
+    pub(crate) fn handed_over(
+        &self,
+        parked: &Receipts,
+        last_write: Option<&Position>,
+    ) -> Result<Self, Blocker> {
+        let mut parked = parked.clone();
+        for position in parked.values_mut().map(|receipt| &mut receipt.position) {
+            if let Some(last) = last_write.filter(|last| last.id == position.id) {
+                position.offset = position.offset.min(last.offset);
+            }
         }
+        self.released(&parked, true)
     }
 
-    /// `ACCEPT-LOSS`: releases every sync replica unseen, and resets the floor to what one server has.
-    pub(crate) fn overridden(&self, kept: &Receipt) -> Self {
+    /// `ACCEPT-LOSS`: releases every sync replica unseen, and resets the floor to what one server has. `address` is the master's.
+    pub(crate) fn overridden(&self, kept: &Receipt, parked: &Receipts, address: &HostPort) -> Self {
         let mut next = Self {
             floor: vec![kept.position.clone()],
             ..self.clone()
         };
-        self.replicas.keys().for_each(|server| next.release(server));
+        next.release_all(parked, address);
         next
     }
 
-    /// Records the server to promote.
+    /// Records the server to promote. If it has strays, they can confirm its writes before the switch is committed, so it becomes
+    /// the ledger's master now.
     pub(crate) fn choose(&mut self, failover_epoch: u64, server: &HostPort, parked: &Receipt) {
         // An interrupted promotion gave it this ID, and the next one will erase the fork that explains it.
         if self.index_of(&parked.position).is_none() {
@@ -293,12 +380,21 @@ impl Ledger {
         }
         self.remember(parked.run_id.clone());
         self.chosen = Some((failover_epoch, server.clone()));
+        self.replicas = self
+            .strays_of(server)
+            .map(|(stray, replica)| (stray.clone(), replica.clone()))
+            .collect();
+        if !self.replicas.is_empty() {
+            let old = std::mem::replace(&mut self.master, parked.run_id.clone());
+            self.remember(old);
+            self.floor = vec![parked.position.clone()];
+        }
     }
 
     /// Whether this failover has committed its choice of this process.
     pub(crate) fn may_promote(&self, failover_epoch: u64, server: &HostPort, receipt: &Receipt) -> bool {
         self.chosen == Some((failover_epoch, server.clone()))
-            && self.replicas.is_empty()
+            && (self.replicas.is_empty() || self.master == receipt.run_id)
             && self.knows(&receipt.run_id)
             && self.is_at_floor(receipt)
     }
@@ -313,7 +409,10 @@ impl Ledger {
         next.remember(self.master.clone());
         next.begin_id(promoted.position.clone());
         for (server, receipt) in parked.iter().filter(|(_, other)| other.run_id != promoted.run_id) {
-            next.enrol(server, receipt);
+            // A stray that was enrolled at the choice may have acknowledged writes before it was parked, so its record stays.
+            if !next.replicas.contains_key(server) && next.address_of(&receipt.run_id).is_none() {
+                next.enrol(server, receipt);
+            }
         }
         next
     }

@@ -14,6 +14,8 @@ fn receipt(run_id: &str, id: &str, offset: u64) -> Receipt {
         fork: None,
         priority: 100,
         keys: 1,
+        defects: Defects::default(),
+        has_failed_load: false,
     }
 }
 
@@ -92,9 +94,62 @@ fn writes_made_without_a_backlog_are_not_mistaken_for_none() {
 
 #[test]
 fn a_planned_failover_ignores_a_ping_but_no_write() {
-    let servers = parked(&[(1, "a", "x", 214), (2, "b", "x", 200), (3, "c", "x", 200)]);
-    for (paused_at, floor) in [(Some(200), 200), (Some(201), 214), (None, 214)] {
-        let ledger = enabled().handed_over(&servers, paused_at).unwrap();
+    let servers = parked(&[(1, "a", "x", 214), (2, "b", "x", 200), (3, "c", "x", 214)]);
+    for (last_write, floor) in [(Some(200), 200), (Some(201), 201), (None, 214)] {
+        let last_write = last_write.map(|offset| receipt("a", "x", offset).position);
+        let ledger = enabled().handed_over(&servers, last_write.as_ref()).unwrap();
         assert_eq!(ledger.floor_offset(), floor);
     }
+}
+
+fn with_strays() -> Ledger {
+    Ledger {
+        strays: Some(Strays::new()),
+        ..enabled()
+    }
+}
+
+#[test]
+fn only_the_parked_master_process_vouches_for_an_unreachable_replica() {
+    let servers = |master| parked(&[(1, master, "x", 300), (2, "b", "x", 200)]);
+    assert_eq!(
+        enabled().released(&servers("a"), false),
+        Err(Blocker::Unreachable(at(3)))
+    );
+    assert_eq!(
+        with_strays().released(&servers("a2"), false),
+        Err(Blocker::Unreachable(at(3)))
+    );
+    let ledger = with_strays().released(&servers("a"), false).unwrap();
+    assert!(ledger.replicas.is_empty() && ledger.floor_offset() == 300);
+    assert!(ledger.strays_of(&at(1)).map(|(stray, _)| stray).eq([&at(3)]));
+}
+
+#[test]
+fn a_stray_is_enrolled_before_its_master_is_promoted() {
+    let servers = parked(&[(1, "a2", "y", 0), (2, "b", "x", 200)]);
+    let released = with_strays().overridden(&servers[&at(1)], &servers, &at(1));
+    for (port, is_enrolled) in [(1, true), (2, false)] {
+        let mut ledger = released.clone();
+        ledger.choose(7, &at(port), &servers[&at(port)]);
+        assert!(ledger.may_promote(7, &at(port), &servers[&at(port)]));
+        assert_eq!(ledger.is_enrolled(&at(3), "c"), is_enrolled);
+        // If the promoted server dies before the switch, the stray may be the only one with a confirmed write.
+        assert_eq!(
+            ledger.released(&parked(&[(2, "b", "x", 200)]), false).is_err(),
+            is_enrolled
+        );
+    }
+}
+
+#[test]
+fn a_process_is_enrolled_under_one_address() {
+    let twice = Ledger::new(
+        &receipt("a", "x", 100),
+        &parked(&[(2, "b", "x", 100), (3, "b", "x", 100)]),
+    );
+    let ledger = twice
+        .maintained(&receipt("a", "x", 300), &Receipts::new())
+        .unwrap();
+    assert!(ledger.replicas.keys().eq([&at(2)]) && ledger.floor_offset() == 300);
 }

@@ -19,6 +19,7 @@ pub mod engine;
 pub mod events;
 pub mod failover;
 mod few;
+pub mod fitness;
 #[cfg(test)]
 mod fixture;
 pub mod groups;

@@ -164,7 +164,7 @@ pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>
     Ok(is_needed.then_some(group))
 }
 
-/// If the command asks for `sync`, the entry that then puts the guarantee in force.
+/// The entry that then puts the guarantee in force, if the command asks for `sync` or removes what kept it pending.
 ///
 /// # Errors
 /// The servers are unsuitable, or a replica that is declared destroyed still runs.
@@ -174,7 +174,7 @@ pub fn after_survey(
     servers: &[Surveyed],
 ) -> Result<Option<Command>, Denial> {
     let Command::Ledger(_, change) = command else {
-        return enable_sync(group, servers).map(Some).or_else(|found| {
+        return enable_sync(group, servers, 2).map(Some).or_else(|found| {
             let reasons: Vec<String> = found
                 .iter()
                 .map(|f| format!("{}: {} ({})", f.about, f.what, f.remedy))
@@ -192,6 +192,13 @@ pub fn after_survey(
         LedgerChange::Destroy(server) if is_running(server) => refuse(format!(
             "{server} still answers, or the master still lists it: stop it for good first"
         )),
+        // The operator has said which servers remain, so one replica is enough. The state is then `degraded`.
+        LedgerChange::Destroy(server) if group.options.is_sync && group.ledger.is_none() => {
+            let (mut rest, mut servers) = (group.clone(), servers.to_vec());
+            rest.replicas.remove(server);
+            servers.retain(|other| other.address != *server);
+            Ok(enable_sync(&rest, &servers, 1).ok())
+        }
         _ => Ok(None),
     }
 }
@@ -201,8 +208,11 @@ pub fn after_survey(
 pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<Finding>, Option<Command>) {
     let name = &group.name;
     let is_pending = state.may_act(name) && state.groups.get(name).is_some_and(|now| now.ledger.is_none());
-    match enable_sync(group, servers) {
-        _ if group.ledger.is_some() => (sync::faults(servers), None),
+    match enable_sync(group, servers, 2) {
+        _ if group.ledger.is_some() => (
+            [sync::faults(group, servers), sync::weaknesses(group, servers)].concat(),
+            None,
+        ),
         Err(found) => (found, None),
         Ok(_) if !state.takes_durability() => (
             vec![sync::finding(
@@ -216,7 +226,7 @@ pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<F
     }
 }
 
-fn enable_sync(group: &Group, servers: &[Surveyed]) -> Result<Command, Vec<Finding>> {
-    let change = LedgerChange::Enable(group.config_epoch, sync::enable(group, servers)?);
+fn enable_sync(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Result<Command, Vec<Finding>> {
+    let change = LedgerChange::Enable(group.config_epoch, sync::enable(group, servers, least_replicas)?);
     Ok(Command::Ledger(group.name.clone(), Box::new(change)))
 }

@@ -114,6 +114,10 @@ pub struct InstanceReport {
     pub aof_enabled: Option<bool>,
     /// `rdb_last_bgsave_status:ok`.
     pub last_bgsave_ok: Option<bool>,
+    /// `aof_last_write_status:ok`.
+    pub aof_write_ok: Option<bool>,
+    /// `unexpected_error_replies`: on a replica, commands of its master that failed.
+    pub unexpected_error_replies: Option<u64>,
     /// `redis_mode` or `server_mode` (`standalone`, `cluster`, `sentinel`).
     pub mode: Option<String>,
     /// Keys in all databases; `None` = the text has no `# Keyspace` section.
@@ -155,17 +159,30 @@ impl InstanceReport {
     }
 
     fn take_section(&mut self, section: &str) {
-        // The longest one, of which one line is read.
-        if section.starts_with("# Memory\r\n") {
-            let at = memchr::memmem::find(section.as_bytes(), b"\nnumber_of_libraries:");
+        // One line is read of each of the two longest sections.
+        let wanted = [
+            (
+                "# Memory
+",
+                "
+number_of_libraries:",
+            ),
+            (
+                "# Stats",
+                "
+unexpected_error_replies:",
+            ),
+        ];
+        if let Some((_, key)) = wanted.iter().find(|(title, _)| section.starts_with(title)) {
+            let at = memchr::memmem::find(section.as_bytes(), key.as_bytes());
             let line = at.and_then(|at| section.get(at..)?.lines().nth(1));
             return line.into_iter().for_each(|line| self.take_line(line));
         }
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
             let line = section.get(start..end).unwrap_or_default();
-            // A third of all lines, and none that is read.
-            if start == 0 && matches!(line.trim_end(), "# Clients" | "# Stats" | "# CPU") {
+            // None of their lines is read.
+            if start == 0 && matches!(line.trim_end(), "# Clients" | "# CPU") {
                 return;
             }
             self.take_line(line);
@@ -241,6 +258,8 @@ impl InstanceReport {
             "number_of_libraries" => self.libraries = value.parse().ok(),
             "aof_enabled" => self.aof_enabled = flag(value),
             "rdb_last_bgsave_status" => self.last_bgsave_ok = Some(value == "ok"),
+            "aof_last_write_status" => self.aof_write_ok = Some(value == "ok"),
+            "unexpected_error_replies" => self.unexpected_error_replies = value.parse().ok(),
             "redis_mode" | "server_mode" => self.mode = text(value),
             _ if key.starts_with("db") => self.take_database_line(key, value),
             _ => self.take_replica_line(key, value),

@@ -203,6 +203,15 @@ fn durability_alerts_follow_the_state() {
             expect_durability(port, &[])?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
             expect_durability(port, &["Degraded"])?;
+            wait_for("the alert names the server and the remedy", PATIENCE, || {
+                let alerts = get_json(port, "/api/v1/alerts")?.to_string();
+                let problem = format!("127.0.0.1:{replica}: this sync replica is unreachable");
+                ensure!(
+                    alerts.contains(&problem) && alerts.contains("switchover"),
+                    "{alerts}"
+                );
+                Ok(())
+            })?;
             cluster.server_at_mut(master)?.process()?.kill9()?;
             expect_durability(port, &["Held"])
         },

@@ -233,8 +233,6 @@ fn faults_of_the_installation_are_found() {
         for port in [first, second] {
             cluster.server_at_mut(port)?.process()?.kill9()?;
         }
-        // RESET finds again what the master listed at its last probe.
-        expect(cluster, &["unreachable", "unreachable"])?;
         let reply = cluster.node(0)?.command(&["SENTINEL", "RESET", GROUP])?;
         println!("RESET: {reply}");
         expect_remedy(cluster, "no-replica", &format!("replicaof 127.0.0.1 {master}"))

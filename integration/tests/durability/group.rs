@@ -27,7 +27,7 @@ pub(crate) struct Group<'w> {
     pub(crate) delay: Arc<Delay>,
     pub(crate) sentinels: Vec<String>,
     admin_ports: Vec<u16>,
-    server_program: PathBuf,
+    pub(crate) server_program: PathBuf,
     writers: Vec<Writer>,
     proxy: Option<Proxy>,
 }
@@ -46,25 +46,29 @@ fn server_programs() -> Vec<PathBuf> {
 /// Runs a test with a master and two replicas. It starts the sentinels itself.
 pub(crate) fn with_servers(test: impl Fn(&mut Group) -> Result<()> + Sync) {
     for program in server_programs() {
-        println!("REDIS_SERVER={}", program.display());
-        alone(std::thread::current().name().unwrap_or_default(), &|world| {
-            let mut group = Group {
-                world,
-                relays: Vec::new(),
-                delay: Arc::default(),
-                sentinels: Vec::new(),
-                admin_ports: Vec::new(),
-                server_program: program.clone(),
-                writers: Vec::new(),
-                proxy: None,
-            };
-            for master in [None, Some(0), Some(0)] {
-                group.add_server(master)?;
-            }
-            group.world.wait_attached(0, 2)?;
-            test(&mut group).inspect_err(|_| group.report())
-        });
+        with_program(&program, &test);
     }
+}
+
+pub(crate) fn with_program(program: &Path, test: &(dyn Fn(&mut Group) -> Result<()> + Sync)) {
+    println!("REDIS_SERVER={}", program.display());
+    alone(std::thread::current().name().unwrap_or_default(), &|world| {
+        let mut group = Group {
+            world,
+            relays: Vec::new(),
+            delay: Arc::default(),
+            sentinels: Vec::new(),
+            admin_ports: Vec::new(),
+            server_program: program.to_owned(),
+            writers: Vec::new(),
+            proxy: None,
+        };
+        for master in [None, Some(0), Some(0)] {
+            group.add_server(master)?;
+        }
+        group.world.wait_attached(0, 2)?;
+        test(&mut group).inspect_err(|_| group.report())
+    });
 }
 
 pub(crate) fn with_async(test: impl Fn(&mut Group) -> Result<()> + Sync) {
@@ -78,9 +82,7 @@ pub(crate) fn with_async(test: impl Fn(&mut Group) -> Result<()> + Sync) {
 /// Afterwards the group must become healthy, confirm new writes and have every confirmed one.
 pub(crate) fn with_sync(test: impl Fn(&mut Group, [usize; 3]) -> Result<()> + Sync) {
     with_servers(|group| {
-        group.start_sentinels("sync")?;
-        group.await_state("healthy")?;
-        group.start_writers()?;
+        group.start_under_writes()?;
         let master = group.master()?;
         test(group, [0, 1, 2].map(|step| (master + step) % 3))?;
         group.recover()
@@ -98,7 +100,7 @@ impl Group<'_> {
             ("127.0.0.1", port),
         )?;
         server.write(&format!(
-            "bind 127.0.0.1\nport {port}\nlogfile process.log\nsave \"\"\nrepl-diskless-sync-delay 0\n\
+            "bind 127.0.0.1\nport {port}\nlogfile process.log\nsave \"\"\nrepl-diskless-sync-delay 0\nenable-debug-command yes\n\
              bind-source-addr 127.0.0.{}\nreplica-announce-ip 127.0.0.1\nreplica-announce-port {}\n",
             SERVERS[index],
             relay.port()
@@ -118,6 +120,19 @@ impl Group<'_> {
 
     pub(crate) fn start_parked(&mut self, server: usize) -> Result<()> {
         self.start(server, Some(server), "")
+    }
+
+    /// Stops a server cleanly with a snapshot, and starts it parked.
+    pub(crate) fn restart_from_snapshot(&mut self, server: usize) -> Result<()> {
+        self.tell(server, "CONFIG SET shutdown-on-sigterm save shutdown-timeout 1")?;
+        self.world.servers[server].stop()?;
+        self.start_parked(server)
+    }
+
+    pub(crate) fn start_under_writes(&mut self) -> Result<()> {
+        self.start_sentinels("sync")?;
+        self.await_state("healthy")?;
+        self.start_writers()
     }
 
     pub(crate) fn kill(&mut self, server: usize) -> Result<()> {
@@ -160,7 +175,7 @@ impl Group<'_> {
                     node.members()?.count("learner") == 0,
                     "a sentinel does not vote yet"
                 );
-                node.info_says(GROUP, "slaves=2,sentinels=3")
+                node.info_says(GROUP, &format!("slaves={},sentinels=3", self.relays.len() - 1))
             })
         })
     }

@@ -13,7 +13,9 @@ mod network;
 
 mod enabling;
 mod failover_leader;
+mod health;
 mod operations;
+mod overrides;
 mod plain_clients;
 mod proxy_access;
 mod proxy_lifecycle;

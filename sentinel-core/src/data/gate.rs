@@ -150,7 +150,8 @@ fn pass_strictly(
         }),
         RoleChange::Park => {
             let shown = view.last_shown(server)?;
-            let is_alias = shown.run_id == ledger.master && *server != group.address;
+            let is_chosen = ledger.chosen.as_ref().is_some_and(|(_, chosen)| chosen == server);
+            let is_alias = shown.run_id == ledger.master && *server != group.address && !is_chosen;
             (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
                 parking,
                 recheck: of(&shown.run_id),

@@ -33,10 +33,43 @@ pub(crate) fn reported(view: &GroupView<'_>) -> Receipts {
             fork: shown.former.clone(),
             priority: facts.priority,
             keys: shown.keys.unwrap_or(0),
+            defects: shown.defects,
+            has_failed_load: shown.is_empty && shown.is_unsynced && shown.offset > Some(1),
         };
         Some((server.clone(), receipt))
     };
-    view.group.servers().filter_map(receipt).collect()
+    view.group
+        .servers()
+        .filter(|server| !is_alias(view, server))
+        .filter_map(receipt)
+        .collect()
+}
+
+/// Whether the process at this address is the master or a sync replica under another address.
+pub(crate) fn is_alias(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let (group, run_id) = (view.group, view.shown(server).map(|shown| &shown.run_id));
+    group.ledger.as_ref().zip(run_id).is_some_and(|(ledger, run_id)| {
+        let is_master = view
+            .last_shown(&group.address)
+            .is_some_and(|master| master.run_id == *run_id);
+        *server != group.address
+            && !ledger.replicas.contains_key(server)
+            && (is_master || ledger.address_of(run_id).is_some())
+    })
+}
+
+/// With `auto-failover no`, or in its downtime, the master is not replaced. A plan may still make it serve again after a restart.
+pub(crate) fn keeps_master(view: &GroupView<'_>) -> bool {
+    !view.group.options.auto_failover || view.group.downtime(&view.group.address, view.wall).is_some()
+}
+
+/// Whether the master is parked, and has every confirmed write.
+pub(crate) fn can_restore_master(view: &GroupView<'_>, ledger: &Ledger) -> bool {
+    let (servers, master) = (reported(view), &view.group.address);
+    is_deposed(view, ledger)
+        && ledger
+            .released(&servers, false)
+            .is_ok_and(|released| best(view, &released, &servers, false, |server| server == master).is_ok())
 }
 
 /// The committed master process answers as a master.
@@ -91,19 +124,25 @@ pub(crate) fn unparked<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
         .find(|server| view.shown(server).is_some() && !is_accounted_for(view, server))
 }
 
-/// The best `allowed` server at the floor of a ledger without sync replicas. The old master's address comes last.
+/// The best `allowed` server at the floor. A planned failover keeps the old master only if no replica with data qualifies.
 pub(crate) fn best(
     view: &GroupView<'_>,
     released: &Ledger,
     servers: &Receipts,
+    is_planned: bool,
     allowed: impl Fn(&HostPort) -> bool,
 ) -> Result<HostPort, Blocker> {
-    let candidates = servers
-        .iter()
-        .filter(|(server, receipt)| allowed(server) && released.is_at_floor(receipt));
+    let candidates = servers.iter().filter(|(server, receipt)| {
+        allowed(server) && released.is_at_floor(receipt) && !receipt.has_failed_load
+    });
     let best = candidates.min_by_key(|(server, receipt)| {
+        let is_old_master = **server == view.group.address;
         (
-            **server == view.group.address,
+            receipt.defects.is_empty,
+            is_planned && is_old_master,
+            receipt.defects,
+            released.strays_of(server).next().is_some(),
+            is_old_master,
             receipt.priority,
             Reverse(released.progress(receipt)),
             &receipt.run_id,
@@ -150,9 +189,13 @@ pub(crate) fn forecast(view: &GroupView<'_>, ledger: &Ledger) -> Result<HostPort
     let servers = reported(view);
     // Promoting a failing master again would not help.
     let is_pointless = |server: &HostPort| *server == view.group.address && is_serving(view, ledger);
-    best(view, &ledger.released(&servers, false)?, &servers, |server| {
-        exclusion(view, &servers, server).is_none() && !is_pointless(server)
-    })
+    best(
+        view,
+        &ledger.released(&servers, false)?,
+        &servers,
+        false,
+        |server| exclusion(view, &servers, server).is_none() && !is_pointless(server),
+    )
 }
 
 pub(super) fn selection(view: &GroupView<'_>, ledger: &Ledger) -> Selection {
@@ -177,15 +220,9 @@ pub(crate) fn requested(view: &GroupView<'_>, ledger: &Ledger, wish: &Wish) -> R
         target if wish.accept_loss && is_planned && target.as_ref().is_none_or(|target| target == master) => {
             return Err(NoChoice::NothingHeld);
         }
+        Some(target) if servers[target].has_failed_load => return Err(NoChoice::NoGoodReplica),
         Some(target) if wish.accept_loss => return Ok(target.clone()),
-        None if wish.accept_loss => {
-            let fullest = servers
-                .iter()
-                .max_by_key(|(_, receipt)| (ledger.progress(receipt), receipt.keys));
-            return fullest
-                .map(|(server, _)| server.clone())
-                .ok_or(NoChoice::NoGoodReplica);
-        }
+        None if wish.accept_loss => return fullest(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica),
         _ => {}
     }
     let released = ledger.released(&servers, false).map_err(NoChoice::Unproven)?;
@@ -198,9 +235,32 @@ pub(crate) fn requested(view: &GroupView<'_>, ledger: &Ledger, wish: &Wish) -> R
         view,
         if is_planned { ledger } else { &released },
         &servers,
+        is_planned,
         allowed,
     )
     .map_err(NoChoice::Unproven)
+}
+
+/// The server that `ACCEPT-LOSS` keeps by default. If the master's offset cannot be compared, as after a restart from an AOF, it is
+/// kept unless it is empty or a sync replica has kept running.
+fn fullest(ledger: &Ledger, servers: &Receipts, master: &HostPort) -> Option<HostPort> {
+    let has_survivor = servers.iter().any(|(server, receipt)| {
+        ledger.is_enrolled(server, &receipt.run_id)
+            && !receipt.defects.is_empty
+            && ledger.progress(receipt).is_some()
+    });
+    let loaded = servers.iter().filter(|(_, receipt)| !receipt.has_failed_load);
+    let fullest = loaded.max_by_key(|(server, receipt)| {
+        let (is_master, progress) = (*server == master, ledger.progress(receipt));
+        (
+            !receipt.defects.is_empty,
+            is_master && progress.is_none() && !has_survivor,
+            progress,
+            is_master,
+            receipt.keys,
+        )
+    });
+    fullest.map(|(server, _)| server.clone())
 }
 
 /// Whether a sync replica streams from the master, and has reached the floor in the master's ID.

@@ -13,6 +13,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 use crate::groups::GroupSoft;
 use crate::groups::HeldClock;
 use crate::groups::proposing::Proposing;
+use crate::preflight::sync::{DEGRADED, UNCONFIRMED};
 use crate::replicated::{Group, PlanOutcome, State};
 use crate::settle::Presence;
 use crate::time::MonoTime;
@@ -68,6 +69,12 @@ impl super::Engine {
                 }
                 _ if soft.config_epoch != group.config_epoch => executor.forget_repairs(None),
                 _ => {}
+            }
+            // The listing may be older than a replica's removal, and would bring it back. The master's monitor lists anew.
+            if let Some((before, (_, listing))) = before.zip(soft.listed.as_mut()).filter(|_| !other_gid) {
+                listing
+                    .replicas
+                    .retain(|server| group.has_server(server) || !before.has_server(server));
             }
             soft.looked_at = None;
             soft.follow(group, now);
@@ -160,16 +167,16 @@ impl GroupSoft {
         self.held = HeldClock::default();
         self.listed = None;
         self.no_good_announced = false;
+        // Links and lags were those of the former master.
+        self.surveyed
+            .1
+            .retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
     }
 
     /// What changed of a known group.
     fn follow(&mut self, group: &Group, now: MonoTime) {
         if self.config_epoch != group.config_epoch {
             self.begin_epoch(group, now);
-        }
-        if let (Some(ledger), Some((_, listing))) = (&group.ledger, &mut self.listed) {
-            // The listing may be older than the declaration, and would bring the replica back as an unknown one.
-            listing.replicas.retain(|server| !ledger.is_destroyed(server));
         }
         if self.closed_plans != closed_plans(group) {
             self.closed_plans = closed_plans(group);

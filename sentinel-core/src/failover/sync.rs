@@ -15,6 +15,7 @@
 
 use std::collections::BTreeSet;
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
@@ -28,7 +29,9 @@ use crate::data::gate::RoleChange;
 use crate::data::sync;
 use crate::deadlines::silence_ms;
 use crate::durability::{Ledger, Receipt};
+use crate::history::Position;
 use crate::operation::{Crash, Operation, OperationResult};
+use crate::quorum::guarantee::is_replicating;
 use crate::quorum::{is_seen_serving, witness};
 use crate::replicated::{Conclusion, LedgerChange, Phase, Plan, PlanCause, PlanOutcome, Step};
 use crate::time::MonoTime;
@@ -118,10 +121,7 @@ impl SyncFailover {
             if !ledger.replicas.is_empty() {
                 self.catch_up(cx, plan, ledger, is_serving)?;
             }
-        } else if receipts(cx).is_empty()
-            && (is_serving && is_seen_serving(cx.group, cx.soft, cx.now)
-                || witness(cx.group, cx.soft, cx.now).is_some())
-        {
+        } else if receipts(cx).is_empty() && has_returned(cx, plan, is_serving) {
             // The plan may have been committed late, and a replica may have heard from the master since.
             return Err(Stop::Abort(PlanOutcome::MasterReturned));
         }
@@ -193,16 +193,15 @@ impl SyncFailover {
     /// The master comes last, so that it keeps serving if a sync replica cannot be fenced.
     fn fence_all(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) {
         let view = cx.view();
-        let is_sealed = accepts_loss(plan)
-            || ledger
-                .replicas
-                .iter()
-                .all(|(server, replica)| replica.run_id.is_none() || receipts(cx).contains_key(server));
+        let is_sealed = accepts_loss(plan) || is_sealed(cx, ledger);
         self.alarm = self.alarm.take().or_else(|| sync::unparked(&view).cloned());
         for server in cx.group.servers() {
             let is_next = match *server == cx.group.address {
                 true => is_sealed && view.shown(server).is_some(),
-                false => ledger.replicas.contains_key(server) || view.shown(server).is_some(),
+                false => {
+                    ledger.replicas.contains_key(server)
+                        || view.shown(server).is_some() && !sync::is_alias(&view, server)
+                }
             };
             if is_next {
                 fence(cx, server);
@@ -238,23 +237,46 @@ impl SyncFailover {
 
     fn choice(&self, cx: &Context<'_>, plan: &Plan, ledger: &Ledger) -> Option<LedgerChange> {
         let (view, fenced) = (cx.view(), receipts(cx));
-        let paused_at = match &self.state {
-            State::Fencing(Some(pause)) if cx.now < pause.sent.plus(pause.ms) => Some(pause.offset),
+        if !accepts_loss(plan) && !is_sealed(cx, ledger) {
+            return None;
+        }
+        // Confirmed writes must not depend on a clock, so the master's write counter has to agree that the pause held.
+        let is_same_process = fenced
+            .get(&cx.group.address)
+            .is_some_and(|master| master.run_id == ledger.master);
+        let mark = cx
+            .work
+            .ledger
+            .as_ref()
+            .and_then(|work| work.master_mark)
+            .filter(|_| is_same_process);
+        let last_write = match &self.state {
+            State::Fencing(Some(pause))
+                if cx.now < pause.sent.plus(pause.ms) && mark.is_some() && mark == pause.mark =>
+            {
+                pause.replid.clone().map(|id| Position {
+                    id,
+                    offset: pause.offset,
+                })
+            }
             _ => None,
         };
         let mut next = match named(plan).filter(|_| accepts_loss(plan)) {
-            Some(kept) => ledger.overridden(fenced.get(kept)?),
-            None if plan.cause.is_requested() => ledger.handed_over(fenced, paused_at).ok()?,
+            Some(kept) => ledger.overridden(fenced.get(kept)?, fenced, &cx.group.address),
+            None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
             None => ledger.released(fenced, false).ok()?,
         };
         let allowed = |server: &HostPort| {
             !self.failed.contains(server)
                 && match named(plan) {
                     Some(named) => server == named || *server == plan.old_address && !accepts_loss(plan),
+                    None if !plan.cause.is_requested() && sync::keeps_master(&view) => {
+                        *server == plan.old_address
+                    }
                     None => sync::exclusion(&view, fenced, server).is_none(),
                 }
         };
-        let chosen = sync::best(&view, &next, fenced, allowed).ok()?;
+        let chosen = sync::best(&view, &next, fenced, plan.cause.is_requested(), allowed).ok()?;
         next.choose(plan.failover_epoch, &chosen, fenced.get(&chosen)?);
         next.alarm = next.alarm.or(self.alarm.clone());
         Some(LedgerChange::Choose {
@@ -306,6 +328,8 @@ impl Promoted {
         let old = receipts(cx)
             .values()
             .find(|receipt| receipt.run_id == ledger.master);
+        // With strays, the ledger's master is already the promoted server.
+        let old = old.filter(|_| ledger.replicas.is_empty());
         let branch = old
             .zip(self.receipt.fork.as_ref())
             .filter(|(old, fork)| old.position.id == fork.id);
@@ -331,6 +355,31 @@ impl Promoted {
         ledger::propose(cx, change);
         WAIT
     }
+}
+
+/// Whether the reason for an automatic plan is gone. If the master answered, but had restarted or could not confirm, it must also
+/// reach a replica again.
+fn has_returned(cx: &Context<'_>, plan: &Plan, is_serving: bool) -> bool {
+    match plan
+        .evidence
+        .iter()
+        .any(|evidence| evidence.class == EvidenceClass::Foreign)
+    {
+        true => is_serving && is_replicating(cx.group, cx.soft, cx.now),
+        false => {
+            is_serving && is_seen_serving(cx.group, cx.soft, cx.now)
+                || witness(cx.group, cx.soft, cx.now).is_some()
+        }
+    }
+}
+
+/// Whether every sync replica is fenced, destroyed, or so clearly unreachable that the master should vouch for it.
+fn is_sealed(cx: &Context<'_>, ledger: &Ledger) -> bool {
+    ledger.replicas.iter().all(|(server, replica)| {
+        replica.run_id.is_none()
+            || receipts(cx).contains_key(server)
+            || ledger.strays.is_some() && !cx.may_serve(server)
+    })
 }
 
 fn accepts_loss(plan: &Plan) -> bool {

@@ -217,7 +217,9 @@ pub struct GroupSoft {
     pub(crate) away: BTreeMap<HostPort, MonoTime>,
 
     /// See [`GroupsInput::Surveyed`].
-    pub(crate) surveyed: (bool, Vec<crate::preflight::Finding>),
+    pub surveyed: (bool, Vec<crate::preflight::Finding>),
+    /// The state that `+durability` last named.
+    pub(crate) durability_announced: Option<&'static str>,
     /// The failover epoch of the last plan that this process proposed.
     pub(crate) plan_proposed: Option<u64>,
     /// The candidate proposed with it, until the executor takes it over.

@@ -55,6 +55,8 @@ pub struct Shown {
     pub keys: Option<u64>,
     /// It has neither keys nor function libraries.
     pub is_empty: bool,
+    /// What speaks against promoting it.
+    pub defects: crate::fitness::Defects,
     /// The write counter.
     pub change: Option<ChangeMark>,
     /// It has no AOF and loaded keys from a snapshot. Only Redis 7.0 and later report this.
@@ -180,6 +182,7 @@ impl Shown {
             is_handing_over: false,
             keys: info.keys,
             is_empty: info.is_empty(),
+            defects: crate::fitness::Defects::of(info),
             change: ChangeMark::of(info),
             loaded_snapshot: !has_aof && info.rdb_last_load_keys_loaded > Some(0),
             has_aof,

@@ -273,6 +273,16 @@ impl MonitorCore {
             self.role_taken = assignment.role;
         }
         let pace = |of: &Conditions| (of.periods, of.is_sparing, of.many_are_away);
+        let is_removed =
+            |server| self.assignment.group.contains(server) && !assignment.group.contains(server);
+        if self
+            .listed
+            .as_ref()
+            .is_some_and(|listing| listing.replicas.iter().any(is_removed))
+        {
+            // Only a new report may bring a removed replica back.
+            (self.listed, self.listed_raw, self.schedule.next_info) = (None, Vec::new(), now);
+        }
         let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
         self.assignment = assignment;
         if is_retimed {

@@ -1,8 +1,10 @@
 //! Whether a group meets the assumptions of `durability sync`, as far as they can be checked.
 
-use sentinel_proto::info::ReportedRole;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::types::HostPort;
 
 use crate::durability::{Ledger, Receipt, Receipts};
+use crate::fitness::Defects;
 use crate::replicated::Group;
 
 use super::{Access, Finding, Surveyed};
@@ -29,7 +31,7 @@ pub fn finding(about: &impl ToString, what: impl Into<String>, remedy: impl Into
 
 /// Settings and permissions that break the guarantee. A server that is down, busy or loading has none.
 #[must_use]
-pub fn faults(servers: &[Surveyed]) -> Vec<Finding> {
+pub fn faults(group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
     let mut found = Vec::new();
     for server in servers.iter().filter(|server| server.access == Access::Open) {
         let mut add = |what: &str, remedy: &str| found.push(finding(&server.address, what, remedy));
@@ -68,26 +70,144 @@ pub fn faults(servers: &[Surveyed]) -> Vec<Finding> {
                 );
             }
         }
-        if server.report.master_link_up == Some(true) && !server.report.replicas.is_empty() {
+        if server.report.role == Some(ReportedRole::Replica)
+            && server.report.unexpected_error_replies > Some(0)
+        {
+            add(
+                "it acknowledged commands that it could not apply; see its log",
+                "upgrade it to the master's version, and restart it without its data files",
+            );
+        }
+        // A stray keeps replicating from the former master, whose acknowledgements do not include it.
+        let strays = group
+            .ledger
+            .as_ref()
+            .map_or(0, |ledger| ledger.strays_of(&server.address).count());
+        if server.report.master_link_up == Some(true) && server.report.replicas.len() > strays {
             add("it has a replica of its own", "detach the chained replica");
         }
     }
     found
 }
 
+/// The code of a finding that weakens the guarantee without breaking it.
+pub(crate) const DEGRADED: &str = "sync-degraded";
+/// The code of the finding that a master must be replaced because it cannot confirm.
+pub(crate) const UNCONFIRMED: &str = "sync-unconfirmed";
+/// A replica acknowledges once a second. This leaves time for a server that stalls.
+pub const SILENT_S: i64 = 5;
+
+pub(crate) fn weakness(about: &impl ToString, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
+    Finding::new(
+        DEGRADED,
+        about,
+        what,
+        "another failure may stop the group",
+        remedy,
+    )
+}
+
+/// What would stop a failover although the monitors' old connections still work. Each survey logs in anew.
+#[must_use]
+pub fn weaknesses(group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for Surveyed {
+        address,
+        access,
+        report,
+        ..
+    } in servers
+    {
+        if matches!(access, Access::Denied(_)) {
+            found.push(weakness(
+                address,
+                "it rejects new logins of the sentinels",
+                format!(
+                    "correct its password, or auth-user and auth-pass with SENTINEL SET {}",
+                    group.name
+                ),
+            ));
+        }
+        if Defects::of(report).cannot_save && *address != group.address {
+            found.push(weakness(
+                address,
+                "it cannot save, so it would refuse writes as a master",
+                "free or repair its disk, then run BGSAVE",
+            ));
+        }
+        let silent = report.attached.iter().filter(|replica| {
+            *address == group.address && replica.online == Some(true) && replica.lag_s >= Some(SILENT_S)
+        });
+        found.extend(silent.map(|replica| {
+            weakness(
+                &replica.address,
+                "its acknowledgements do not reach the master",
+                "repair the network between it and the master",
+            )
+        }));
+    }
+    found.extend(cannot_confirm(group, servers).then(|| {
+        Finding::new(
+            UNCONFIRMED,
+            &group.address,
+            "no sync replica acknowledges its writes",
+            "clients get no replies",
+            "repair its links to the replicas, or let the sentinels replace it",
+        )
+    }));
+    found
+}
+
+/// All sync replicas answer, none is copying, and none has acknowledged for `down-after-milliseconds`.
+fn cannot_confirm(group: &Group, servers: &[Surveyed]) -> bool {
+    let report = |address: &HostPort| {
+        servers
+            .iter()
+            .find(|server| server.address == *address)
+            .map(|server| &server.report)
+    };
+    let Some((ledger, master)) = group.ledger.as_ref().zip(report(&group.address)) else {
+        return false;
+    };
+    let limit_s = Some(
+        i64::try_from(group.options.down_after_ms.div_ceil(1_000))
+            .unwrap_or(i64::MAX)
+            .max(SILENT_S),
+    );
+    let is_cut_off = |replica: &InstanceReport| {
+        let is_link_dead = match replica.master_link_up {
+            // It has not noticed yet, but the master reports its lag.
+            Some(true) => !master.attached.is_empty(),
+            _ => replica.master_link_down_since_s >= limit_s,
+        };
+        is_link_dead && replica.master_sync_in_progress == Some(false) && replica.master_port != Some(0)
+    };
+    master.role == Some(ReportedRole::Master)
+        && master.run_id.as_ref() == Some(&ledger.master)
+        && master
+            .attached
+            .iter()
+            .all(|replica| replica.online == Some(true) && replica.lag_s >= limit_s)
+        && !ledger.replicas.is_empty()
+        && ledger
+            .replicas
+            .keys()
+            .all(|server| report(server).is_some_and(is_cut_off))
+}
+
 /// The first ledger of a suitable group.
 ///
 /// # Errors
 /// Everything that makes the group unsuitable.
-pub fn enable(group: &Group, servers: &[Surveyed]) -> Result<Ledger, Vec<Finding>> {
+pub fn enable(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Result<Ledger, Vec<Finding>> {
     let name = &group.name;
-    let (mut found, mut receipts) = (faults(servers), Receipts::new());
+    let (mut found, mut receipts) = (faults(group, servers), Receipts::new());
     let master = servers
         .iter()
         .find(|server| server.address == group.address)
         .map(|server| &server.report)
         .filter(|master| master.role == Some(ReportedRole::Master));
-    if group.replicas.len() < 2 {
+    if group.replicas.len() < least_replicas {
         found.push(finding(
             name,
             "it has fewer than two replicas",

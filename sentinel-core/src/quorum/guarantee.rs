@@ -1,16 +1,68 @@
 //! Whether a `sync` group can fail over, and whether its guarantee holds.
 
+use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::types::{HostPort, WallTime};
 
 use crate::data::{GroupView, sync};
-use crate::durability::Ledger;
-use crate::groups::{GroupSoft, Hold};
+use crate::durability::{Blocker, Ledger};
+use crate::groups::{GroupSoft, GroupsEffect, Hold};
 use crate::preflight::Finding;
+use crate::preflight::sync::{DEGRADED, SILENT_S, UNCONFIRMED, weakness};
 use crate::replicated::Group;
 use crate::time::MonoTime;
 use crate::watching::{best_sighted, counts};
 
 use super::open::{Council, Decision, heed_witnesses, is_just_back};
+
+/// A master that cannot confirm is not replaced sooner than this after the previous plan, since the replacement may be cut off too.
+const UNCONFIRMED_BACKOFF_MS: u64 = 30_000;
+
+/// Whether the last survey found that the master's replicas are well, but none acknowledges its writes.
+pub(super) fn cannot_confirm(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> bool {
+    let is_about_master =
+        |finding: &Finding| finding.code == UNCONFIRMED && finding.about == group.address.to_string();
+    group.ledger.is_some()
+        && soft.surveyed.1.iter().any(is_about_master)
+        && !is_replicating(group, soft, now)
+        && group
+            .history
+            .back()
+            .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
+}
+
+/// Whether a replica has received from the master too recently for its link to count as silent.
+pub(crate) fn is_replicating(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+    let reports = group
+        .replicas
+        .keys()
+        .filter_map(|replica| soft.instances.get(replica)?.report.as_ref());
+    reports
+        .filter(|report| report.follows.as_ref() == Some(&group.address))
+        .filter_map(|report| report.received_after)
+        .any(|after| now.ms_since(after) < (SILENT_S.unsigned_abs() - 1) * 1_000)
+}
+
+/// Publishes `+durability` when the state changes.
+pub(super) fn announce(
+    state: &crate::replicated::State,
+    group: &Group,
+    soft: &mut GroupSoft,
+    (now, wall): (MonoTime, WallTime),
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let guarantee = guarantee(state, group, soft, now, wall);
+    let level = guarantee
+        .as_ref()
+        .map_or("async", |guarantee| guarantee.level.name());
+    if soft.durability_announced.replace(level).unwrap_or("async") != level {
+        let findings = guarantee.iter().flat_map(|guarantee| &guarantee.findings);
+        let causes: String = findings
+            .map(|found| format!("; {}: {} ({})", found.about, found.what, found.remedy))
+            .collect();
+        let master = InstanceRef::master(&group.name, &group.address);
+        effects.push(GroupsEffect::Event(Event::durability(&master, level, &causes)));
+    }
+}
 
 /// A plan is opened only if it is likely to succeed: parking some replicas in vain could stop a live master's confirmations.
 pub(super) fn decide(
@@ -22,7 +74,7 @@ pub(super) fn decide(
     (now, wall): (MonoTime, WallTime),
 ) -> Result<Decision, Hold> {
     let view = soft.view(group, now, wall);
-    if !sync::is_deposed(&view, ledger) {
+    if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, soft, now, wall) {
         heed_witnesses(group, soft, council, odown_since, now)?;
         if is_just_back(group, soft, now) {
             return Err(Hold::Reports);
@@ -121,8 +173,16 @@ pub(super) fn guarantee(
     };
     findings.extend(ledger.alarm.iter().map(|server| Finding::new("sync-void", server, "it did not start parked, or was attached by someone else", Level::Void.text(),
         format!("start every server through boot-role and check your data, then clear this alarm with SENTINEL SET {} durability sync", group.name))));
-    let (view, is_void) = (soft.view(group, now, wall), !findings.is_empty());
-    findings.extend(weaknesses(&view, group, ledger));
+    let is_void = findings
+        .iter()
+        .any(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
+    let view = soft.view(group, now, wall);
+    let is_down = soft.odown_since.is_some() && !group.is_replacing_master();
+    let blocker = is_down.then(|| sync::forecast(&view, ledger).err()).flatten();
+    findings.extend(without_master(&view, group, ledger, blocker.as_ref()));
+    if !group.is_replacing_master() {
+        findings.extend(weaknesses(&view, group, ledger));
+    }
     findings.extend(state.recovery.unstored_sync.map(|_| {
         Finding::new(
             "sync-degraded",
@@ -134,9 +194,9 @@ pub(super) fn guarantee(
     }));
     let level = if is_void {
         Level::Void
-    } else if soft.odown_since.is_some() && sync::forecast(&view, ledger).is_err() {
+    } else if blocker.is_some() {
         Level::Held
-    } else if findings.is_empty() && sync::is_serving(&view, ledger) && !group.is_replacing_master() {
+    } else if findings.is_empty() {
         Level::Healthy
     } else {
         Level::Degraded
@@ -149,17 +209,43 @@ pub(super) fn guarantee(
     })
 }
 
+fn without_master(
+    view: &GroupView<'_>,
+    group: &Group,
+    ledger: &Ledger,
+    blocker: Option<&Blocker>,
+) -> Option<Finding> {
+    let (name, master) = (&group.name, &group.address);
+    let (what, remedy) = match blocker {
+        // Without the offset, which would make each text a new time series.
+        Some(Blocker::BelowFloor(_)) => (
+            "no server that could replace it has every confirmed write".to_owned(),
+            None,
+        ),
+        Some(blocker) => (format!("it cannot be replaced: {blocker}"), None),
+        None if group.is_replacing_master() => (
+            "it is being replaced".to_owned(),
+            Some("wait for the failover to end"),
+        ),
+        None if sync::is_serving(view, ledger) => return None,
+        None => (
+            "it does not answer as the master".to_owned(),
+            Some("wait for the failover, or start it"),
+        ),
+    };
+    let remedy = remedy.map_or_else(
+        || {
+            format!(
+                "bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {name}"
+            )
+        },
+        str::to_owned,
+    );
+    Some(weakness(master, what, remedy))
+}
+
 fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Finding> {
     let (servers, name) = (sync::reported(view), &group.name);
-    let finding = |about: &dyn ToString, what: &str, remedy: String| {
-        Finding::new(
-            "sync-degraded",
-            &about.to_string(),
-            what,
-            "another failure may stop the group",
-            remedy,
-        )
-    };
     let of_replica = |server: &HostPort| {
         let (what, remedy) = match servers.get(server) {
             None if !sync::is_serving(view, ledger) => (
@@ -167,9 +253,9 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
                 "make it reachable, without a restart if possible".to_owned(),
             ),
             None => (
-                "this sync replica is unreachable, which blocks every failover",
+                "this sync replica is unreachable, which blocks an automatic failover",
                 format!(
-                    "start it. If it will never run again: sentinel-node declare-destroyed {name} {server}"
+                    "start it, or drop it with a switchover: sentinel-node failover {name}. If it will never run again: sentinel-node declare-destroyed {name} {server}"
                 ),
             ),
             Some(receipt) if receipt.priority == 0 => (
@@ -186,10 +272,10 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
                 "if this lasts, check its log and its link to the master".to_owned(),
             ),
         };
-        Some(finding(server, what, remedy))
+        Some(weakness(server, what, remedy))
     };
     let too_few = (ledger.replicas.len() < 2).then(|| {
-        finding(
+        weakness(
             name,
             "it has fewer than two sync replicas",
             format!("start the missing server, or add one: sentinel-node add-replica {name} <host:port>"),

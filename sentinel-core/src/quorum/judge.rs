@@ -91,6 +91,9 @@ impl GroupsCore {
         judge(group, soft, watches.then_some(me), now, wall, effects);
         attend(group, soft, &mut self.attended, (me, leads), now, effects);
         super::unrelated::warn(group, soft, (now, wall), effects);
+        if watches {
+            super::guarantee::announce(&self.state, group, soft, (now, wall), effects);
+        }
         super::discovery::discover(self, name, group, now, wall, effects);
         lineage::record(self, name, group, (now, wall), effects);
         open::consider(self, name, group, now, wall, effects);

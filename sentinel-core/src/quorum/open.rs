@@ -40,7 +40,7 @@ pub(super) fn consider(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let (leads, tilt) = (core.leads(), core.tilt.is_on());
-    let bar = bar(core, group, wall);
+    let bar = bar(core, group, (now, wall));
     let failover_epoch = core
         .proposed_epoch
         .max(core.state.current_epoch)
@@ -106,12 +106,24 @@ fn is_bar(hold: &Hold) -> bool {
 }
 
 /// What keeps everybody from opening a failover; `Some(None)` = there is a plan, nothing holds.
-fn bar(core: &GroupsCore, group: &Group, wall: WallTime) -> Option<Option<Hold>> {
+fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Hold>> {
+    // Under `durability sync`, only a plan can make a restarted master serve again.
+    let restores = || {
+        group
+            .ledger
+            .as_deref()
+            .zip(core.groups.get(&group.name))
+            .is_some_and(|(ledger, soft)| {
+                crate::data::sync::can_restore_master(&soft.view(group, now, wall), ledger)
+            })
+    };
     match standstill(&core.state, &group.name) {
         Some(why) => Some(Some(Hold::NotSettled(why))),
         None if group.plan.is_some() => Some(None),
-        None if !group.options.auto_failover => Some(Some(Hold::ByHand)),
-        None if group.downtime(&group.address, wall).is_some() => Some(Some(Hold::MasterRests)),
+        None if !group.options.auto_failover && !restores() => Some(Some(Hold::ByHand)),
+        None if group.downtime(&group.address, wall).is_some() && !restores() => {
+            Some(Some(Hold::MasterRests))
+        }
         None => (!core.has_majority).then_some(Some(Hold::NoMajority)),
     }
 }

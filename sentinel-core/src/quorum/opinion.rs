@@ -38,7 +38,8 @@ pub(super) fn own_opinion(
         && !facts.follows_itself()
         && !view.is_fenced(&group.address);
     let wrong_role = is_alive && says_replica;
-    let replaced = verdict(&view).is_some_and(Verdict::replaces);
+    let replaced = verdict(&view).is_some_and(Verdict::replaces)
+        || super::guarantee::cannot_confirm(group, soft, now, wall);
     // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
+use super::apply_ledger::apply_ledger;
 use super::apply_members;
 use super::change::Change;
 use super::command::{Command, Conclusion, Outcome, Rejection};
@@ -92,7 +93,10 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
             loss_bound_bytes,
             at,
         } => close(state, master, *failover_epoch, outcome, *loss_bound_bytes, *at),
-        Command::Ledger(master, change) => super::apply_ledger::apply_ledger(state, index, master, change),
+        Command::Ledger(master, change) => apply_ledger(state, index, master, change, None),
+        Command::LedgerWithStrays(master, change, strays) => {
+            apply_ledger(state, index, master, change, Some(strays))
+        }
         Command::Conclude { .. } => conclude(state, command),
         Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
         Command::Signed { by, command } => super::signed::apply_signed(state, index, by, command),

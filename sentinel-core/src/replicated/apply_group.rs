@@ -276,7 +276,9 @@ fn add_replicas(
     let group = group_mut(state, master)?;
     if let Some(ledger) = &mut group.ledger {
         // The master lists a replica that was never enrolled.
-        (ledger.version, ledger.alarm) = (index, new.first().cloned());
+        // An alarm about a second address is cleared again, so it must not replace an earlier one.
+        let earlier = ledger.alarm.take().filter(|_| ledger.strays.is_some());
+        (ledger.version, ledger.alarm) = (index, earlier.or(new.first().cloned()));
     }
     for replica in &new {
         group.replicas.insert(replica.clone(), KnownReplica { since: at });

@@ -3,7 +3,7 @@
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::durability::Ledger;
+use crate::durability::{Ledger, Strays};
 
 use super::apply::{apply_command, group_mut};
 use super::{
@@ -45,6 +45,22 @@ pub enum LedgerChange {
     Destroy(HostPort),
 }
 
+impl LedgerChange {
+    /// The log entry. The encoding of a ledger leaves its strays out, so they travel beside it.
+    pub(crate) fn into_command(mut self, master: MasterName) -> Command {
+        let strays = match &mut self {
+            Self::Maintain(ledger) | Self::Choose { ledger, .. } | Self::Conclude { ledger, .. } => {
+                ledger.strays.take()
+            }
+            Self::Enable(..) | Self::Add(..) | Self::Destroy(_) => None,
+        };
+        match strays {
+            Some(strays) => Command::LedgerWithStrays(master, Box::new(self), strays),
+            None => Command::Ledger(master, Box::new(self)),
+        }
+    }
+}
+
 fn stale() -> Rejection {
     Rejection::Stale("the master's sync replicas or its durability are different now".to_owned())
 }
@@ -54,6 +70,7 @@ pub(super) fn apply_ledger(
     index: u64,
     master: &MasterName,
     change: &LedgerChange,
+    strays: Option<&Strays>,
 ) -> Result<Vec<Change>, Rejection> {
     let group = group_mut(state, master)?;
     let current = group.ledger.as_deref().cloned().ok_or_else(stale);
@@ -61,7 +78,7 @@ pub(super) fn apply_ledger(
         Ok(current) if current.version == next.version => Ok(current),
         _ => Err(stale()),
     };
-    let (next, changes) = match change {
+    let (mut next, changes) = match change {
         LedgerChange::Choose {
             ledger,
             executor_generation,
@@ -105,15 +122,15 @@ pub(super) fn apply_ledger(
         LedgerChange::Destroy(server) => {
             let removed = group.replicas.remove(server);
             removed.ok_or_else(|| Rejection::NotAReplica(server.clone()))?;
-            let Ok(mut next) = current else {
+            let Ok(next) = current else {
                 return Ok(Vec::new());
             };
-            next.replicas
-                .entry(server.clone())
-                .and_modify(|replica| replica.run_id = None);
-            (next, Vec::new())
+            (next.without(server), Vec::new())
         }
     };
+    if strays.is_some() {
+        next.strays = strays.cloned();
+    }
     group_mut(state, master)?.ledger.insert(Box::new(next)).version = index;
     Ok(changes)
 }

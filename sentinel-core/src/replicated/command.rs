@@ -357,6 +357,8 @@ pub enum Command {
     /// Every voter has stored the entry with this index, which enabled `durability sync`. Needs
     /// [`sentinel_proto::peer::RECOVERY_SINCE`].
     SyncStored(u64),
+    /// [`Self::Ledger`] with the strays of its new ledger. Needs [`sentinel_proto::peer::STRAYS_SINCE`].
+    LedgerWithStrays(MasterName, Box<super::LedgerChange>, crate::durability::Strays),
 }
 
 impl Command {

@@ -149,6 +149,9 @@ pub(super) struct Truth {
     /// The Redis server.
     #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: Option<String>,
+    /// Only name the server that would be kept.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 #[utoipa::path(
@@ -156,7 +159,7 @@ pub(super) struct Truth {
     summary = "Keep one server's data and discard conflicting writes",
     description = "Needs a token with the role operator.",
     params(("name" = String, Path), Truth),
-    responses((status = 200, body = Health))
+    responses((status = 200, body = FailoverAnswer))
 )]
 pub(super) async fn give_up(
     State(admin): State<Admin>,
@@ -168,9 +171,38 @@ pub(super) async fn give_up(
     let name = allowed(&admin, &name, &headers)?;
     let Query(truth) = query.map_err(|rejected| bad_query(&rejected))?;
     let server = truth.server.as_deref().map(address).transpose()?;
+    if truth.dry_run {
+        let prediction = predict_kept(&admin, name, server).await;
+        return Ok(Json(prediction.map_err(|error| refused(&error))?).into_response());
+    }
     Ok(changed(
         admin.context.operations.accept_loss(by, name, server).await,
     ))
+}
+
+async fn predict_kept(
+    admin: &Admin,
+    name: MasterName,
+    server: Option<HostPort>,
+) -> Result<Prediction, ControlError> {
+    let state = admin.context.view.state.load_full();
+    let group = state.groups.get(&name).ok_or(ControlError::Rejected(
+        sentinel_core::replicated::Rejection::NoSuchMaster,
+    ))?;
+    let kept = match server {
+        None if group.ledger.is_some() => admin.context.control.would_keep(name).await?,
+        server => server,
+    };
+    let kept = kept.as_ref().unwrap_or(&group.address).to_string();
+    Ok(Prediction {
+        prediction: format!(
+            "The data of {kept} would be kept, and conflicting writes on other servers discarded"
+        ),
+        from: group.address.to_string(),
+        to: Some(kept),
+        loss_bytes: None,
+        switch_ms: None,
+    })
 }
 
 /// Its end is `.../resume`, as that of a suspension.

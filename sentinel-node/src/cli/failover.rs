@@ -18,8 +18,11 @@ pub(super) struct AcceptLossArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     pub(super) master: MasterName,
-    /// The server to keep, as host:port (default: the master; under durability sync, the reachable server with the most data)
+    /// The server to keep, as host:port (default: the master; under durability sync, the reachable server with the latest data)
     pub(super) server: Option<HostPort>,
+    /// Only show which server would be kept
+    #[arg(long)]
+    pub(super) dry_run: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -146,18 +149,34 @@ pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     None
 }
 
-/// What one server holds is the truth; what others have beside it is given up.
+/// Names the server whose data is kept, then gives up what the others have beside it.
 pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
-    let path = format!("/v1/masters/{}/accept-loss", encoded(args.master.as_str()));
-    let query = args
-        .server
-        .as_ref()
-        .map(|server| format!("?server={}", encoded(&server.to_string())));
-    let done = client.post::<Health>(&format!("{path}{}", query.unwrap_or_default()));
-    let whose = args
-        .server
-        .as_ref()
-        .map_or_else(|| "the master or its successor".to_owned(), ToString::to_string);
+    let path = format!("/v1/masters/{}/accept-loss?", encoded(args.master.as_str()));
+    let request = |server: &Option<String>, dry_run: bool| {
+        let server = server.iter().map(|server| format!("server={}", encoded(server)));
+        let query: Vec<String> = server.chain(dry_run.then(|| "dry_run=true".to_owned())).collect();
+        format!("{path}{}", query.join("&"))
+    };
+    let named = args.server.as_ref().map(ToString::to_string);
+    let kept = match client.post::<Prediction>(&request(&named, true)) {
+        Ok(predicted) if args.dry_run => {
+            print(&if client.json {
+                json(&predicted)
+            } else {
+                format!("{}.\n", predicted.prediction)
+            });
+            return ExitCode::SUCCESS;
+        }
+        Ok(predicted) => predicted.to,
+        Err(text) if args.dry_run => return failed(&text),
+        // Earlier releases have no dry run.
+        Err(_) => named,
+    };
+    if let Some(kept) = kept.as_ref().filter(|_| !client.json) {
+        print(&format!("Chose {kept}.\n"));
+    }
+    let whose = kept.as_deref().unwrap_or("the master or its successor");
+    let done = client.post::<Health>(&request(&kept, false));
     said(
         client,
         done.map(|_| {

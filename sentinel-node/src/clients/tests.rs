@@ -32,6 +32,9 @@ impl Control for NoWrites {
     fn would_promote(&self, _: MasterName, _: FailoverKind) -> Answer<Option<HostPort>> {
         std::future::ready(Err(ControlError::InProgress)).boxed()
     }
+    fn would_keep(&self, _: MasterName) -> Answer<Option<HostPort>> {
+        std::future::ready(Err(ControlError::InProgress)).boxed()
+    }
     fn simulate(&self, _: Vec<SimulatedFailure>) {}
     fn heard(&self, _: sentinel_proto::hello::Hello) {}
     fn raft_status(&self) -> Vec<(&'static str, String)> {

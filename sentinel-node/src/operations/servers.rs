@@ -1,6 +1,7 @@
 //! Operations on one Redis server: stopping it safely, and announcing maintenance.
 
 use sentinel_core::drain::{Drained, Seen, drained};
+use sentinel_core::preflight::sync::SILENT_S;
 use sentinel_core::replicated::{Group, Signature};
 use sentinel_core::requests;
 use sentinel_proto::command::FailoverKind;
@@ -75,6 +76,17 @@ fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
     let names = &reader.view.names;
     let master = reader.instance(group, &group.address);
     let written = master.as_ref().map_or(0, |view| view.offset());
+    // A link that drops packets looks up for a minute. Under `sync`, such a replica confirms nothing.
+    let report = master
+        .as_ref()
+        .filter(|_| group.ledger.is_some())
+        .and_then(|view| Some(view.info_text.as_ref()?.report()));
+    let is_silent = |replica: &HostPort| {
+        report
+            .iter()
+            .flat_map(|report| &report.attached)
+            .any(|listed| names.same(&listed.address, replica) && listed.lag_s >= Some(SILENT_S))
+    };
     let follower = |replica: &HostPort| {
         let view = reader.instance(group, replica)?;
         let follows = view.follows.as_ref();
@@ -82,7 +94,7 @@ fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
         let answers = view.connected && view.sdown_since.is_none();
         let is_linked = follows && view.master_link_up && view.role == ReportedRole::Replica;
         let lacks = written.saturating_sub(view.offset());
-        (answers && is_linked && view.priority > 0).then(|| (replica.clone(), lacks))
+        (answers && is_linked && view.priority > 0 && !is_silent(replica)).then(|| (replica.clone(), lacks))
     };
     Seen {
         rate: master.as_ref().map_or(0, |view| view.rate),

@@ -15,12 +15,13 @@ use tokio_util::sync::CancellationToken;
 use crate::redis::dialogue::Dialogue;
 
 use super::status;
-use super::upstream::{Upstream, ask, has_code, next};
+use super::upstream::{Rejected, Upstream, ask, has_code, next};
 use crate::deadlines::STEP;
 
 const RETRY: Duration = Duration::from_millis(50);
 /// Also keeps the server's `timeout` from closing an idle control connection.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+const LOGIN_EVERY: Duration = Duration::from_secs(5);
 const WAIT_MS: &str = "100";
 const QUEUE: usize = 4096;
 
@@ -83,6 +84,7 @@ impl Keeper {
             tokio::select! {
                 _ = routes.wait_for(|next| !next.as_ref().is_some_and(stays)) => {}
                 () = self.keep(&route, &moved) => {}
+                () = self.test_login(&route) => {}
             }
             self.withdraw("the master or its durability has changed".to_owned());
             moved.cancel();
@@ -93,6 +95,29 @@ impl Keeper {
         metrics::gauge!("sentinel_proxy_ready").set(0);
         if self.offer.send_replace(Err(why.clone())).err().as_ref() != Some(&why) {
             tracing::warn!("Holding new connections: {why}");
+        }
+    }
+
+    /// The control connection stays logged in after a password has changed, and would only fail at the next failover.
+    async fn test_login(&self, route: &Route) {
+        let mut was_accepted = true;
+        loop {
+            sleep(LOGIN_EVERY).await;
+            let is_accepted = match self.servers.log_in(&route.address.to_string()).await {
+                Ok((mut dialogue, _)) if route.mode != Mode::Async => !ask(&mut dialogue, &["PING"], STEP)
+                    .await
+                    .is_ok_and(|reply| has_code(&reply, "NOAUTH")),
+                Ok(_) => true,
+                Err(error) if error.is::<Rejected>() => false,
+                Err(_) => continue,
+            };
+            metrics::gauge!("sentinel_proxy_login_ok").set(u8::from(is_accepted));
+            if std::mem::replace(&mut was_accepted, is_accepted) && !is_accepted {
+                tracing::warn!(
+                    "{} rejects new logins of the proxy, which could not follow a failover: correct --user and --password, and restart the proxy",
+                    route.address
+                );
+            }
         }
     }
 

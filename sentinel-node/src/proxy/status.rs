@@ -38,6 +38,11 @@ pub(super) fn serve(
         "Client connections that the proxy closed, by reason."
     );
     describe_counter!("sentinel_proxy_barriers_total", "Barriers, by result.");
+    describe_gauge!(
+        "sentinel_proxy_login_ok",
+        "The master accepts new logins of the proxy."
+    );
+    gauge!("sentinel_proxy_login_ok").set(1);
     gauge!("sentinel_proxy_ready").set(0);
     // `increase()` misses a counter that first appears at 1.
     counter!("sentinel_proxy_connections_total").increment(0);

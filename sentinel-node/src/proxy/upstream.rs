@@ -17,6 +17,10 @@ use crate::redis::dialogue::{Dialogue, Incoming};
 
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
+#[derive(Debug, thiserror::Error)]
+#[error("it rejects the proxy's user or password")]
+pub(super) struct Rejected;
+
 #[derive(Clone)]
 pub(super) struct Upstream {
     pub(super) outgoing: Outgoing,
@@ -54,7 +58,7 @@ impl Upstream {
                 .collect();
             // Other errors mean that no password is needed. They are not logged, because they can quote it.
             if has_code(&ask(&mut dialogue, &words, STEP).await?, "WRONGPASS") {
-                bail!("it rejects the proxy's user or password");
+                bail!(Rejected);
             }
         }
         Ok((dialogue, reached))

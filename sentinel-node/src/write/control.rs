@@ -131,6 +131,8 @@ pub trait Control: Send + Sync + 'static {
     fn write(&self, by: Signature, write: Write) -> Answer<String>;
     /// Whom that failover would promote, after the same checks; `None` = another sentinel would choose. Nothing is changed.
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>>;
+    /// The server that [`Write::Override`] would keep by default. Nothing is changed.
+    fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>>;
     /// `SENTINEL SIMULATE-FAILURE`: replaces the armed set.
     fn simulate(&self, failures: Vec<SimulatedFailure>);
     /// `PUBLISH __sentinel__:hello`: a classic sentinel that knows this node.

@@ -1,5 +1,6 @@
 //! Surveys the servers for `durability sync`: before it is enabled, and regularly afterwards.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +12,13 @@ use sentinel_core::groups::GroupsInput;
 use sentinel_core::preflight::Surveyed;
 use sentinel_core::replicated::{Command, Group, State};
 use sentinel_core::requests;
+use sentinel_proto::MasterName;
 
 use super::control::ControlError;
 use crate::actors::messages::ToQuorum;
 
 const ROUND: Duration = Duration::from_secs(1);
-/// Once the guarantee is in force, a group is surveyed in one of this many rounds.
+/// While the guarantee is in force and nothing was found, a group is surveyed in one of this many rounds.
 const ROUNDS_IN_FORCE: u8 = 5;
 const GROUPS_AT_ONCE: usize = 8;
 
@@ -37,29 +39,35 @@ pub(super) async fn admit(
 
 /// Enables pending groups once they are suitable, and reports settings that void the guarantee.
 pub async fn watch(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
+    let mut troubled = BTreeSet::new();
     for round in (0..ROUNDS_IN_FORCE).cycle() {
         tokio::time::sleep(ROUND).await;
         let due: Vec<Arc<Group>> = raft
             .state()
             .groups
             .values()
-            .filter(|group| group.options.is_sync && (round == 0 || group.ledger.is_none()))
+            .filter(|group| {
+                group.options.is_sync
+                    && (round == 0 || group.ledger.is_none() || troubled.contains(&group.name))
+            })
             .cloned()
             .collect();
-        stream::iter(due)
-            .for_each_concurrent(GROUPS_AT_ONCE, |group| {
-                review(group, &raft, &survey, &quorum_actor)
-            })
+        troubled = stream::iter(due)
+            .map(|group| review(group, &raft, &survey, &quorum_actor))
+            .buffer_unordered(GROUPS_AT_ONCE)
+            .filter_map(std::future::ready)
+            .collect()
             .await;
     }
 }
 
+/// Returns the group's name if something was found.
 async fn review(
     group: Arc<Group>,
     raft: &RaftHandle,
     survey: &SurveyPort,
     quorum_actor: &Recipient<ToQuorum>,
-) {
+) -> Option<MasterName> {
     let (surveyed, name) = (survey(&group).await, &group.name);
     let (found, enable) = requests::review_sync(&raft.state(), &group, &surveyed);
     if let Some(command) = enable
@@ -67,6 +75,7 @@ async fn review(
     {
         tracing::info!("{name}: durability sync is in force");
     }
+    let troubled = (!found.is_empty()).then(|| name.clone());
     // This fails only during shutdown.
     let _ = quorum_actor
         .send(ToQuorum(GroupsInput::Surveyed(
@@ -75,4 +84,5 @@ async fn review(
             found,
         )))
         .await;
+    troubled
 }

@@ -182,13 +182,7 @@ impl Proposals {
                 return Ok(words);
             }
             Write::Override(master, target) => {
-                let wish = Wish {
-                    master,
-                    target,
-                    accept_loss: true,
-                    coordinated: false,
-                };
-                within(TASK, self.failover(by, wish)).await?;
+                within(TASK, self.failover(by, overriding(master, target))).await?
             }
             Write::Members(write) => words = within(TASK, self.on_main((self.members)(by, write))).await?,
         }
@@ -225,8 +219,8 @@ impl Proposals {
     }
 
     /// The checks of a failover without the failover: those of its opening, too.
-    async fn try_dry(self, master: MasterName, kind: FailoverKind) -> Result<Option<HostPort>, ControlError> {
-        let chosen = (self.forced_choice)(wish(master, kind)).await?;
+    async fn try_dry(self, wish: Wish) -> Result<Option<HostPort>, ControlError> {
+        let chosen = (self.forced_choice)(wish).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
         request::open(&state, &chosen.wish, chosen.executor, at).map_err(ControlError::from)?;
         Ok(chosen.target)
@@ -247,13 +241,26 @@ fn wish(master: MasterName, kind: FailoverKind) -> Wish {
     }
 }
 
+fn overriding(master: MasterName, target: Option<HostPort>) -> Wish {
+    Wish {
+        master,
+        target,
+        accept_loss: true,
+        coordinated: false,
+    }
+}
+
 impl Control for Proposals {
     fn write(&self, by: Signature, write: Write) -> Answer<String> {
         self.on_main(self.clone().carry_out(by, write))
     }
 
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {
-        self.on_main(self.clone().try_dry(master, kind))
+        self.on_main(self.clone().try_dry(wish(master, kind)))
+    }
+
+    fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>> {
+        self.on_main(self.clone().try_dry(overriding(master, None)))
     }
 
     fn simulate(&self, failures: Vec<SimulatedFailure>) {

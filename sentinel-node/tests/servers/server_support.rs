@@ -285,6 +285,10 @@ impl Control for Recorder {
         })
     }
 
+    fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>> {
+        self.would_promote(master, FailoverKind::Plain)
+    }
+
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {
         let target = match &kind {
             FailoverKind::To { target, .. } => target.clone(),

@@ -208,6 +208,12 @@ impl Event {
         Self::of(EventName::SwitchMaster, subject, master)
     }
 
+    /// `+durability` (ours): the new state of the guarantee, and its causes.
+    #[must_use]
+    pub fn durability(instance: &InstanceRef, state: &str, causes: &str) -> Self {
+        Self::with(EventName::Durability, instance, &format!("#{state}{causes}"))
+    }
+
     /// `+data-held` (ours): a server is left alone for what it holds; what the operator can do about it.
     #[must_use]
     pub fn data_held(instance: &InstanceRef, why: &str) -> Self {

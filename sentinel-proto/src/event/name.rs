@@ -162,6 +162,8 @@ catalogue! {
     DataHeld = "+data-held" Warning,
     /// Ours: that is over.
     DataHeldEnd = "-data-held" Warning,
+    /// Ours: the state of `durability sync` has changed.
+    Durability = "+durability" Notice,
     /// Ours: a sentinel that is not of this group watches the same master.
     ForeignSentinel = "+foreign-sentinel" Warning,
     /// Ours: the sentinels of this group may act on the master from now on.

@@ -39,7 +39,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 8 | `durability sync` |
 /// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
 /// | 10 | automatic recovery |
-pub const LOG_VERSION: u32 = 10;
+/// | 11 | strays in the ledger of `durability sync` |
+pub const LOG_VERSION: u32 = 11;
+
+/// The first [`LOG_VERSION`] whose ledger remembers strays.
+pub const STRAYS_SINCE: u32 = 11;
 
 /// The first [`LOG_VERSION`] with automatic recovery and [`PeerBody::Back`].
 pub const RECOVERY_SINCE: u32 = 10;

@@ -88,6 +88,9 @@ impl World {
             | Fault::Failover { .. } => {
                 self.operator(fault);
             }
+            Fault::FailLoad { at, lasts } => self.servers.fail_loads(self.resolve(at), self.now + lasts),
+            Fault::FailCommand { at } => self.servers.fail_command(self.resolve(at)),
+            Fault::Override { node } => self.override_hold(node),
             Fault::Password { bytes } => self.set_password(bytes),
             Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
             Fault::Stranger { at, same_file } => self.stranger(self.resolve(at), same_file),
@@ -394,7 +397,11 @@ impl World {
         };
         match answer {
             Ok(prospect) if self.now - asking.since <= CHOICE_WITHIN_MS => {
-                self.open_by_hand(node, &asking.wish, prospect.executor);
+                let mut wish = asking.wish;
+                if wish.accept_loss {
+                    wish.target = wish.target.or(prospect.target);
+                }
+                self.open_by_hand(node, &wish, prospect.executor);
             }
             Ok(_) | Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
         }
@@ -434,6 +441,7 @@ impl World {
             self.node_back(node);
         }
         for server in 0..self.servers.list.len() {
+            self.servers.list[server].fails_loads_until = 0;
             if let Some(ours) = self.servers.list[server].replaced.take() {
                 self.servers.kill(server, false);
                 self.server_gone(server, 0);
@@ -444,6 +452,7 @@ impl World {
             if let Some(process) = self.servers.process_mut(server) {
                 // When it ended still counts.
                 process.hung_until = process.hung_until.min(now);
+                process.failed_commands = 0;
                 let was_full = std::mem::take(&mut process.disk_full);
                 process.busy_until = if was_full {
                     now

@@ -37,6 +37,7 @@ mod schedule;
 mod script;
 mod side_by_side;
 mod sync;
+mod sync_schedule;
 mod transcript;
 mod variation;
 mod world;

@@ -189,6 +189,10 @@ pub(crate) struct Process {
     pub(crate) handing_over: Option<HandingOver>,
     /// Snapshots fail: it refuses writes, and PING says so.
     pub(crate) disk_full: bool,
+    /// Replicated commands that it acknowledged, but could not apply.
+    pub(crate) failed_commands: u64,
+    /// When its master last received an acknowledgement from it.
+    pub(crate) acknowledged_at: u64,
     pub(crate) pinged_at: u64,
     pub(crate) synced_at: u64,
 }
@@ -233,6 +237,8 @@ pub(crate) struct Server {
     pub(crate) ends: Vec<Point>,
     /// It is somebody else's, at an address of ours; what was there before.
     pub(crate) replaced: Option<Box<Server>>,
+    /// Until then, it needs a full copy from any master, and cannot load it.
+    pub(crate) fails_loads_until: u64,
 }
 
 impl Server {
@@ -252,6 +258,7 @@ impl Server {
             last_run: 0,
             ends: Vec::new(),
             replaced: None,
+            fails_loads_until: 0,
         }
     }
 
@@ -319,8 +326,8 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) history: &'a History,
     /// Whom it follows.
     pub(crate) master: Option<&'a HostPort>,
-    /// Who follows it, with what they acknowledged.
-    pub(crate) attached: &'a [(HostPort, u64)],
+    /// Its replicas, with what they acknowledged and how many seconds ago.
+    pub(crate) attached: &'a [(HostPort, u64, u64)],
 }
 
 /// An id as it is shown.
@@ -355,11 +362,11 @@ impl Server {
             writeln!(text, "role:master")?;
         }
         writeln!(text, "connected_slaves:{}", around.attached.len())?;
-        for (number, (replica, offset)) in around.attached.iter().enumerate() {
+        for (number, (replica, offset, lag)) in around.attached.iter().enumerate() {
             let (ip, port) = (&replica.host, replica.port);
             writeln!(
                 text,
-                "slave{number}:ip={ip},port={port},state=online,offset={offset},lag=0"
+                "slave{number}:ip={ip},port={port},state=online,offset={offset},lag={lag}"
             )?;
         }
         let state = if process.handing_over.is_some() {
@@ -417,6 +424,13 @@ impl Server {
             "rdb_last_load_keys_loaded:{}\naof_enabled:{aof}",
             process.keys_loaded
         )?;
+        if process.failed_commands > 0 {
+            writeln!(
+                text,
+                "# Stats\nunexpected_error_replies:{}",
+                process.failed_commands
+            )?;
+        }
         Ok(())
     }
 

@@ -45,6 +45,8 @@ pub(crate) struct Servers {
     pub(crate) have_been_masters: BTreeSet<usize>,
     /// The furthest data sets that a replica has acknowledged to a master.
     pub(crate) confirmed: Vec<Point>,
+    /// Bits of the servers whose confirmations an override has given up, until they are chosen again.
+    pub(crate) given_up: u32,
     next_id: u64,
     rng: Rng,
 }
@@ -62,6 +64,7 @@ impl Servers {
             news: Vec::new(),
             have_been_masters: BTreeSet::new(),
             confirmed: Vec::new(),
+            given_up: 0,
             next_id: 0xa000,
             rng,
         }
@@ -328,6 +331,8 @@ impl Servers {
             paused_by: None,
             handing_over: None,
             disk_full: false,
+            failed_commands: 0,
+            acknowledged_at: now,
             pinged_at: now,
             synced_at: now,
         };
@@ -537,6 +542,8 @@ impl Servers {
 
     /// Any byte that the master has written since its promotion could be a barrier.
     fn acknowledge(&mut self, replica: usize, master: usize) -> Option<()> {
+        self.process_mut(replica)?.acknowledged_at = self.now;
+        (self.given_up >> master & 1 == 0).then_some(())?;
         let (replica, master) = (self.process(replica)?, self.process(master)?);
         let confirms = master.is_master() && master.former.is_none_or(|(_, first)| replica.offset >= first);
         let (data, history) = (replica.data, &self.history);
@@ -575,10 +582,39 @@ impl Servers {
             });
         }
         if let Some(content) = copying.content.filter(|_| now >= copying.load_at) {
+            if now < self.list[replica].fails_loads_until {
+                return self.fail_load(replica);
+            }
             copying.loading = true;
             self.load_copy(replica, upstream, content);
         }
         self.set_link(replica, Link::Copying(copying));
+    }
+
+    /// Breaks a replica's link, and makes it fail to load any copy until then.
+    pub(crate) fn fail_loads(&mut self, server: usize, until: u64) {
+        self.list[server].fails_loads_until = until;
+        if self.process(server).is_some_and(Process::is_linked) {
+            self.link_lost(server);
+        }
+    }
+
+    pub(crate) fn fail_command(&mut self, server: usize) {
+        if let Some(replica) = self.process_mut(server).filter(|process| process.is_linked()) {
+            replica.failed_commands += 1;
+        }
+    }
+
+    /// It has flushed its data, but still shows its ID and offset.
+    fn fail_load(&mut self, replica: usize) {
+        self.drop_replicas(replica, 0);
+        let retry_at = self.now + RETRY_MS;
+        if let Some(process) = self.process_mut(replica) {
+            (process.data, process.backlog) = (Point::EMPTY, None);
+            if let Some(upstream) = &mut process.upstream {
+                (upstream.has_position, upstream.link) = (false, Link::Down { retry_at });
+            }
+        }
     }
 
     fn set_link(&mut self, replica: usize, link: Link) {
@@ -628,7 +664,7 @@ impl Servers {
             process.data = content.data;
             (process.id, process.offset, process.former) = (id, offset, None);
             process.backlog = Some(offset + 1);
-            process.keys_loaded = keys;
+            (process.keys_loaded, process.acknowledged_at) = (keys, now);
             if let Some(upstream) = process.upstream.as_mut() {
                 upstream.has_position = true;
                 upstream.last_io = now;
@@ -665,7 +701,7 @@ impl Servers {
                 },
             );
         }
-        if self.continues(replica, upstream) {
+        if self.continues(replica, upstream) && now >= self.list[replica].fails_loads_until {
             return self.resume(replica, master);
         }
         let (delay, run) = (
@@ -712,6 +748,7 @@ impl Servers {
                 renamed = true;
             }
             process.backlog = process.backlog.or(Some(process.offset + 1));
+            process.acknowledged_at = now;
             if let Some(upstream) = process.upstream.as_mut() {
                 upstream.link = Link::Up;
                 upstream.last_io = now;

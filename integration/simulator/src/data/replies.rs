@@ -47,12 +47,18 @@ impl Servers {
         }
     }
 
-    fn attached_with_offsets(&self, server: usize) -> Vec<(HostPort, u64)> {
+    fn attached_with_offsets(&self, server: usize) -> Vec<(HostPort, u64, u64)> {
         let attached = self.attached(server);
         attached
             .map(|replica| {
-                let offset = self.process(replica).map_or(0, |p| p.offset);
-                (self.list[replica].address.clone(), offset)
+                let (offset, at) = self
+                    .process(replica)
+                    .map_or((0, 0), |p| (p.offset, p.acknowledged_at));
+                (
+                    self.list[replica].address.clone(),
+                    offset,
+                    (self.now - at) / 1_000,
+                )
             })
             .collect()
     }
@@ -80,7 +86,7 @@ impl Servers {
                 replicas: self
                     .attached_with_offsets(server)
                     .into_iter()
-                    .map(|(address, offset)| (address, signed(offset)))
+                    .map(|(address, offset, _)| (address, signed(offset)))
                     .collect(),
             },
             Some(upstream) => RoleReport::Replica {

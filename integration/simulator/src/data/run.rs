@@ -60,15 +60,20 @@ pub struct History {
     pub outcomes: super::Outcomes,
 }
 
-/// Runs the history of a seed, without some of its events.
-#[must_use]
-pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
+fn schedule(seed: u64, options: &Options) -> Schedule {
     let mut schedule = Schedule::draw(seed);
     schedule.data_grace = options.data_grace;
     schedule.durability = options.durability;
     if options.durability != super::Durability::Async {
-        schedule.meet_assumptions();
+        schedule.adapt_to_sync(seed);
     }
+    schedule
+}
+
+/// Runs the history of a seed, without some of its events.
+#[must_use]
+pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
+    let mut schedule = schedule(seed, options);
     let mut number = 0;
     schedule.events.retain(|_| {
         number += 1;
@@ -199,7 +204,7 @@ pub fn shrink(seed: u64, kind: Kind, options: &Options) -> (Vec<usize>, usize) {
         trace: false,
         ..options.clone()
     };
-    let count = Schedule::draw(seed).events.len();
+    let count = schedule(seed, options).events.len();
     let mut without = Vec::new();
     for event in (0..count).rev() {
         without.push(event);

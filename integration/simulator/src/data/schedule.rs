@@ -46,6 +46,19 @@ pub(crate) enum Fault {
         at: At,
         lasts: u64,
     },
+    /// A replica needs a full copy, and cannot load any for that time.
+    FailLoad {
+        at: At,
+        lasts: u64,
+    },
+    /// A replica acknowledges a command that it could not apply.
+    FailCommand {
+        at: At,
+    },
+    /// `SENTINEL ACCEPT-LOSS` under `durability sync`; in scenarios.
+    Override {
+        node: usize,
+    },
     /// Those nodes do not reach a server (or it does not reach them, in one direction).
     CutServer {
         at: At,
@@ -206,6 +219,10 @@ pub(crate) struct Schedule {
     /// `data-grace`, if not the default.
     pub(crate) data_grace: Option<u64>,
     pub(crate) durability: super::Durability,
+    /// Under `durability sync`, an operator overrides every hold.
+    pub(crate) overrides: bool,
+    /// From then on, a group that is called healthy loses a server.
+    pub(crate) probe_from: Option<u64>,
     /// A node that is several entries behind gets a snapshot in their place.
     pub(crate) snapshots: bool,
     /// Milliseconds between writes of each client.
@@ -270,6 +287,8 @@ impl Schedule {
             witness: !rng.chance(1_000),
             data_grace: None,
             durability: super::Durability::Async,
+            overrides: false,
+            probe_from: None,
             park: false,
             snapshots: false,
             clients: vec![busy, busy * 3],

@@ -33,6 +33,8 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         witness: true,
         data_grace: None,
         durability: super::Durability::Async,
+        overrides: false,
+        probe_from: None,
         park: false,
         snapshots: false,
         clients: Vec::new(),
@@ -209,6 +211,11 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
             at: server(at)?,
             lasts: ms(lasts)?,
         },
+        ["fail-load", at, "for", lasts] => Fault::FailLoad {
+            at: server(at)?,
+            lasts: ms(lasts)?,
+        },
+        ["fail-command", at] => Fault::FailCommand { at: server(at)? },
         ["cut", at, "from", ref nodes @ .., "for", lasts] => Fault::CutServer {
             at: server(at)?,
             nodes: sentinel_set(nodes)?,
@@ -282,6 +289,9 @@ fn by_hand(words: &[&str]) -> Result<Fault, String> {
         },
         ["monitor", at] => Fault::Monitor { at: server(at)? },
         ["flush"] => Fault::Flush,
+        ["accept-loss", "at", node] => Fault::Override {
+            node: sentinel(node)?,
+        },
         ["priority", at, priority] => Fault::Priority {
             at: server(at)?,
             priority: number(priority)?,
@@ -354,6 +364,9 @@ impl Fault {
             Self::Password { bytes } => format!("auth-pass of {bytes} bytes"),
             Self::Monitor { at } => format!("monitor {}", at.word()),
             Self::Flush => "flush".to_owned(),
+            Self::FailLoad { at, lasts } => format!("fail-load {} for {lasts}ms", at.word()),
+            Self::FailCommand { at } => format!("fail-command {}", at.word()),
+            Self::Override { node } => format!("accept-loss at s{}", node + 1),
             Self::Stranger { at, same_file } => {
                 let file = if same_file { " with the same file" } else { "" };
                 format!("stranger at {}{file}", at.word())

@@ -1,18 +1,24 @@
-//! Histories under `durability sync`: its assumptions, enabling it, and how a history may end.
+//! Histories under `durability sync`: enabling it, the surveys, the operator's override, and how a history may end.
 
 use sentinel_core::durability::{Ledger, Receipt};
+use sentinel_core::groups::GroupsInput;
+use sentinel_core::operation::Wish;
+use sentinel_core::preflight::{Access, Surveyed};
+use sentinel_core::quorum::Explanation;
 use sentinel_core::replicated::{Command, LedgerChange};
+use sentinel_core::requests;
 use sentinel_proto::info::InstanceReport;
 
 use super::invariants::Kind;
-use super::redis::Denied;
-use super::schedule::{Fault, Schedule};
+use super::node::Inbound;
 use super::world::World;
 
-/// Faults begin this much later, so that the first full copies are complete.
-const SETUP_MS: u64 = 3_000;
 /// A hold that lasts this long after healing needs an operator.
 const HELD_AFTER_MS: u64 = 20_000;
+/// An impatient operator looks this often, and overrides any hold.
+const OVERRIDE_EVERY_MS: u64 = 4_000;
+/// The periods of the node's surveys: with findings, and without.
+const SURVEY_MS: (u64, u64) = (1_000, 5_000);
 
 /// Which rules a history runs under.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -24,31 +30,13 @@ pub enum Durability {
     Sync,
     /// The faults and checks of `Sync` under the default rules, which must lose writes.
     Control,
+    /// `Sync` while a voter does not understand strays, which must lose writes after an override.
+    WithoutStrays,
 }
 
-impl Schedule {
-    /// Replaces whatever breaks an assumption with a fault that does not.
-    pub(super) fn meet_assumptions(&mut self) {
-        self.servers
-            .resize(self.servers.len().max(3), self.servers[0].clone());
-        for server in &mut self.servers {
-            (server.denied, server.load_in_place) = (Denied::default(), false);
-            server.priority = server.priority.max(1);
-        }
-        self.heal_at += SETUP_MS;
-        for (time, fault) in &mut self.events {
-            *time += SETUP_MS;
-            *fault = match *fault {
-                Fault::HandMaster { at, .. } | Fault::Stranger { at, .. } => Fault::Kill { at, back: 100 },
-                Fault::HandReplica { at, .. } => Fault::CutReplication { at, lasts: 5_000 },
-                Fault::Priority { at, priority: 0 } => Fault::Priority { at, priority: 1 },
-                Fault::Failover { node, .. } => Fault::Failover {
-                    node,
-                    coordinated: false,
-                },
-                other => other,
-            };
-        }
+impl Durability {
+    pub(super) fn is_sync(self) -> bool {
+        matches!(self, Self::Sync | Self::WithoutStrays)
     }
 }
 
@@ -63,30 +51,43 @@ impl World {
 
     /// Whether faults must wait for the guarantee to be in force.
     pub(super) fn is_enabling(&self) -> bool {
-        self.schedule.durability == Durability::Sync && !self.is_sync()
+        self.schedule.durability.is_sync() && !self.is_sync()
     }
 
     pub(super) fn watch_sync(&mut self) {
         if self.is_enabling() {
             self.enable_sync();
-        } else if self.is_sync()
-            && self.healed_at.is_some_and(|at| self.now > at + HELD_AFTER_MS)
-            && self.is_held()
-        {
-            // Only a restart destroys a proof, and a single fault must never do so.
-            let restarts: usize = self.servers.list.iter().map(|server| server.ends.len()).sum();
-            if restarts == 0 || restarts == 1 && self.schedule.events.len() == 1 {
-                self.invariants
-                    .fail(Kind::NeverHeld, format!("held after {restarts} restarts"));
-            }
-            self.coverage.note(if restarts > 1 {
-                "end: held after several restarts"
-            } else {
-                "end: held after a restart and other faults"
-            });
-            self.meter.sums.interventions += 1;
-            self.done = true;
         }
+        if !self.is_sync() {
+            return;
+        }
+        self.store_sync();
+        (0..self.nodes.len()).for_each(|node| self.survey(node));
+        self.watch_health();
+        if self.schedule.overrides && !self.is_probing() {
+            let leader = self.log.leader.filter(|_| self.now % OVERRIDE_EVERY_MS == 0);
+            if let Some(node) = leader.filter(|node| self.is_unproven(*node)) {
+                self.override_hold(node);
+            }
+        } else if self.healed_at.is_some_and(|at| self.now > at + HELD_AFTER_MS) && self.is_held() {
+            self.end_held();
+        }
+    }
+
+    fn end_held(&mut self) {
+        // Only a restart destroys a proof, and a single fault must never do so.
+        let restarts: usize = self.servers.list.iter().map(|server| server.ends.len()).sum();
+        if restarts == 0 || restarts == 1 && self.schedule.events.len() == 1 {
+            self.invariants
+                .fail(Kind::NeverHeld, format!("held after {restarts} restarts"));
+        }
+        self.coverage.note(if restarts > 1 {
+            "end: held after several restarts"
+        } else {
+            "end: held after a restart and other faults"
+        });
+        self.meter.sums.interventions += 1;
+        self.done = true;
     }
 
     fn enable_sync(&mut self) -> Option<()> {
@@ -109,21 +110,85 @@ impl World {
         Some(())
     }
 
+    /// Stands for the membership protocol, which notes that every voter has stored the ledger.
+    fn store_sync(&mut self) -> Option<()> {
+        let index = self
+            .log
+            .last()
+            .recovery
+            .unstored_sync
+            .filter(|_| self.now % 1_000 == 0)?;
+        self.propose(self.log.leader?, None, Command::SyncStored(index));
+        Some(())
+    }
+
+    /// If it is due, asks each server for its `INFO` over a new connection.
+    fn survey(&mut self, node: usize) {
+        let of = &self.nodes[node];
+        let soft = of
+            .memory
+            .as_ref()
+            .and_then(|memory| memory.groups.groups().get(&self.master));
+        let period = match soft {
+            Some(soft) if soft.surveyed.1.is_empty() => SURVEY_MS.1,
+            _ => SURVEY_MS.0,
+        };
+        let is_due = of.runs(self.now) && (self.now + node as u64 * 700) % period == 0;
+        let Some(group) = self
+            .group_at(node)
+            .filter(|group| is_due && group.ledger.is_some())
+        else {
+            return;
+        };
+        let surveyed = |server: usize| {
+            let address = self.servers.address_of(server);
+            let process = self
+                .answering(node, server)
+                .filter(|process| !process.is_busy(self.now));
+            match process.and_then(|_| self.servers.info(server, true)) {
+                Some(info) => Surveyed {
+                    report: InstanceReport::parse(info),
+                    ..Surveyed::new(address, Access::Open)
+                },
+                None => Surveyed::new(address, Access::Failed("timeout".to_owned())),
+            }
+        };
+        let servers: Vec<_> = (0..self.servers.list.len()).map(surveyed).collect();
+        let (found, _) = requests::review_sync(&self.log.states[of.applied], group, &servers);
+        let input = GroupsInput::Surveyed(self.master.clone(), true, found);
+        self.inbox.push_back((node, Inbound::Groups(input)));
+    }
+
+    /// `SENTINEL ACCEPT-LOSS <name>`.
+    pub(super) fn override_hold(&mut self, node: usize) {
+        self.meter.sums.interventions += 1;
+        self.say(|| format!("-- accept-loss at n{node}"));
+        let wish = Wish {
+            master: self.master.clone(),
+            target: None,
+            accept_loss: true,
+            coordinated: false,
+        };
+        self.ask_failover(node, wish);
+    }
+
+    pub(super) fn why(&self, node: usize) -> Option<Explanation> {
+        let of = Some(&self.nodes[node]).filter(|of| of.runs(self.now))?;
+        let groups = &of.memory.as_ref()?.groups;
+        groups.explain(&self.master, of.mono(self.now), of.wall(self.now))
+    }
+
+    fn is_unproven(&self, node: usize) -> bool {
+        let obstacle = self.why(node).and_then(|why| why.obstacle);
+        obstacle.is_some_and(|obstacle| obstacle.name() == "sync-unproven")
+    }
+
     /// There is no master, and every sentinel's `why` says that no candidate is proven.
     fn is_held(&self) -> bool {
         let has_master = self
             .servers
             .process(self.committed_master())
             .is_some_and(|process| process.is_master());
-        !has_master
-            && self.nodes.iter().all(|node| {
-                let why = node.memory.as_ref().and_then(|memory| {
-                    memory
-                        .groups
-                        .explain(&self.master, node.mono(self.now), node.wall(self.now))
-                });
-                why.and_then(|why| why.obstacle)
-                    .is_some_and(|obstacle| obstacle.name() == "sync-unproven")
-            })
+        !has_master && (0..self.nodes.len()).all(|node| self.is_unproven(node))
     }
 }

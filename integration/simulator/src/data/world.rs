@@ -252,7 +252,7 @@ impl World {
             self.now = at;
             self.servers.now = at;
             self.invariants.at(at);
-            if at > end {
+            if at > end && !self.is_probing() {
                 if self.schedule.ends_at.is_none() {
                     self.not_converged();
                 }
@@ -271,6 +271,7 @@ impl World {
     fn happen(&mut self, event: Event) {
         match event {
             Event::Tick => self.tick(),
+            Event::Fault(_) | Event::Heal | Event::Uncut(_) | Event::Start(_) if self.is_probing() => {}
             Event::Fault(_) | Event::Heal if self.is_enabling() => self.at(self.now + 5_000, event),
             Event::Fault(number) => self.fault(self.schedule.events[number].1),
             Event::Now(fault) => self.fault(fault),
@@ -723,7 +724,7 @@ fn first_state(
     options.down_after_ms = schedule.down_after;
     options.failover_timeout_ms = schedule.failover_timeout;
     options.replica_witness = schedule.witness;
-    options.is_sync = schedule.durability == super::Durability::Sync;
+    options.is_sync = schedule.durability.is_sync();
     options.data_park = schedule.park;
     options.data_grace_ms = schedule.data_grace.unwrap_or(options.data_grace_ms);
     if let Some(mutant) = mutant {
@@ -754,7 +755,10 @@ fn first_state(
     };
     let mut state = State::default();
     Arc::make_mut(&mut state.membership).gid = 1;
-    state.understood = sentinel_proto::peer::LOG_VERSION;
+    state.understood = match schedule.durability {
+        super::Durability::WithoutStrays => sentinel_proto::peer::STRAYS_SINCE - 1,
+        _ => sentinel_proto::peer::LOG_VERSION,
+    };
     for (index, command) in (1..).zip(members.chain([monitor, replicas, settle])) {
         let _ = apply(&mut state, index, &command);
     }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::info::ReportedRole;
+use sentinel_proto::peer::STRAYS_SINCE;
 use sentinel_proto::types::HostPort;
 
 use super::need::Need;
@@ -15,7 +16,7 @@ use crate::durability::{Ledger, Receipt, Receipts};
 use crate::failover::context::{Context, Reply};
 use crate::failover::steps::pause::OFFSET_POLL_MS;
 use crate::operation::{Operation, OperationResult};
-use crate::replicated::{Command, Group, LedgerChange};
+use crate::replicated::{Group, LedgerChange};
 use crate::time::MonoTime;
 
 const RETRY_MS: u64 = 250;
@@ -34,6 +35,8 @@ enum Scope {
 pub(crate) struct LedgerWork {
     scope: Option<Scope>,
     fenced: Receipts,
+    /// The write counter of the master when it was fenced.
+    pub(crate) master_mark: Option<crate::instance::ChangeMark>,
     /// The master's position, requested after the last server was fenced.
     master: Option<Receipt>,
     /// The number of the last command sent before that server's reply.
@@ -107,7 +110,7 @@ pub(crate) fn fence(cx: &mut Context<'_>, server: &HostPort) {
 }
 
 pub(crate) fn propose(cx: &mut Context<'_>, change: LedgerChange) {
-    cx.propose(Command::Ledger(cx.group.name.clone(), Box::new(change)));
+    cx.propose(change.into_command(cx.group.name.clone()));
 }
 
 /// Ignores `parallel-syncs`: nothing is confirmed until a replica is attached, and the first might need a full copy.
@@ -126,9 +129,14 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
         return;
     };
     let (view, master) = (cx.view(), &cx.group.address);
-    if let Some(server) = sync::unparked(&view).filter(|_| ledger.alarm.is_none()) {
-        let mut next = ledger.clone();
-        next.alarm = Some(server.clone());
+    let mut next = ledger.clone();
+    if cx.node.state.understood >= STRAYS_SINCE {
+        next.strays.get_or_insert_default();
+    }
+    // A second address of an enrolled process breaks no assumption.
+    next.alarm.take_if(|server| sync::is_alias(&view, server));
+    next.alarm = next.alarm.or_else(|| sync::unparked(&view).cloned());
+    if next != *ledger {
         return propose(cx, LedgerChange::Maintain(next));
     }
     if !sync::is_serving(&view, ledger) {
@@ -161,7 +169,13 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     let is_unsettled = has_new_id
         || !servers.is_empty()
         || !work.fenced.is_empty()
-        || ledger.replicas.values().any(|replica| replica.run_id.is_none());
+        || ledger.replicas.iter().any(|(server, replica)| {
+            replica
+                .run_id
+                .as_ref()
+                .and_then(|run_id| ledger.address_of(run_id))
+                != Some(server)
+        });
     if is_unsettled && is_due(cx, master) {
         cx.send(master, Operation::ReadAll);
     }
@@ -199,6 +213,9 @@ pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let is_master = report.is_some_and(|report| report.role == Some(ReportedRole::Master));
     match (&reply.command.operation, report.and_then(Receipt::of)) {
         (Operation::Park { .. }, Some(receipt)) if !is_master => {
+            if *server == cx.group.address {
+                work.master_mark = report.and_then(crate::instance::ChangeMark::of);
+            }
             work.fenced.insert(server.clone(), receipt);
             (work.master, work.fenced_at_command) = (None, *cx.last_command);
         }

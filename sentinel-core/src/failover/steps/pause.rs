@@ -152,9 +152,9 @@ pub(crate) struct CatchUp {
     pub(crate) answered: MonoTime,
     pub(crate) ms: u64,
     pub(crate) offset: u64,
-    replid: Option<SmolStr>,
+    pub(crate) replid: Option<SmolStr>,
     /// The master's write counter.
-    pub(super) mark: Option<ChangeMark>,
+    pub(crate) mark: Option<ChangeMark>,
     reached_by: Vec<HostPort>,
 }
 

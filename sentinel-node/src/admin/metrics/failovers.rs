@@ -90,6 +90,22 @@ fn durability(page: &mut Page, all: &[Explanation]) {
             );
         }
     }
+    page.family(
+        "durability_problem",
+        "gauge",
+        "What keeps durability sync from being healthy.",
+    );
+    for why in all {
+        for found in why.guarantee.iter().flat_map(|guarantee| &guarantee.findings) {
+            let labels = [
+                ("master", why.master.as_str()),
+                ("server", &found.about),
+                ("cause", &found.what),
+                ("remedy", &found.remedy),
+            ];
+            page.sample("durability_problem", &labels, 1);
+        }
+    }
 }
 
 /// 1, or 0 with the reason as a label.

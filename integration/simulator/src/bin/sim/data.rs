@@ -116,6 +116,7 @@ fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
                     Durability::Async => "",
                     Durability::Sync => " --sync",
                     Durability::Control => " --sync-control",
+                    Durability::WithoutStrays => " --sync-without-strays",
                 },
                 options.variation,
                 kind.name(),

@@ -67,6 +67,7 @@ fn arguments() -> Result<Arguments, String> {
             "--known-mutants" => parsed.known = true,
             "--sync" => parsed.durability = simulator::data::Durability::Sync,
             "--sync-control" => parsed.durability = simulator::data::Durability::Control,
+            "--sync-without-strays" => parsed.durability = simulator::data::Durability::WithoutStrays,
             "--stale" => parsed.stale = true,
             "--data-grace" => parsed.data_grace = Some(number(value()?)?),
             "--variation" => parsed.variation = number(value()?)?,

@@ -1,12 +1,75 @@
-//! The committed master has every write that a barrier could have confirmed, on any master at any time. Nothing is exempt.
+//! The committed master has every write that a barrier could have confirmed, on any master at any time.
+//! An override gives up the writes of earlier masters, but none of those that follow.
 //!
 //! Source: docs/DURABILITY.md.
+
+use sentinel_core::replicated::{Command, LedgerChange, PlanCause};
 
 use super::super::sync::Durability;
 use super::super::world::World;
 use super::Kind;
 
 impl World {
+    /// An entry was committed just now: perhaps it chooses the server to promote.
+    pub(super) fn judge_choice(&mut self) -> Option<()> {
+        let entry = self.log.entries.last().filter(|entry| entry.done)?;
+        let (Command::Ledger(_, change) | Command::LedgerWithStrays(_, change, _)) = &entry.command else {
+            return None;
+        };
+        let LedgerChange::Choose { ledger, .. } = &**change else {
+            return None;
+        };
+        let chosen = self.servers.number_of(&ledger.chosen.as_ref()?.1)?;
+        let cause = self
+            .log
+            .last()
+            .groups
+            .get(&self.master)?
+            .plan
+            .as_ref()?
+            .cause
+            .clone();
+        if cause == (PlanCause::Named { accept_loss: true }) {
+            self.coverage.note("a hold was overridden");
+            self.servers.confirmed.clear();
+            self.servers.given_up = u32::MAX;
+        }
+        self.servers.given_up &= !(1 << chosen);
+        if !ledger.replicas.is_empty() {
+            self.coverage.note("a server with strays was chosen");
+        }
+        let process = self
+            .servers
+            .process(chosen)
+            .filter(|process| process.failed_commands > 0)?;
+        // Any replica that has all of its data, is parked and was enrolled would have been a better choice.
+        let before = self
+            .log
+            .states
+            .iter()
+            .nth_back(1)?
+            .groups
+            .get(&self.master)?
+            .clone();
+        let better = before.ledger.as_ref()?.replicas.keys().find(|replica| {
+            let server = self.servers.number_of(replica).unwrap_or(chosen);
+            self.servers.process(server).is_some_and(|other| {
+                let is_parked = other.upstream.is_some_and(|upstream| upstream.master == server);
+                is_parked
+                    && other.data == process.data
+                    && other.failed_commands == 0
+                    && self.servers.list[server].ends.is_empty()
+            })
+        });
+        let what = format!(
+            "R{chosen} could not apply a write, but is chosen before {}",
+            better?
+        );
+        if !cause.is_requested() {
+            self.invariants.fail(Kind::Confirmed, what);
+        }
+        Some(())
+    }
     pub(super) fn judge_confirmed(&mut self) {
         if self.schedule.durability == Durability::Async {
             return;
@@ -15,7 +78,11 @@ impl World {
             return self.servers.confirmed.clear();
         }
         let master = self.committed_master();
-        let Some(process) = self.servers.process(master).filter(|process| process.is_master()) else {
+        let Some(process) = self
+            .servers
+            .process(master)
+            .filter(|process| process.is_master() && self.servers.given_up >> master & 1 == 0)
+        else {
             return;
         };
         let missing: u64 = self

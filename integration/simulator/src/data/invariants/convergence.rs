@@ -50,7 +50,7 @@ impl World {
     }
 
     pub(crate) fn watch_convergence(&mut self) {
-        if self.healed_at.is_none() || !self.why_not_converged().is_empty() {
+        if self.healed_at.is_none() || self.awaits_probe() || !self.why_not_converged().is_empty() {
             self.stable_since = None;
             return;
         }
@@ -63,7 +63,9 @@ impl World {
 
     /// Time is over.
     pub(crate) fn not_converged(&mut self) {
-        let why = self.why_not_converged();
+        let why = Some(self.why_not_converged())
+            .filter(|why| !why.is_empty())
+            .unwrap_or_else(|| "the group is not called healthy".to_owned());
         for node in 0..self.nodes.len() {
             self.say(|| self.explain(node));
         }

@@ -7,6 +7,7 @@ mod convergence;
 mod events;
 mod excluded;
 mod executors;
+mod heals;
 mod healthy;
 mod never_held;
 mod paused;
@@ -64,11 +65,13 @@ pub enum Kind {
     Audit,
     /// Under `durability sync`, no confirmed write is lost.
     Confirmed,
+    /// Under `durability sync`, a `healthy` group survives the crash of any one server.
+    Heals,
 }
 
 impl Kind {
     /// All, with their names.
-    pub const ALL: [(&'static str, Self); 16] = [
+    pub const ALL: [(&'static str, Self); 17] = [
         ("executors", Self::Executors),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
@@ -85,6 +88,7 @@ impl Kind {
         ("resources", Self::Resources),
         ("audit", Self::Audit),
         ("confirmed", Self::Confirmed),
+        ("heals", Self::Heals),
     ];
 
     /// By its name.
@@ -118,6 +122,7 @@ pub(crate) struct Invariants {
     reads: reads::Reads,
     resources: resources::Resources,
     receipts: healthy::Receipts,
+    probe: heals::Probe,
     reach: BTreeMap<(usize, usize), u64>,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
     revocable: BTreeSet<u64>,
@@ -220,6 +225,7 @@ impl World {
         self.note_masters();
         self.judge_opening();
         self.judge_reasons();
+        self.judge_choice();
         self.judge_confirmed();
     }
 

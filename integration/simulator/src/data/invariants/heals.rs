@@ -1,0 +1,71 @@
+//! Under `durability sync`, once the state has been `healthy` for longer than it takes to detect a fault, the crash of any one server
+//! heals unattended.
+//!
+//! A probe kills a server for good, and keeps every other fault as it is. Source: docs/DURABILITY.md.
+
+use sentinel_core::quorum::guarantee::Level;
+
+use super::super::schedule::{At, Fault};
+use super::super::world::World;
+use super::Kind;
+
+/// The 5 s for which a replica may be silent, the 5 s between surveys, and the rounding of both.
+const DETECTION_MS: u64 = 12_000;
+const HEALS_WITHIN_MS: u64 = 60_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Probe {
+    healthy_since: Option<u64>,
+    crashed_at: Option<u64>,
+}
+
+impl World {
+    /// Whether faults neither begin nor end any more.
+    pub(crate) fn is_probing(&self) -> bool {
+        self.invariants.probe.crashed_at.is_some()
+    }
+
+    /// Whether the history must go on until it has been probed.
+    pub(super) fn awaits_probe(&self) -> bool {
+        self.schedule.probe_from.is_some() && self.is_sync()
+    }
+
+    pub(crate) fn watch_health(&mut self) {
+        if let Some(crashed_at) = self.invariants.probe.crashed_at {
+            return self.judge_healing(crashed_at);
+        }
+        if self.schedule.probe_from.is_none_or(|from| self.now < from) || !self.is_called_healthy() {
+            self.invariants.probe.healthy_since = None;
+        } else if self.now >= *self.invariants.probe.healthy_since.get_or_insert(self.now) + DETECTION_MS {
+            let at = At::Server(self.rng.index(self.servers.list.len()));
+            let at = self.rng.pick(&[at, At::Master]);
+            self.fault(Fault::Kill { at, back: 0 });
+            self.invariants.probe.crashed_at = Some(self.now);
+        }
+    }
+
+    /// The Raft leader has a majority, and all sentinels that it reaches say `healthy`.
+    fn is_called_healthy(&self) -> bool {
+        let says_healthy = |node: usize| {
+            let guarantee = self.why(node).and_then(|why| why.guarantee);
+            guarantee.is_some_and(|guarantee| guarantee.level == Level::Healthy)
+        };
+        self.log.leader.is_some_and(|leader| {
+            let mut reached = (0..self.nodes.len())
+                .filter(|node| self.nodes[*node].runs(self.now) && self.net.both_ways(leader, *node));
+            self.has_contact(leader) && reached.all(says_healthy)
+        })
+    }
+
+    fn judge_healing(&mut self, crashed_at: u64) {
+        let is_new = |data: &_| self.servers.history.step(*data).at > crashed_at;
+        if self.has_master() && self.servers.confirmed.iter().any(is_new) {
+            self.coverage.note("end: a crash in a healthy group healed");
+            self.done = true;
+        } else if self.now > crashed_at + HEALS_WITHIN_MS {
+            let what = format!("nothing was confirmed since the crash at {crashed_at}, in a healthy group");
+            self.invariants.fail(Kind::Heals, what);
+            self.done = true;
+        }
+    }
+}
