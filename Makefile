@@ -104,17 +104,17 @@ soak: deps ## The real-process tests with their full repetitions, one at a time,
 	@deploy/install-deps.sh sentinel openssl tools network clients browser
 	@integration/install-servers
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture
-	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage:: dual_channel_
+	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage:: dual_channel_ over_a_slow_link_
 
 bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10 BEFORE=another/sentinel-node)
 	@deploy/install-deps.sh bench $(if $(CONDITIONS),network python)
 	$(BUILD) --release --bin bench
 	@$(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE)) $(UNDER) $(ARGS)
 
-bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync
+bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync (BEFORE=another/sentinel-node)
 	@deploy/install-deps.sh bench tools
 	$(BUILD) --release --bin bench-proxy
-	@$(TARGET)/release/bench-proxy $(ARGS)
+	@$(TARGET)/release/bench-proxy $(if $(BEFORE),--before $(BEFORE)) $(ARGS)
 
 bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@deploy/install-deps.sh bench

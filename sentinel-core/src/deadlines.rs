@@ -23,3 +23,15 @@ pub fn silence_ms(down_after_ms: u64) -> u64 {
 pub fn answer_ms(down_after_ms: u64) -> u64 {
     silence_ms(down_after_ms).max(2_000)
 }
+
+/// How long a planned failover waits for the proxies to drain, beside a round trip.
+pub const DRAIN_MS: u64 = 500;
+
+/// A sentinel answers a proxy's `SENTINEL HOLD` after this at the latest.
+pub const HOLD_POLL_MS: u64 = 1_000;
+
+/// A proxy ends a hold that has not been repeated for this long, and a sentinel no longer waits for a proxy that has not asked.
+pub const HOLD_LEASE_MS: u64 = 3_000;
+
+/// Covers a planned failover at 500 ms per `fsync`.
+pub const LONGEST_HOLD_MS: u64 = 10_000;

@@ -33,6 +33,7 @@ pub mod odown;
 pub mod operation;
 pub mod overload;
 pub mod preflight;
+pub mod proxy;
 pub mod quorum;
 pub mod replicated;
 pub mod requests;

@@ -5,7 +5,7 @@ const { Queue, Worker } = require("bullmq");
 
 const [framework, role, name, ...addresses] = process.argv.slice(2);
 const sentinels = addresses.map((address) => address.split(":")).map(([host, port]) => ({ host, port: Number(port) }));
-const connection = { sentinels, name };
+const connection = sentinels.length > 0 ? { sentinels, name } : { url: name };
 const note = (file, number) => appendFileSync(`${framework}.${file}`, `${number}\n`);
 
 async function produce() {

@@ -28,11 +28,13 @@ def celery():
 
 
 def rq():
+    from redis import Redis
     from redis.sentinel import Sentinel
     from rq import Queue, Worker
 
     addresses = [address.rsplit(":", 1) for address in SENTINELS]
-    queue = Queue(connection=Sentinel([(host, int(port)) for host, port in addresses]).master_for(MASTER))
+    sentinel = Sentinel([(host, int(port)) for host, port in addresses])
+    queue = Queue(connection=sentinel.master_for(MASTER) if SENTINELS else Redis.from_url(MASTER))
     # The name of a worker that has exited stays registered.
     worker = Worker([queue], connection=queue.connection, name=f"worker-{os.getpid()}")
     return worker.work, lambda number: queue.enqueue("queues.job", number)

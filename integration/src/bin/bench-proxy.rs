@@ -30,6 +30,10 @@ const CASES: [(u32, u32, Option<f64>); 4] = [
 ];
 const SAMPLE_SECONDS: f64 = 0.4;
 const IDLE_CONNECTIONS: u64 = 10_000;
+const CROWD: u64 = 2_000;
+/// Clients that write every millisecond during a switchover, and their longest pause relative to that with `--before`.
+const BUSY_CLIENTS: usize = 50;
+const PAUSE_BUDGET: f64 = 3.0;
 const IDLE_MIB: f64 = 200.0;
 /// The proxy keeps 256 for itself, and earlier connections may still be closing.
 const RESERVED_DESCRIPTORS: u64 = 280;
@@ -42,6 +46,9 @@ struct Args {
     /// Redis 7.0 or later, or Valkey [default: redis-server]
     #[arg(long)]
     server: Option<PathBuf>,
+    /// Another sentinel-node, with whose switchover pause this one's is compared
+    #[arg(long)]
+    before: Option<PathBuf>,
     /// Samples per median
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
@@ -106,37 +113,54 @@ impl Group {
         })
     }
 
-    /// The longest gap, in milliseconds, for a client that writes through the proxy every millisecond.
-    fn interruption(&mut self, is_crash: bool) -> Result<f64> {
+    /// The median of the longest gaps, in milliseconds, of clients that write through the proxy every millisecond.
+    fn interruption(&mut self, is_crash: bool, clients: usize) -> Result<f64> {
         let (old, port) = (self.settle()?, self.proxy.port());
-        let writer = Writer::through(
-            move || Client::connect(port, PATIENCE),
-            Duration::from_millis(1),
-            |_| Ok(true),
-        );
-        writer.wait_more(50, PATIENCE)?;
+        let writer = |_| {
+            Writer::through(
+                move || Client::connect(port, PATIENCE),
+                Duration::from_millis(1),
+                |_| Ok(true),
+            )
+        };
+        let writers: Vec<Writer> = (0..clients).map(writer).collect();
+        writers
+            .iter()
+            .try_for_each(|writer| writer.wait_more(if clients == 1 { 50 } else { 1 }, PATIENCE))?;
         match is_crash {
             true => self.cluster.server_at_mut(old)?.kill()?,
             false => self.cluster.node(0)?.do_it(&["SENTINEL", "FAILOVER", GROUP])?,
         }
         let new = self.cluster.wait_new_master(old, PATIENCE)?;
-        writer.wait_more(100, PATIENCE)?;
-        let gap = writer.stop()?.longest_gap();
+        writers
+            .iter()
+            .try_for_each(|writer| writer.wait_more(if clients == 1 { 100 } else { 2 }, PATIENCE))?;
+        let gaps = writers
+            .into_iter()
+            .map(|writer| Ok(writer.stop()?.longest_gap().as_secs_f64() * 1_000.0));
+        let gaps = gaps.collect::<Result<Vec<_>>>()?;
         if is_crash {
             let source = if self.is_sync { old } else { new };
             self.cluster
                 .server_at_mut(old)?
                 .launch_as(&["--replicaof", "127.0.0.1", &source.to_string()].map(str::to_owned))?;
         }
-        Ok(gap.as_secs_f64() * 1_000.0)
+        Ok(percentile(&gaps, 50))
+    }
+
+    fn sessions(&mut self, count: u64) -> Result<Vec<std::net::TcpStream>> {
+        self.settle()?;
+        (0..count).map(|_| self.proxy.session()?.handle()).collect()
+    }
+
+    fn pause_with_idle(&mut self, count: u64) -> Result<f64> {
+        let _sockets = self.sessions(count)?;
+        self.interruption(false, 1)
     }
 
     /// The proxy's resident MiB, with connections that have each been served one command.
     fn idle_memory(&mut self, count: u64) -> Result<f64> {
-        self.settle()?;
-        let _sockets = (0..count)
-            .map(|_| self.proxy.session()?.handle())
-            .collect::<Result<Vec<_>>>()?;
+        let _sockets = self.sessions(count)?;
         Ok(self.proxy.process.resident_bytes().context("no /proc")? as f64 / 1_048_576.0)
     }
 }
@@ -242,7 +266,13 @@ fn main() -> Result<ExitCode> {
     println!("Medians of {}, with two replicas\n", args.rounds);
     report_throughput(&mut groups, args.rounds, &mut verdicts)?;
     report_interruptions(&mut groups, args.rounds, &mut verdicts)?;
-    report_memory(&mut groups, maximum, &mut verdicts)?;
+    let before = args
+        .before
+        .map(std::path::absolute)
+        .transpose()?
+        .map(Program::Ours);
+    report_busy_pause(&mut groups, before.as_ref(), args.rounds, &mut verdicts)?;
+    report_idle(&mut groups, maximum, &mut verdicts)?;
     Ok(ExitCode::from(u8::from(verdicts.0 > 0)))
 }
 
@@ -285,8 +315,8 @@ fn report_interruptions([plain, sync]: &mut [Group; 2], rounds: u16, verdicts: &
     ] {
         let mut gaps = [Vec::new(), Vec::new()];
         for _ in 0..rounds {
-            gaps[0].push(plain.interruption(is_crash)?);
-            gaps[1].push(sync.interruption(is_crash)?);
+            gaps[0].push(plain.interruption(is_crash, 1)?);
+            gaps[1].push(sync.interruption(is_crash, 1)?);
         }
         let medians = gaps.each_ref().map(|gaps| percentile(gaps, 50));
         row(
@@ -304,11 +334,55 @@ fn report_interruptions([plain, sync]: &mut [Group; 2], rounds: u16, verdicts: &
     Ok(())
 }
 
-fn report_memory(
+fn report_busy_pause(
+    groups: &mut [Group; 2],
+    before: Option<&Program>,
+    rounds: u16,
+    verdicts: &mut Verdicts,
+) -> Result<()> {
+    let (mut pauses, mut ratios) = (Vec::new(), Vec::new());
+    for group in groups {
+        let mut earlier = before
+            .map(|program| Group::start(program, group.is_sync))
+            .transpose()?;
+        let (mut own, mut other) = (Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            own.push(group.interruption(false, BUSY_CLIENTS)?);
+            other.extend(
+                earlier
+                    .as_mut()
+                    .map(|earlier| earlier.interruption(false, BUSY_CLIENTS))
+                    .transpose()?,
+            );
+        }
+        pauses.push(format!("{:.1}", percentile(&own, 50)));
+        if earlier.is_some() {
+            let verdict = verdicts.judge(percentile(&own, 50) / percentile(&other, 50), "<=", PAUSE_BUDGET);
+            ratios.push(format!("/ {:.1}: {verdict}", percentile(&other, 50)));
+        }
+    }
+    row(&format!("Switchover, {BUSY_CLIENTS} busy"), &pauses, &ratios);
+    Ok(())
+}
+
+fn report_idle(
     [plain, sync]: &mut [Group; 2],
     descriptors: Option<u64>,
     verdicts: &mut Verdicts,
 ) -> Result<()> {
+    let crowd = CROWD.min(
+        descriptors
+            .unwrap_or(u64::MAX)
+            .saturating_sub(RESERVED_DESCRIPTORS)
+            / 2,
+    );
+    let pauses = [plain.pause_with_idle(crowd)?, sync.pause_with_idle(crowd)?];
+    row(
+        &format!("Switchover, {crowd} idle"),
+        &pauses.map(|ms| format!("{ms:.1}")),
+        &[""],
+    );
+
     // Each connection needs two of the proxy's descriptors.
     let count = IDLE_CONNECTIONS.min(
         descriptors

@@ -1,5 +1,5 @@
 //! `make demo`: starts a deployment, kills its master, shows the failover as it happens, brings the old master back,
-//! and ends clean. Exit status 0 only if everything that it shows was checked and held.
+//! and switches over under a plain client. Exit status 0 only if everything that it shows was checked and held.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::cluster::{Cluster, ClusterOptions};
 use integration::harness::events::{Event, Events};
 use integration::harness::http::get_json;
+use integration::harness::proxy::Proxy;
 use integration::harness::resp::Value;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_between, now, pause_ms};
@@ -119,6 +120,44 @@ fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
     check_loss(paint, cluster, gone.len())?;
     show_state(paint, cluster)?;
     ensure!(cluster.master_port()? == new, "the master has changed once more");
+    switch_over(paint, cluster, new)
+}
+
+/// A client without Sentinel support, reconnection or retries.
+fn switch_over(paint: &Paint, cluster: &mut Cluster, old: u16) -> Result<()> {
+    paint.title("A planned failover, under a plain client that sends INCR through the proxy");
+    cluster.wait_ready()?;
+    let sentinels: Vec<String> = cluster
+        .sentinel_ports()
+        .iter()
+        .map(|port| format!("127.0.0.1:{port}"))
+        .collect();
+    let proxy = Proxy::start(&sentinels, "")?;
+    proxy.await_holds_of(cluster.node(0)?, 1)?;
+    let (mut client, mut sent, mut errors) = (proxy.session()?, 0, 0);
+    let (began, mut last, mut longest, mut after) = (now(), now(), 0.0_f64, 0);
+    let mut operator = cluster.node(0)?.client()?;
+    while after < 100 {
+        ensure!(
+            now().saturating_duration_since(began) < PATIENCE,
+            "the master has not changed"
+        );
+        if sent == 100 {
+            operator.send(&["SENTINEL", "FAILOVER", GROUP])?;
+        }
+        sent += 1;
+        errors += usize::from(client.command(&["INCR", "demo:counter"]).ok() != Some(Value::Int(sent)));
+        longest = longest.max(ms_between(std::mem::replace(&mut last, now()), last));
+        after += usize::from(sent > 100 && cluster.node(0)?.master_port()? != old);
+        pause_ms(1);
+    }
+    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let counted = cluster.server_at(new)?.ask(&["GET", "demo:counter"])?;
+    let measured = format!(
+        "{sent} INCRs on one connection, {errors} errors, longest pause {longest:.0} ms; the new master at port {new} counts {counted}"
+    );
+    ensure!(errors == 0 && counted == sent.to_string(), "{measured}");
+    paint.good(&measured);
     Ok(())
 }
 

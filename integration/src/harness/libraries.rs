@@ -15,6 +15,10 @@ const PYTHON: [&str; 2] = ["redis==8.1.0", "valkey==6.2.0"];
 /// Node packages, as npm writes them.
 const NODE: [&str; 3] = ["ioredis@6.0.0", "iovalkey@0.4.0", "redis@6.3.1"];
 
+/// redis-py 8 retries after `-UNBLOCKED`, which would hide it.
+const JOB_PYTHON: [&str; 3] = ["celery==5.5.3", "rq==2.6.0", "redis==5.2.1"];
+const JOB_NODE: [&str; 1] = ["bullmq@5.58.0"];
+
 /// What this process found out: several libraries share a runtime, and without a network each attempt takes its time.
 static PYTHON_HERE: OnceLock<Runtime> = OnceLock::new();
 static NODE_HERE: OnceLock<Runtime> = OnceLock::new();
@@ -153,6 +157,27 @@ impl Library {
             (Runtime::Absent(reason), _) => anyhow::bail!("{}: {reason}", self.name),
         })
     }
+}
+
+/// The arguments of `env` that run a program of `integration/clients/jobs`, up to its role.
+pub fn job_runtime(name: &str) -> Result<Vec<String>> {
+    let (runtime, file) = match name {
+        "bullmq" => (client_runtime::node_in("node-jobs", &JOB_NODE)?, "jobs/bullmq.js"),
+        _ => (
+            client_runtime::python_in("python-jobs", &JOB_PYTHON)?,
+            "jobs/queues.py",
+        ),
+    };
+    let Runtime::Ready(program, packages) = runtime else {
+        anyhow::bail!("cannot run {name}: {runtime:?}");
+    };
+    Ok(vec![
+        "PYTHONDONTWRITEBYTECODE=1".to_owned(),
+        format!("NODE_PATH={}/node_modules", packages.display()),
+        program.display().to_string(),
+        client_runtime::script(file).display().to_string(),
+        name.to_owned(),
+    ])
 }
 
 fn once(known: &OnceLock<Runtime>, find: impl FnOnce() -> Result<Runtime>) -> Result<Runtime> {

@@ -93,6 +93,31 @@ impl Proxy {
         self.await_page("/metrics", 200, &format!("\nsentinel_proxy_{sample}\n"))
     }
 
+    /// The reasons for which it has closed clients, with their counts.
+    pub fn dropped(&self) -> Result<Vec<String>> {
+        let (_, page) = http::get(self.http.number(), "/metrics")?;
+        let samples = page
+            .lines()
+            .filter_map(|line| line.strip_prefix("sentinel_proxy_dropped_total"));
+        Ok(samples
+            .filter(|sample| !sample.ends_with(" 0"))
+            .map(str::to_owned)
+            .collect())
+    }
+
+    /// Waits until it has a master, and follows the holds of this sentinel.
+    pub fn await_holds_of(&self, sentinel: &super::Daemon, proxies: usize) -> Result<()> {
+        self.await_metric("ready 1")?;
+        wait_for("the proxy polls for holds", PATIENCE, || {
+            let clients = sentinel.ask(&["CLIENT", "LIST"])?;
+            ensure!(
+                clients.matches("cmd=sentinel|hold").count() >= proxies,
+                "{clients}"
+            );
+            Ok(())
+        })
+    }
+
     /// The end of its log.
     #[must_use]
     pub fn log(&self) -> String {

@@ -6,20 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::operations::{self as op, Operation};
 use super::topology::{ALL, Network, Setup, Topology};
-use crate::harness::client_runtime::{self, Runtime, script};
+use crate::harness::libraries::job_runtime;
 use crate::harness::process::{Process, find_program, tail};
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::time::pause_ms;
 use crate::harness::wait::wait_for;
 
 const FRAMEWORKS: [&str; 3] = ["celery", "rq", "bullmq"];
-/// redis-py 8 retries after `-UNBLOCKED`, which would hide it.
-const PYTHON: [&str; 3] = ["celery==5.5.3", "rq==2.6.0", "redis==5.2.1"];
-const NODE: [&str; 1] = ["bullmq@5.58.0"];
 
 /// What the workers go through.
 #[derive(Debug, Clone, Copy)]
@@ -96,27 +93,11 @@ struct Framework {
 
 impl Framework {
     fn new(name: &'static str, d: &Topology) -> Result<Self> {
-        let (runtime, file) = match name {
-            "bullmq" => (client_runtime::node_in("node-jobs", &NODE)?, "jobs/bullmq.js"),
-            _ => (
-                client_runtime::python_in("python-jobs", &PYTHON)?,
-                "jobs/queues.py",
-            ),
-        };
-        let Runtime::Ready(program, packages) = runtime else {
-            bail!("cannot run {name}: {runtime:?}");
-        };
         let port = d.network.sentinel_port.number();
         Ok(Self {
             name,
             folder: d.file(name, 0, "log").parent().context("no folder")?.to_owned(),
-            command: vec![
-                "PYTHONDONTWRITEBYTECODE=1".to_owned(),
-                format!("NODE_PATH={}/node_modules", packages.display()),
-                program.display().to_string(),
-                script(file).display().to_string(),
-                name.to_owned(),
-            ],
+            command: job_runtime(name)?,
             sentinels: ALL
                 .map(|at| format!("{}:{port}", d.network.sentinel_ip(at)))
                 .into(),

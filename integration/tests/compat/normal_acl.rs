@@ -11,6 +11,7 @@ const ADDITIONS: &[&str] = &[
     "sentinel|declare-destroyed",
     "sentinel|downtime",
     "sentinel|drain",
+    "sentinel|hold",
     "sentinel|get-primary-addr-by-name",
     "sentinel|is-primary-down-by-addr",
     "sentinel|pause",

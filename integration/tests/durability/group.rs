@@ -28,6 +28,7 @@ pub(crate) struct Group<'w> {
     pub(crate) sentinels: Vec<String>,
     admin_ports: Vec<u16>,
     pub(crate) server_program: PathBuf,
+    pub(crate) sentinel_program: PathBuf,
     writers: Vec<Writer>,
     proxy: Option<Proxy>,
 }
@@ -60,6 +61,7 @@ pub(crate) fn with_program(program: &Path, test: &(dyn Fn(&mut Group) -> Result<
             sentinels: Vec::new(),
             admin_ports: Vec::new(),
             server_program: program.to_owned(),
+            sentinel_program: Program::ours()?,
             writers: Vec::new(),
             proxy: None,
         };
@@ -76,6 +78,17 @@ pub(crate) fn with_async(test: impl Fn(&mut Group) -> Result<()> + Sync) {
         group.start_sentinels("async")?;
         test(group)
     });
+}
+
+/// Runs a test without other writers, once under each durability.
+pub(crate) fn with_both(test: impl Fn(&mut Group) -> Result<()> + Sync) {
+    for durability in ["async", "sync"] {
+        with_servers(|group| {
+            group.start_sentinels(durability)?;
+            group.await_calm()?;
+            test(group)
+        });
+    }
 }
 
 /// Runs a test under writes, giving it the master and the replicas.
@@ -146,7 +159,7 @@ impl Group<'_> {
             let node = Daemon::prepare(
                 &format!("sentinel-{index}"),
                 self.world.base(),
-                &Program::ours()?,
+                &self.sentinel_program,
                 (&ip, port),
             )?;
             let mut text = format!(
@@ -343,6 +356,32 @@ impl Group<'_> {
         self.await_writes()?;
         self.expect_writes(new, &self.confirmed())?;
         Ok(new)
+    }
+
+    /// Waits until a planned failover would be accepted and could succeed.
+    pub(crate) fn await_calm(&mut self) -> Result<usize> {
+        wait("the group is calm", || {
+            for node in 0..self.admin_ports.len() {
+                let why = self.why(node)?;
+                let durability = why["durability"]["state"].as_str();
+                ensure!(
+                    why["state"] == "healthy"
+                        && why["can_fail_over"] == true
+                        && durability.is_none_or(|state| state == "healthy"),
+                    "{why}"
+                );
+            }
+            let master = self.master()?;
+            let info = self.tell(master, "INFO replication")?;
+            ensure!(info.matches("state=online").count() == 2, "{info}");
+            Ok(master)
+        })
+    }
+
+    /// A planned failover to the next server, which is returned.
+    pub(crate) fn switch_over(&mut self) -> Result<usize> {
+        let next = (self.await_calm()? + 1) % 3;
+        self.switch_to(next).map(|()| next)
     }
 
     pub(crate) fn switch_to(&mut self, server: usize) -> Result<()> {

@@ -18,7 +18,10 @@ mod operations;
 mod overrides;
 mod plain_clients;
 mod proxy_access;
+mod proxy_applications;
+mod proxy_crashes;
 mod proxy_lifecycle;
+mod proxy_moves;
 mod proxy_traffic;
 mod server_faults;
 

@@ -18,6 +18,8 @@ pub(crate) enum RoleChange {
     Park = 1,
     Promote,
     Attach,
+    /// `CLIENT PAUSE`, which precedes the others.
+    Pause,
 }
 
 /// Delays one kind of role change, from the first sentinel that sends it.
@@ -29,6 +31,7 @@ pub(crate) struct Delay {
 
 impl Delay {
     pub(crate) fn arm(&self, kind: RoleChange) {
+        self.sender.store(0, SeqCst);
         self.kind.store(kind as usize, SeqCst);
     }
 
@@ -45,10 +48,13 @@ impl Delay {
     fn holds(&self, host: usize, bytes: &[u8]) -> bool {
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         let armed = self.kind.load(SeqCst);
-        if armed == 0 || !has(b"SLAVEOF") || !has(&encode(&["EXEC"])) || has(b"DISCARD") {
+        let is_pause = has(b"\nPAUSE\r");
+        if armed == 0 || !is_pause && (!has(b"SLAVEOF") || !has(&encode(&["EXEC"])) || has(b"DISCARD")) {
             return false;
         }
-        let kind = if has(&encode(&["SLAVEOF", "NO", "ONE"])) {
+        let kind = if is_pause {
+            RoleChange::Pause
+        } else if has(&encode(&["SLAVEOF", "NO", "ONE"])) {
             RoleChange::Promote
         } else if has(&encode(&["SLAVEOF", "127.0.0.1", "0"])) {
             RoleChange::Park

@@ -5,14 +5,18 @@ use integration::harness::daemon::Daemon;
 use rustix::process::Signal;
 
 use crate::expect_closed;
-use crate::group::{with_async, with_sync};
-use crate::{PATIENCE, contains, wait};
+use crate::group::{with_async, with_servers, with_sync};
+use crate::{PATIENCE, contains, wait, words};
+use integration::harness::names::PrivateNames;
 use integration::harness::proxy::Proxy;
+use integration::harness::resp::Client;
+use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::{Deployment, redis};
 
 #[test]
 fn new_connections_are_held_during_a_failover() {
     with_async(|group| {
-        let proxy = Proxy::start(&group.sentinels, "")?;
+        let proxy = Proxy::start(&group.sentinels, "--close-on-switch")?;
         let mut earlier = proxy.session()?;
         proxy.await_page("/readyz", 200, &group.relays[0].address())?;
         // Without sentinels, the failover cannot finish before the clients have connected.
@@ -49,6 +53,7 @@ fn a_switch_closes_connections_to_an_old_master_that_still_runs() {
     with_async(|group| {
         let proxy = Proxy::start(&group.sentinels, "")?;
         let mut client = proxy.session()?;
+        client.command(&["MULTI"])?;
         group.isolate(&[0]);
         expect_closed(&mut client)?;
         proxy.session()?.command(&["SET", "key", "new"])?;
@@ -78,11 +83,14 @@ fn without_sentinels_only_a_proxy_that_knows_the_master_serves() {
 }
 
 #[test]
-fn connections_beyond_the_limit_are_closed() {
+fn connections_beyond_the_limit_are_refused() {
     with_async(|group| {
         let proxy = Proxy::start(&group.sentinels, "--max-connections 2")?;
         let (first, mut second) = (proxy.session()?, proxy.session()?);
-        expect_closed(&mut proxy.connect()?)?;
+        let mut refused = proxy.connect()?;
+        contains(refused.command(&["PING"])?, "ERR max number of clients reached")?;
+        expect_closed(&mut refused)?;
+        wait("it is logged", || contains(proxy.log(), "--max-connections"))?;
         proxy.await_metric("dropped_total{reason=\"limit\"} 1")?;
         proxy.await_metric("connections 2")?;
         drop(first);
@@ -109,11 +117,80 @@ fn shutdown_serves_open_connections_for_the_grace_period() {
         drop(client);
         ensure!(proxy.process.wait_exit(PATIENCE)?.success());
 
-        let mut proxy = Proxy::start(&group.sentinels, "--grace 1")?;
-        let mut idle = proxy.session()?;
-        ensure!(proxy.process.terminate()?.success());
-        expect_closed(&mut idle)
+        // An idle client does not delay a restart, and a blocked one only for the grace period.
+        for (grace, line) in [("600", "PING"), ("1", "BLPOP jobs 0")] {
+            let mut proxy = Proxy::start(&group.sentinels, &format!("--grace {grace}"))?;
+            let mut client = proxy.session()?;
+            client.send(&words(line))?;
+            if line == "PING" {
+                client.read()?;
+            }
+            ensure!(proxy.process.terminate()?.success());
+            expect_closed(&mut client)?;
+        }
+        Ok(())
     });
+}
+
+#[test]
+fn a_busy_script_can_be_seen_and_killed_under_sync() {
+    with_servers(|group| {
+        group.start_sentinels("sync")?;
+        let master = group.await_calm()?;
+        group.ask("SET", "down-after-milliseconds 60000")?.text()?;
+        let proxy = Proxy::start(&group.sentinels, "--require-sync")?;
+        let mut earlier = proxy.session()?;
+        group.tell(master, "ACL SETUSER operator on >secret +@all")?;
+        group.tell(master, "CONFIG SET busy-reply-threshold 100")?;
+        let mut running = proxy.session()?;
+        running.send(&["EVAL", "while true do end", "0"])?;
+        wait("the server is busy", || {
+            contains(group.world.servers[master].command(&["PING"])?, "BUSY")
+        })?;
+        contains(earlier.command(&["GET", "key"])?, "BUSY")?;
+        let mut operator = proxy.connect()?;
+        contains(operator.command(&["AUTH", "operator", "secret"])?, "OK")?;
+        contains(operator.command(&["SCRIPT", "KILL"])?, "OK")?;
+        contains(running.read()?, "killed")
+    });
+}
+
+#[test]
+fn clients_are_closed_when_the_masters_name_leaves_a_silent_host() -> anyhow::Result<()> {
+    let mut world = Deployment::new()?;
+    let (names, port) = (PrivateNames::new(world.base())?, world.port()?);
+    names.set_hosts("127.0.0.11 db\n")?;
+    for ip in ["127.0.0.11", "127.0.0.12"] {
+        let mut server = Daemon::prepare(ip, world.base(), &redis::program()?, (ip, port))?;
+        server.write(&format!("bind {ip}\nport {port}\nsave \"\"\n"))?;
+        server.start()?;
+        world.servers.push(server);
+    }
+    let (sentinel_port, proxy_port) = (world.port()?, world.port()?);
+    let prepare = |name, port| {
+        Daemon::prepare(name, world.base(), &Program::ours()?, ("127.0.0.1", port))
+            .map(|daemon| daemon.with_names(Some(&names)))
+    };
+    let (mut sentinel, mut proxy) = (prepare("sentinel", sentinel_port)?, prepare("proxy", proxy_port)?);
+    sentinel.write(&format!(
+        "port {sentinel_port}\nadmin-port 0\nsentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n\
+         sentinel monitor {GROUP} db {port} 1\nsentinel down-after-milliseconds {GROUP} 1000\n"
+    ))?;
+    sentinel.start()?;
+    let line = format!("proxy {GROUP} {proxy_port} --sentinel 127.0.0.1:{sentinel_port}");
+    proxy.launch_command(
+        &Program::ours()?,
+        &line.split(' ').map(str::to_owned).collect::<Vec<_>>(),
+    )?;
+    wait("the proxy serves", || proxy.command(&["PING"]))?;
+    let mut client = Client::connect(proxy_port, PATIENCE)?;
+    client.command(&["PING"])?;
+    world.servers[0].process()?.freeze()?;
+    names.set_hosts("127.0.0.12 db\n")?;
+    client.send(&["PING"])?;
+    expect_closed(&mut client)?;
+    proxy.do_it(&["SET", "key", "moved"])?;
+    contains(world.servers[1].ask(&["GET", "key"])?, "moved")
 }
 
 #[test]

@@ -82,6 +82,28 @@ fn stateful_commands_pass_with_barriers() {
 }
 
 #[test]
+fn a_large_value_is_never_whole_in_the_proxy() {
+    with_async(|group| {
+        let proxy = Proxy::start(&group.sentinels, "")?;
+        let (mut client, value) = (proxy.session()?, "x".repeat(100 << 20));
+        let peak_kib = || {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", proxy.process.id())).unwrap();
+            let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+            words(line)[1].parse::<u64>().unwrap()
+        };
+        let before = peak_kib();
+        ensure!(client.command(&["ECHO", &value])?.text()? == value);
+        ensure!(client.command(&["EVAL", "return #ARGV[1]", "0", &value])? == Value::Int(100 << 20));
+        ensure!(
+            peak_kib() < before + (16 << 10),
+            "{} KiB after {before}",
+            peak_kib()
+        );
+        Ok(())
+    });
+}
+
+#[test]
 fn slow_readers_on_a_busy_proxy_take_bounded_memory() {
     const REPLIES: usize = 256;
     with_sync(|group, [master, ..]| {

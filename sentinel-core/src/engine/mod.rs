@@ -229,6 +229,7 @@ impl Engine {
             }
             GroupsInput::Ask { number, wish } => self.take_wish(number, wish, effects),
             GroupsInput::Surveyed(name, on, found) => self.tell(name, |soft| soft.surveyed = (on, found)),
+            GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
             GroupsInput::Arm(crashes) => {
                 self.core.armed = crashes;
                 Touched::All
@@ -246,6 +247,13 @@ impl Engine {
             executor.forget_repairs(Some(address));
         }
         self.tell(name, |soft| soft.forget_instance(address))
+    }
+
+    fn take_drained(&mut self, name: MasterName, failover_epoch: u64) -> Touched {
+        if let Some(executor) = self.executor.get(&name) {
+            executor.take_drained(failover_epoch);
+        }
+        Touched::One(name)
     }
 
     fn take_wish(&mut self, number: u64, wish: Wish, effects: &mut Vec<GroupsEffect>) -> Touched {

@@ -30,7 +30,7 @@ use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned}
 use super::steps::promote::{Promotion, announce};
 use super::steps::reconfigure::{Reconfiguration, Releases};
 use super::steps::revoke::Revocation;
-use super::steps::{rollback, select, switch};
+use super::steps::{hold, rollback, select, switch};
 use crate::data::Loss;
 use crate::data::unrelated::is_unrelated;
 use crate::instance::InstanceFacts;
@@ -257,6 +257,9 @@ impl HandOver {
         };
         cx.cancel_late_commands(plan, master)?;
         let begins = matches!(operation, Operation::HandOver { .. });
+        if begins {
+            hold::step(cx)?;
+        }
         if cx.send(master, operation) && begins {
             announce(cx, replica);
         }

@@ -8,7 +8,7 @@ use super::automatic::Automatic;
 use super::context::{Context, Input, Reply};
 use super::coordinated::Coordinated;
 use super::forced::Forced;
-use super::steps::select;
+use super::steps::{hold, select};
 use super::sync::SyncFailover;
 use super::work::{Tenure, Work};
 use super::{repair, request, take_over};
@@ -87,6 +87,7 @@ impl Executor {
             let work = &group.work;
             group.procedure.is_none()
                 && work.seen.is_none()
+                && work.hold.is_none()
                 && work.in_flight.is_empty()
                 && work.questions.is_empty()
                 && work.repairs.is_at_rest()
@@ -114,6 +115,7 @@ impl Executor {
         expire_commands(&mut cx, procedure);
         request::answer_questions(&mut cx);
         act(&mut cx, procedure);
+        hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
         let executing = plan.map(|plan| executing(plan, &cx.work.tenure));
         if executing != cx.soft.executing {
@@ -218,6 +220,14 @@ impl GroupExecutor {
             .repairs
             .attempts
             .retain(|other, _| server.is_some_and(|server| server != other));
+    }
+
+    /// The proxies have drained for this plan.
+    pub(crate) fn take_drained(&mut self, failover_epoch: u64) {
+        self.work
+            .hold
+            .iter_mut()
+            .for_each(|hold| hold.acknowledge(failover_epoch));
     }
 
     pub(crate) fn proposing(&mut self) -> &mut Proposing {

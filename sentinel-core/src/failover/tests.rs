@@ -196,6 +196,11 @@ impl World {
                 GroupsEffect::Event(event) => {
                     let _ = writeln!(self.transcript, "{event}");
                 }
+                GroupsEffect::Hold {
+                    master,
+                    failover_epoch,
+                    ..
+                } => self.input(GroupsInput::Drained(master, failover_epoch)),
                 GroupsEffect::Note(command) => panic!("this group does not understand {command:?}"),
                 GroupsEffect::Propose(master, proposer, command) => {
                     let accepted = self.commits && self.commit(&command);
@@ -227,6 +232,7 @@ impl World {
                 | GroupsEffect::Confirmed(..)
                 | GroupsEffect::Attention(..)
                 | GroupsEffect::Changed(_)
+                | GroupsEffect::Resume(..)
                 | GroupsEffect::Tilt(_) => {}
                 GroupsEffect::Answer { number, answer } => {
                     self.answers

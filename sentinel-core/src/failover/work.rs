@@ -30,6 +30,7 @@ pub(super) struct Work {
     pub(super) candidates: Candidates,
     /// Meaningful while a procedure runs.
     pub(super) tenure: Tenure,
+    pub(super) hold: Option<Box<super::steps::hold::Hold>>,
     pub(super) inquiry: Option<Inquiry>,
     pub(super) questions: Vec<Question>,
     pub(super) repairs: Repairs,

@@ -72,6 +72,8 @@ pub enum GroupsInput {
         /// What it wants.
         wish: Wish,
     },
+    /// The proxies have drained for the [`GroupsEffect::Hold`] with this failover epoch.
+    Drained(MasterName, u64),
     /// What the latest survey of a `sync` group found, and whether the guarantee was in force then.
     Surveyed(MasterName, bool, Vec<crate::preflight::Finding>),
     /// Replaces the armed crashes.
@@ -141,6 +143,17 @@ pub enum GroupsEffect {
         /// Who would promote whom now.
         answer: Result<Prospect, NoChoice>,
     },
+    /// Ask the master's proxies to hold their clients; answer with `Drained` if they all do.
+    Hold {
+        /// The group.
+        master: MasterName,
+        /// Of the plan.
+        failover_epoch: u64,
+        /// Of the master that is to be replaced.
+        config_epoch: u64,
+    },
+    /// End the hold. The proxies send nothing more to a master older than this config epoch.
+    Resume(MasterName, u64),
     /// Exit with status 99, before anything else is done.
     Crash(Crash),
 }

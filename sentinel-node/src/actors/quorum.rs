@@ -30,6 +30,7 @@ use super::why::AskWhy;
 use crate::clock::SharedClock;
 use crate::peers::Peers;
 use crate::read::counted::{self, Mailbox};
+use crate::read::holds::Hold;
 use crate::read::view::{GroupView, InstanceKey, NodeView};
 use crate::redis::hosts::{Hosts, takes_turns};
 use crate::redis::link::LinkHandle;
@@ -212,8 +213,30 @@ impl Quorum {
                     let _ = asker.send(answer);
                 }
             }
+            GroupsEffect::Hold {
+                master,
+                failover_epoch,
+                config_epoch,
+            } => self.hold(master, failover_epoch, config_epoch, ctx),
+            GroupsEffect::Resume(master, config_epoch) => self.view.holds.set(
+                master,
+                Hold {
+                    number: 0,
+                    config_epoch,
+                },
+            ),
             GroupsEffect::Crash(crash) => (self.ports.crash)(crash),
         }
+    }
+
+    fn hold(&self, master: MasterName, number: u64, config_epoch: u64, ctx: &Context<Self>) {
+        let view = Arc::clone(&self.view);
+        view.holds.set(master.clone(), Hold { number, config_epoch });
+        later(ctx, async move {
+            // The core has stopped waiting long before this ends.
+            let _ = tokio::time::timeout(crate::deadlines::STEP, view.holds.drained(&master, number)).await;
+            GroupsInput::Drained(master, number)
+        });
     }
 
     /// Returns whether it had room for it.

@@ -116,6 +116,7 @@ impl Connection {
             context.hub.detach(self.info.id);
         }
         context.clients.remove(self.info.id);
+        context.view.holds.forget(self.info.id);
         context.counters.connected.fetch_sub(1, Ordering::Relaxed);
         if self.session.labels.tracking.is_on() {
             context.counters.tracking.fetch_sub(1, Ordering::Relaxed);
@@ -294,11 +295,15 @@ impl Connection {
             }
             Action::Control(operation) => {
                 let run = deferred::run(&self.context, self.author(), operation);
-                let work = tokio::time::timeout(crate::deadlines::REQUEST, run);
-                let frame = tokio::select! {
-                    () = close.cancelled() => return Err(()),
-                    frame = work => frame.unwrap_or_else(|_| ErrorReply::outcome_unknown("no answer in time").into()),
-                };
+                let frame = finished(run, close).await?;
+                self.reply(&frame);
+            }
+            Action::Hold(master, drained) => {
+                let frame = finished(
+                    deferred::hold(&self.context, self.info.id, &master, drained),
+                    close,
+                )
+                .await?;
                 self.reply(&frame);
             }
             Action::Track(request) => {
@@ -315,12 +320,7 @@ impl Connection {
                     return Err(());
                 }
             }
-            Action::Refused(refusal) => {
-                super::acl::count(&self.context, refusal.denial.reason);
-                let client = self.info.line(self.context.clock.mono()).to_string();
-                self.context.acl.note(refusal.denial, client);
-                self.reply(&refusal.reply.into());
-            }
+            Action::Refused(refusal) => self.refuse(*refusal),
             Action::Acl(operation) => {
                 let frame = super::acl::run(&self.context, self.session.id, operation).await;
                 self.reply(&frame);
@@ -347,6 +347,13 @@ impl Connection {
             }
         }
         Ok(None)
+    }
+
+    fn refuse(&mut self, refusal: super::acl::Refusal) {
+        super::acl::count(&self.context, refusal.denial.reason);
+        let client = self.info.line(self.context.clock.mono()).to_string();
+        self.context.acl.note(refusal.denial, client);
+        self.reply(&refusal.reply.into());
     }
 
     /// Who asks for a change, for the audit.
@@ -582,6 +589,13 @@ impl Connection {
         }
         Ok(())
     }
+}
+
+/// A reply that takes time. `Err` = the connection is to be closed.
+async fn finished(work: impl Future<Output = Frame>, close: &CancellationToken) -> Result<Frame, ()> {
+    let work = tokio::time::timeout(crate::deadlines::REQUEST, work);
+    let frame = close.run_until_cancelled(work).await.ok_or(())?;
+    Ok(frame.unwrap_or_else(|_| ErrorReply::outcome_unknown("no answer in time").into()))
 }
 
 /// What a client may send. Sizes are the file's, counts are ours: the longest honest request has some dozen words.

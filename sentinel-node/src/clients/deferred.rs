@@ -208,6 +208,12 @@ pub(crate) fn refusal(error: ControlError) -> ErrorReply {
     }
 }
 
+/// `SENTINEL HOLD`.
+pub(super) async fn hold(context: &Context, client: u64, master: &MasterName, drained: u64) -> Frame {
+    let hold = context.view.holds.poll(client, master, drained).await;
+    Frame::Array(vec![integer(hold.number), integer(hold.config_epoch)])
+}
+
 /// CLIENT TRACKING.
 pub(super) async fn track(context: &Context, session: &mut Session, request: &TrackingRequest) -> Frame {
     if let Some(id) = request.redirect {

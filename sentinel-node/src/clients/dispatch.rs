@@ -32,6 +32,8 @@ pub(super) enum Action {
     Unsubscribe(Pattern, Vec<Bytes>),
     /// A write: the answer comes later.
     Control(Deferred),
+    /// `SENTINEL HOLD`, with the hold for which the proxy has drained: the answer comes later.
+    Hold(sentinel_proto::MasterName, u64),
     /// Users and ACL LOG: the answer comes later.
     Acl(AclOperation),
     /// An error because of who the client is, to be noted.

@@ -85,6 +85,7 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
             has_data,
             waited_ms,
         } => return Ok(Action::Control(Deferred::BootRole(server, has_data, waited_ms))),
+        R::Hold(name, drained) => return Ok(Action::Hold(existing(context, &name)?, drained)),
         R::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
         R::RaftStatus => replies::text_map(context.control.raft_status()),
         R::RaftAudit(count) => audit::latest(&context.view.state.load(), count),

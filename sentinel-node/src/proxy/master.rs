@@ -1,12 +1,15 @@
-//! The control connection to the master: it checks the server, and runs the barriers.
+//! Keeps a control connection to the master, and offers clients a session while that is usable.
 //!
 //! A client's connection to the server is opened after the control connection has answered. Every role change and every
 //! restart closes the control connection. So a barrier that succeeds on it comes from the same master as the client's replies.
 
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use sentinel_core::proxy::Memory;
 use sentinel_core::route::{Mode, Route};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -14,15 +17,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::redis::dialogue::Dialogue;
 
-use super::status;
-use super::upstream::{Rejected, Upstream, ask, has_code, next};
+use super::control::{Control, RETRY, Request, down_after, is_busy};
+use super::upstream::{Rejected, Upstream, ask, has_code};
 use crate::deadlines::STEP;
 
-const RETRY: Duration = Duration::from_millis(50);
-/// Also keeps the server's `timeout` from closing an idle control connection.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
 const LOGIN_EVERY: Duration = Duration::from_secs(5);
-const WAIT_MS: &str = "100";
 const QUEUE: usize = 4096;
 
 /// A session, or the reason why there is none.
@@ -33,29 +32,43 @@ pub(super) type Offer = Result<Session, String>;
 pub(super) struct Session {
     /// The IP and port that the control connection reached.
     pub(super) address: String,
-    /// Closes the clients.
+    pub(super) route: Route,
+    /// Detaches the clients.
     pub(super) ended: CancellationToken,
-    barriers: Option<mpsc::Sender<oneshot::Sender<()>>>,
-    route: watch::Receiver<Option<Route>>,
-}
-
-fn down_after(route: &watch::Receiver<Option<Route>>) -> Duration {
-    Duration::from_millis(route.borrow().as_ref().map_or(0, |route| route.down_after_ms))
+    pub(super) has_barriers: bool,
+    /// The server has every script that the proxy remembers.
+    pub(super) has_scripts: bool,
+    requests: mpsc::Sender<Request>,
+    routes: watch::Receiver<Option<Route>>,
 }
 
 impl Session {
+    /// False as soon as another master is known, which is a moment before [`Self::ended`].
+    pub(super) fn is_current(&self) -> bool {
+        self.routes
+            .borrow()
+            .as_ref()
+            .is_some_and(|latest| self.route.keeps_clients(latest))
+    }
+
     /// Waits for a barrier that is sent after this call. Returns whether the bytes read so far may be released.
     pub(super) async fn confirm(&self) -> bool {
-        let Some(barriers) = &self.barriers else {
-            return true;
-        };
-        let (done, confirmed) = oneshot::channel();
-        let wait = async { barriers.send(done).await.is_ok() && confirmed.await.is_ok() };
-        let is_confirmed = timeout(down_after(&self.route), wait).await == Ok(true);
-        if !is_confirmed {
-            status::dropped("unconfirmed");
-        }
-        is_confirmed
+        timeout(down_after(&self.routes), self.request(Request::Barrier)).await == Ok(Some(()))
+    }
+
+    /// `Some` if the server still answers as a master, on the connection that it had before.
+    pub(super) async fn check(&self) -> Option<()> {
+        self.request(Request::Check).await
+    }
+
+    pub(super) async fn unblock(&self, id: u64) -> Option<bool> {
+        self.request(|done| Request::Unblock(id, done)).await
+    }
+
+    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+        let (done, answer) = oneshot::channel();
+        self.requests.send(request(done)).await.ok()?;
+        answer.await.ok()
     }
 }
 
@@ -67,6 +80,8 @@ pub(super) struct Keeper {
     /// The proxy listens beyond loopback.
     pub(super) is_exposed: bool,
     pub(super) require_sync: bool,
+    pub(super) memory: Rc<RefCell<Memory>>,
+    pub(super) has_warned: [Cell<bool>; 2],
 }
 
 impl Keeper {
@@ -122,49 +137,61 @@ impl Keeper {
     }
 
     async fn keep(&self, route: &Route, moved: &CancellationToken) {
+        let mut clients = (String::new(), moved.child_token());
         loop {
-            let ended = moved.child_token();
-            let Err(error) = self.serve(route, &ended).await;
+            let Err(error) = self.serve(route, &mut clients, moved).await;
             self.withdraw(format!("cannot use {}: {error:#}", route.address));
             // Without barriers, open connections do not depend on the control connection.
             if route.mode != Mode::Async {
-                ended.cancel();
+                clients.1.cancel();
             }
             sleep(RETRY).await;
         }
     }
 
-    async fn serve(&self, route: &Route, ended: &CancellationToken) -> Result<Infallible> {
+    /// `clients` is the address that the open connections go to, and the token that detaches them.
+    async fn serve(
+        &self,
+        route: &Route,
+        clients: &mut (String, CancellationToken),
+        moved: &CancellationToken,
+    ) -> Result<Infallible> {
         ensure!(
             !self.require_sync || route.mode == Mode::Sync,
             "--require-sync is set, but durability sync is not in force; see 'sentinel-node why'"
         );
-        let (mut control, reached) = self.servers.log_in(&route.address.to_string()).await?;
+        let (server, reached) = self.servers.log_in(&route.address.to_string()).await?;
         let (address, has_barriers) = (reached.to_string(), route.mode != Mode::Async);
-        self.check_role(&mut control).await?;
-        if self.is_exposed {
-            let reply = ask(
-                &mut Dialogue::new(self.servers.connect(&address).await?),
-                &["PING"],
-                STEP,
-            )
-            .await?;
-            ensure!(
-                has_code(&reply, "NOAUTH"),
-                "it does not require a password, and the proxy would bypass its protected mode; set requirepass, or listen on loopback"
-            );
-        }
-        if has_barriers && let Err(error) = self.barrier(&mut control, "0").await? {
+        let mut control = Control {
+            server,
+            routes: &self.route,
+            has_warned: &self.has_warned,
+        };
+        control.check_role().await?;
+        self.check_password(&address).await?;
+        if has_barriers && let Some(error) = control.barrier("0").await?.err().filter(|error| !is_busy(error))
+        {
             bail!(
                 "it refuses barriers ({error}); set --user and --password to a user with +spublish +wait &__sentinel__:barrier"
             );
         }
-        let (barriers, mut requests) = mpsc::channel(QUEUE);
+        let scripts = control.load(self.memory.borrow().scripts());
+        let has_scripts = control.loaded(scripts).await?;
+        // The master's name may lead to another host now, while the old one is silent.
+        if clients.0 != address || clients.1.is_cancelled() {
+            std::mem::replace(clients, (address.clone(), moved.child_token()))
+                .1
+                .cancel();
+        }
+        let (sender, requests) = mpsc::channel(QUEUE);
         let session = Session {
             address,
-            ended: ended.clone(),
-            barriers: has_barriers.then(|| barriers.clone()),
-            route: self.route.clone(),
+            route: route.clone(),
+            ended: clients.1.clone(),
+            has_barriers,
+            has_scripts,
+            requests: sender,
+            routes: self.route.clone(),
         };
         self.offer.send_modify(|offer| *offer = Ok(session));
         metrics::gauge!("sentinel_proxy_ready").set(1);
@@ -174,56 +201,17 @@ impl Keeper {
             route.address,
             if has_barriers { " with barriers" } else { "" }
         );
+        control.run(requests).await
+    }
 
-        let [confirmed, failed] = ["confirmed", "failed"]
-            .map(|result| metrics::counter!("sentinel_proxy_barriers_total", "result" => result));
-        let mut waiting = Vec::new();
-        loop {
-            while waiting.is_empty() {
-                tokio::select! {
-                    request = requests.recv() => waiting.extend(request),
-                    unasked = next(&mut control) => bail!("it sent {:?} unasked", unasked?),
-                    () = sleep(CHECK_EVERY) => self.check_role(&mut control).await?,
-                }
-            }
-            waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
-            let replicas = self.barrier(&mut control, "1").await?;
-            if matches!(replicas, Ok(1..)) {
-                confirmed.increment(1);
-                // A client may have left meanwhile.
-                waiting.drain(..).for_each(|done| done.send(()).unwrap_or(()));
-                continue;
-            }
-            failed.increment(1);
-            waiting.retain(|done| !done.is_closed());
-            if let Err(error) = replicas {
-                ensure!(!waiting.is_empty(), "it refuses barriers ({error})");
-                self.check_role(&mut control).await?;
-                sleep(RETRY).await;
-            }
+    async fn check_password(&self, address: &str) -> Result<()> {
+        if self.is_exposed {
+            let mut anonymous = Dialogue::new(self.servers.connect(address).await?);
+            ensure!(
+                has_code(&ask(&mut anonymous, &["PING"], STEP).await?, "NOAUTH"),
+                "it does not require a password, and the proxy would bypass its protected mode; set requirepass, or listen on loopback"
+            );
         }
-    }
-
-    /// An error reply passes: without barriers, the proxy needs no rights on the server.
-    async fn check_role(&self, control: &mut Dialogue) -> Result<()> {
-        let reply = ask(control, &["ROLE"], down_after(&self.route)).await?;
-        let role = reply.elements().and_then(|fields| fields.first()?.as_str());
-        ensure!(
-            role.is_none_or(|role| role == "master"),
-            "it is not a master at the moment"
-        );
         Ok(())
-    }
-
-    /// Returns how many replicas acknowledged, or the server's error.
-    async fn barrier(&self, control: &mut Dialogue, replicas: &str) -> Result<Result<i64, String>> {
-        control.say(&["SPUBLISH", "__sentinel__:barrier", "x"]);
-        control.say(&["WAIT", replicas, WAIT_MS]);
-        let both = async { anyhow::Ok((next(control).await?, next(control).await?)) };
-        let (published, waited) = timeout(down_after(&self.route).saturating_add(STEP), both).await??;
-        Ok(match published.as_error().or(waited.as_error()) {
-            Some(error) => Err(error.to_owned()),
-            None => Ok(waited.as_i64().unwrap_or(0)),
-        })
     }
 }

@@ -1,34 +1,46 @@
 //! `sentinel-node proxy`: one address that leads to the master.
 //!
 //! `discovery` follows the sentinels. `master` keeps one control connection to the master that they name, and offers a
-//! session while it is usable. `client` ties each client to a session, and copies bytes both ways without parsing them.
-//! Under `durability sync`, bytes from the server first wait for a barrier on the control connection.
+//! session while it is usable. `client` ties each client to a session, and `relay` carries its bytes by the rules of
+//! [`sentinel_core::proxy`]. Under `durability sync`, replies first wait for a barrier on the control connection. `hold` stops
+//! the clients for a planned failover. Everything runs on one thread.
 
 mod client;
+mod control;
 mod discovery;
+mod hold;
 mod master;
 mod options;
+mod relay;
 mod status;
 mod upstream;
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, watch};
+use tokio::task::{LocalSet, spawn_local};
 use tokio_util::sync::CancellationToken;
 
 use crate::clients::{OpenFiles, raise_open_files};
-use crate::clock::SystemClock;
+use crate::clock::{Moment, SystemClock};
 use crate::file::Config;
 use crate::service::signals::stop_on_signals;
 
 use client::Front;
+use hold::Holder;
+use master::Keeper;
 pub(crate) use options::ProxyArgs;
 
 const BACKLOG: u32 = 4096;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// So many clients beyond the limit are being answered at a time. Further ones are closed without an answer.
+const REFUSALS: usize = 64;
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Runs until SIGTERM or SIGINT.
 pub(crate) fn run(args: &ProxyArgs) -> anyhow::Result<()> {
@@ -37,7 +49,7 @@ pub(crate) fn run(args: &ProxyArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let result = runtime.block_on(serve(args));
+    let result = LocalSet::new().block_on(&runtime, serve(args));
     runtime.shutdown_background();
     crate::log::flush();
     result
@@ -61,36 +73,33 @@ async fn serve(args: &ProxyArgs) -> anyhow::Result<()> {
             .with_context(|| format!("cannot listen on {address}; change --http"))?;
         status::serve(listener, sessions.clone(), stop.clone())?;
     }
-    for address in &args.sentinel {
-        tokio::spawn(discovery::follow(
-            sentinels.clone(),
-            address.to_string(),
-            args.master.clone(),
-            routes.clone(),
-        ));
-    }
-    let is_exposed = !listener.local_addr()?.ip().is_loopback();
-    tokio::spawn(
-        master::Keeper {
-            servers: servers.clone(),
-            route,
-            offer,
-            is_exposed,
-            require_sync: args.require_sync,
-        }
-        .run(),
-    );
+    let front = Rc::new(Front {
+        tls,
+        servers: servers.clone(),
+        sessions,
+        hold: Duration::from_secs(args.hold.into()),
+        closes_on_switch: args.close_on_switch,
+        gate: Rc::default(),
+        memory: Rc::default(),
+        clock: SystemClock::start(),
+    });
+    follow_sentinels(args, &sentinels, &routes, &front);
+    let keeper = Keeper {
+        servers,
+        route,
+        offer,
+        is_exposed: !listener.local_addr()?.ip().is_loopback(),
+        require_sync: args.require_sync,
+        memory: Rc::clone(&front.memory),
+        has_warned: Default::default(),
+    };
+    spawn_local(keeper.run());
 
     let limit = connection_limit(args.max_connections)?;
     let slots = Arc::new(Semaphore::new(limit as usize));
-    let front = Arc::new(Front {
-        tls,
-        servers,
-        sessions,
-        hold: Duration::from_secs(args.hold.into()),
-    });
     tracing::info!("Proxy for {} listening on {}", args.master, args.listen);
     stop.run_until_cancelled(accept(listener, &front, &slots)).await;
+    front.gate.stop();
     if tokio::time::timeout(Duration::from_secs(args.grace.into()), slots.acquire_many(limit))
         .await
         .is_err()
@@ -98,6 +107,32 @@ async fn serve(args: &ProxyArgs) -> anyhow::Result<()> {
         tracing::info!("Closing the remaining clients");
     }
     Ok(())
+}
+
+fn follow_sentinels(
+    args: &ProxyArgs,
+    sentinels: &upstream::Upstream,
+    routes: &watch::Sender<Option<sentinel_core::route::Route>>,
+    front: &Front,
+) {
+    let holder = Rc::new(Holder {
+        sentinels: sentinels.clone(),
+        master: args.master.clone(),
+        routes: routes.subscribe(),
+        gate: Rc::clone(&front.gate),
+        has_warned: Default::default(),
+    });
+    for address in &args.sentinel {
+        spawn_local(discovery::follow(
+            sentinels.clone(),
+            address.to_string(),
+            args.master.clone(),
+            routes.clone(),
+        ));
+        if !args.close_on_switch {
+            spawn_local(Rc::clone(&holder).follow(address.to_string()));
+        }
+    }
 }
 
 async fn listen(address: &str) -> anyhow::Result<TcpListener> {
@@ -130,11 +165,23 @@ fn connection_limit(wanted: u32) -> anyhow::Result<u32> {
     }
 }
 
-async fn accept(listener: TcpListener, front: &Arc<Front>, slots: &Arc<Semaphore>) {
+async fn accept(listener: TcpListener, front: &Rc<Front>, slots: &Arc<Semaphore>) {
+    let (refusals, mut warned) = (Arc::new(Semaphore::new(REFUSALS)), None::<Moment>);
     loop {
         match (listener.accept().await, Arc::clone(slots).try_acquire_owned()) {
-            (Ok((stream, _)), Ok(slot)) => drop(tokio::spawn(Arc::clone(front).serve(stream, slot))),
-            (Ok(_), Err(_)) => status::dropped("limit"),
+            (Ok((stream, _)), Ok(slot)) => drop(spawn_local(Rc::clone(front).serve(stream, slot))),
+            (Ok((stream, _)), Err(_)) => {
+                status::dropped("limit");
+                if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+                    warned = Some(Moment::now());
+                    tracing::warn!(
+                        "Refusing clients: the connection limit is reached. Raise --max-connections, or run more proxies"
+                    );
+                }
+                if let Ok(slot) = Arc::clone(&refusals).try_acquire_owned() {
+                    spawn_local(Rc::clone(front).refuse(stream, slot));
+                }
+            }
             (Err(error), _) => {
                 tracing::warn!("Cannot accept a client: {error}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -29,22 +29,25 @@ pub(crate) struct ProxyArgs {
     /// Serve no client unless durability sync is in force
     #[arg(long)]
     pub(super) require_sync: bool,
+    /// Close all clients when the master changes, instead of moving them, and only copy their bytes
+    #[arg(long)]
+    pub(super) close_on_switch: bool,
     /// Serve /healthz, /readyz and /metrics here, without authentication
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
     pub(super) http: Option<String>,
-    /// Seconds that a new connection waits for a master
+    /// Seconds that a connection waits for a master
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) hold: u32,
-    /// Seconds that clients are still served after SIGTERM
+    /// Seconds that busy clients are still served after SIGTERM
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     pub(super) grace: u32,
-    /// Close new connections beyond this number
+    /// Refuse new connections beyond this number
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) max_connections: u32,
-    /// Redis user for barriers; clients authenticate themselves
+    /// Redis user for barriers, and for moving blocked clients and scripts; clients authenticate themselves
     #[arg(long, requires = "password")]
     user: Option<String>,
-    /// Redis password for barriers
+    /// That user's password
     #[arg(long, env = "SENTINEL_PROXY_PASSWORD", hide_env_values = true)]
     password: Option<String>,
     /// User on the sentinels

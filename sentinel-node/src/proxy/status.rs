@@ -5,8 +5,9 @@ use std::future::ready;
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::routing::get;
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
+use sentinel_core::proxy::Reason;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -18,13 +19,7 @@ pub(super) fn dropped(reason: &'static str) {
     counter!("sentinel_proxy_dropped_total", "reason" => reason).increment(1);
 }
 
-/// Starts serving, until the process ends.
-pub(super) fn serve(
-    listener: TcpListener,
-    sessions: watch::Receiver<Offer>,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
-    let recorded = PrometheusBuilder::new().install_recorder()?;
+fn declare_metrics() {
     describe_gauge!("sentinel_proxy_ready", "The proxy has a usable master.");
     describe_gauge!("sentinel_proxy_barriers_enabled", "Replies wait for a barrier.");
     describe_gauge!("sentinel_proxy_sentinel_up", "The sentinel answers.");
@@ -37,6 +32,14 @@ pub(super) fn serve(
         "sentinel_proxy_dropped_total",
         "Client connections that the proxy closed, by reason."
     );
+    describe_counter!(
+        "sentinel_proxy_moved_total",
+        "Client connections moved to a new master."
+    );
+    describe_histogram!(
+        "sentinel_proxy_hold_seconds",
+        "How long planned failovers held the clients."
+    );
     describe_counter!("sentinel_proxy_barriers_total", "Barriers, by result.");
     describe_gauge!(
         "sentinel_proxy_login_ok",
@@ -46,12 +49,29 @@ pub(super) fn serve(
     gauge!("sentinel_proxy_ready").set(0);
     // `increase()` misses a counter that first appears at 1.
     counter!("sentinel_proxy_connections_total").increment(0);
-    for reason in ["master-lost", "no-master", "tls"] {
+    counter!("sentinel_proxy_moved_total").increment(0);
+    let _ = metrics::histogram!("sentinel_proxy_hold_seconds");
+    for reason in
+        Reason::ALL
+            .map(Reason::name)
+            .into_iter()
+            .chain(["no-master", "tls", "limit", "unconfirmed"])
+    {
         counter!("sentinel_proxy_dropped_total", "reason" => reason).increment(0);
     }
     for result in ["confirmed", "failed"] {
         counter!("sentinel_proxy_barriers_total", "result" => result).increment(0);
     }
+}
+
+/// Starts serving, until the process ends.
+pub(super) fn serve(
+    listener: TcpListener,
+    sessions: watch::Receiver<Offer>,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let recorded = PrometheusBuilder::new().install_recorder()?;
+    declare_metrics();
     let readiness = move || {
         ready(match &*sessions.borrow() {
             _ if stop.is_cancelled() => (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n".to_owned()),

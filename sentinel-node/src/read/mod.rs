@@ -5,6 +5,7 @@
 
 pub(crate) mod counted;
 pub mod freshness;
+pub mod holds;
 pub(crate) mod instances;
 pub mod tuning;
 pub mod view;

@@ -84,6 +84,8 @@ pub struct NodeView {
     pub is_seeding: AtomicBool,
     /// Times that SENTINEL DEBUG changes.
     pub tuning: Arc<Tuning>,
+    /// What proxies are asked during a planned failover.
+    pub holds: super::holds::Holds,
     /// Host names.
     pub names: Resolver,
 }
@@ -128,6 +130,7 @@ impl NodeView {
             lag_ms: AtomicU64::new(0),
             is_seeding: AtomicBool::new(false),
             tuning: Arc::default(),
+            holds: Default::default(),
             names: Resolver::default(),
         }
     }

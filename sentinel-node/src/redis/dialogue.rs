@@ -103,7 +103,7 @@ impl Dialogue {
     }
 
     /// The same, with the bytes of a request.
-    pub(super) fn say_encoded(&mut self, request: &[u8]) {
+    pub(crate) fn say_encoded(&mut self, request: &[u8]) {
         self.output.extend_from_slice(request);
         self.unflushed = true;
     }

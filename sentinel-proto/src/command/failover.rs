@@ -122,6 +122,13 @@ pub(super) fn accept_loss(words: &[Bytes]) -> Parsed {
     })
 }
 
+pub(super) fn hold(words: &[Bytes]) -> Parsed {
+    match text_at(words, 3).parse() {
+        Ok(drained) => request(SentinelRequest::Hold(text_at(words, 2), drained)),
+        Err(_) => Err(ErrorReply::err("HOLD takes the number of the last hold, or 0")),
+    }
+}
+
 pub(super) fn add_replica(words: &[Bytes]) -> Parsed {
     match rest(words, 2) {
         [name, host, port] => request(SentinelRequest::AddReplica(

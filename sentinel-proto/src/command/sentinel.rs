@@ -74,6 +74,8 @@ pub enum SentinelRequest {
     AddReplica(String, HostPort),
     /// DECLARE-DESTROYED (ours): this replica will never run again.
     DeclareDestroyed(String, HostPort),
+    /// HOLD (ours): a proxy of this master names the hold for which it has drained, and asks for the next.
+    Hold(String, u64),
     /// DOWNTIME (ours) without an address: all of them.
     Downtimes,
     /// DOWNTIME (ours): somebody works on this server.

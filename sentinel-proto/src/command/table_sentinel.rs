@@ -35,6 +35,7 @@ pub(super) const SENTINEL: &[CommandSpec] = &[
     row("sentinel|flushconfig", 2, s::flushconfig, "2.8.4", "Rewrite configuration file"),
     CommandSpec::new("sentinel|help", 2, &["loading", "stale"], &["slow"], s::help)
         .doc("sentinel", "6.2.0", "Show helpful text about the different subcommands"),
+    row("sentinel|hold", 4, f::hold, "1.0.0", "Wait for a planned failover, as a proxy"),
     row("sentinel|info-cache", -3, s::info_cache, "3.2.0", "Get cached INFO from the instances in the deployment"),
     row("sentinel|is-master-down-by-addr", 6, s::is_master_down, "2.8.4", "Check if a master is down"),
     row("sentinel|is-primary-down-by-addr", 6, s::is_master_down, "8.0.0", "Check if a primary is down"),
@@ -149,6 +150,8 @@ pub const HELP: &[&str] = &[
     "DRAIN <host> <port>",
     "    Move the master role off a server. Returns OK when it is safe to stop,",
     "    or TRYAGAIN with the reason.",
+    "HOLD <master-name> <last-hold>",
+    "    Used by the proxy to hold its clients during a planned failover.",
     "BOOT-ROLE <host> <port> [DATA|EMPTY] [WAITED <milliseconds>]",
     "    Return the role that a server should start with, or the reason why it",
     "    must wait.",

@@ -13,6 +13,7 @@ mod frame;
 mod limits;
 mod number;
 mod request;
+mod scan;
 mod words;
 
 pub use decode::FrameDecoder;
@@ -21,6 +22,7 @@ pub use frame::Frame;
 pub use limits::{Limits, ProtocolError};
 pub use number::parse_integer;
 pub use request::RequestDecoder;
+pub use scan::{Malformed, ReplyScanner, RequestScanner, Scanned};
 pub use words::split_words;
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ mod operator;
 mod orders;
 mod out_of_force;
 mod outcomes;
+mod proxies;
 mod queue;
 mod raft;
 mod reads;

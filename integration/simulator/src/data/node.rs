@@ -82,6 +82,8 @@ pub(crate) struct Memory {
     pub(crate) told_peers: bool,
     /// Clients that asked for a failover, and wait for whether somebody could be promoted.
     pub(crate) asked: BTreeMap<u64, Asking>,
+    /// It has asked the proxies to hold, and not resumed them.
+    pub(crate) is_holding: bool,
 }
 
 /// `SENTINEL FAILOVER` under way.

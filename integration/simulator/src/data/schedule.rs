@@ -221,6 +221,8 @@ pub(crate) struct Schedule {
     pub(crate) durability: super::Durability,
     /// Under `durability sync`, an operator overrides every hold.
     pub(crate) overrides: bool,
+    /// How long the proxies take to drain, if there are any.
+    pub(crate) proxy_ms: Option<u64>,
     /// From then on, a group that is called healthy loses a server.
     pub(crate) probe_from: Option<u64>,
     /// A node that is several entries behind gets a snapshot in their place.
@@ -271,12 +273,8 @@ impl Schedule {
             steady,
             ..Travel::draw(rng, troubled)
         };
-        let clocks = (0..nodes).map(|_| {
-            (
-                if ordinary { 1_000 } else { rng.range(900, 1_101) },
-                rng.range(1_000, 100_000),
-            )
-        });
+        let rate = |rng: &mut Rng| if ordinary { 1_000 } else { rng.range(900, 1_101) };
+        let clocks = (0..nodes).map(|_| (rate(rng), rng.range(1_000, 100_000)));
         let mut schedule = Self {
             profile,
             nodes,
@@ -288,6 +286,7 @@ impl Schedule {
             data_grace: None,
             durability: super::Durability::Async,
             overrides: false,
+            proxy_ms: None,
             probe_from: None,
             park: false,
             snapshots: false,

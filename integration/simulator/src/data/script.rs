@@ -34,6 +34,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         data_grace: None,
         durability: super::Durability::Async,
         overrides: false,
+        proxy_ms: None,
         probe_from: None,
         park: false,
         snapshots: false,
@@ -91,6 +92,7 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
             Ok(())
         }
         "round-trip" => ms(&rest.concat()).map(|time| schedule.travel.steady.round_trip = time),
+        "proxy-drains-in" => ms(&rest.concat()).map(|time| schedule.proxy_ms = Some(time)),
         "fsync" => ms(&rest.concat()).map(|time| schedule.travel.steady.fsync = time),
         "durability" if rest == ["sync"] => {
             schedule.durability = super::Durability::Sync;

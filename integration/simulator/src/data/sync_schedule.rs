@@ -29,6 +29,7 @@ impl Schedule {
             // Half of the probes can meet a fault that still lasts.
             self.heal_at += rng.pick(&[0, 15_000]);
         }
+        self.proxy_ms = rng.pick(&[None, Some(5), Some(300), Some(60_000)]);
     }
 
     /// Replaces whatever breaks an assumption with a fault that does not.

@@ -586,6 +586,8 @@ impl World {
                 self.command(node, instance, request);
             }
             GroupsEffect::Answer { number, answer } => self.failover_answered(node, number, answer),
+            GroupsEffect::Hold { failover_epoch, .. } => self.hold_proxies(node, failover_epoch),
+            GroupsEffect::Resume(_, config_epoch) => self.resume_proxies(node, config_epoch),
             GroupsEffect::Changed(_)
             | GroupsEffect::Digest(_)
             | GroupsEffect::Confirmed(..)
@@ -681,6 +683,7 @@ impl World {
             peers: BTreeSet::new(),
             told_peers: false,
             asked: BTreeMap::new(),
+            is_holding: false,
         }));
         self.reassign(node);
         self.inbox.push_back((node, Inbound::Groups(GroupsInput::Timer)));

@@ -1,5 +1,6 @@
-//! The steps that the procedures share: select, pause, promote, revoke, switch and reconfigure, or roll back.
+//! The steps that the procedures share: select, hold, pause, promote, revoke, switch and reconfigure, or roll back.
 
+pub(super) mod hold;
 pub(super) mod pause;
 pub(super) mod promote;
 pub(super) mod reconfigure;

@@ -87,6 +87,7 @@ impl Pause {
         longest_ms: u64,
         rehearsal: Option<HostPort>,
     ) -> Flow {
+        super::hold::step(cx)?;
         match next(self.earlier, longest_ms, cx.now) {
             Next::PauseFor(ms) => {
                 if cx.send(&cx.group.address, Operation::PauseWrites { ms, rehearsal }) {

@@ -42,6 +42,13 @@ impl World {
                 return format!("R{server} does not follow R{master}: {upstream:?}");
             }
         }
+        if let Some(node) = self
+            .nodes
+            .iter()
+            .position(|of| of.memory.as_ref().is_some_and(|memory| memory.is_holding))
+        {
+            return format!("n{node} still holds the proxies");
+        }
         let behind = self
             .nodes
             .iter()

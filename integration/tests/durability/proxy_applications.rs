@@ -1,0 +1,336 @@
+//! Client libraries, job queues and a benchmark do not notice switchovers through two proxies, with passwords and TLS.
+//!
+//! `make soak` runs twenty switchovers in each mode, and five with a round trip of 70 ms.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use anyhow::{Context, Result, ensure};
+use integration::harness::client_runtime::script;
+use integration::harness::conditions::SlowNetwork;
+use integration::harness::driver::{Driver, Task};
+use integration::harness::libraries::{LIBRARIES, Library, job_runtime};
+use integration::harness::process::{Process, find_program, tail};
+use integration::harness::proxy::Proxy;
+use integration::harness::resp::Credentials;
+use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::{Daemon, Deployment, redis, runs};
+
+use crate::tls_world::World;
+use crate::{contains, wait};
+
+/// Servers and sentinels are here, and applications and proxies at 127.0.0.1.
+const IP: &str = "127.0.0.2";
+/// The manual's rights for the proxy.
+const PROXY_USER: &str = "user proxy on >proxy-secret resetchannels &__sentinel__:barrier +spublish +wait +role +client|unblock +script|load";
+
+/// Starts three servers and three sentinels, which use TLS among each other. Returns the sentinels' TLS addresses.
+fn deploy(world: &mut Deployment, tls: &World, durability: &str) -> Result<Vec<String>> {
+    let (ports, sentinel) = (world.free_ports(12)?, Program::ours()?);
+    let (plain, secure) = ports.split_at(6);
+    for (index, (port, tls_port)) in plain.iter().zip(secure).enumerate() {
+        let mut text = format!(
+            "{}port {port}\nbind {IP}\nprotected-mode no\nlogfile process.log\n",
+            tls.tls_lines(*tls_port)
+        );
+        let master = format!("{IP} {}", secure[0]);
+        let (program, list) = if index < 3 {
+            text += &format!(
+                "save \"\"\nrepl-diskless-sync-delay 0\nreplica-announce-ip {IP}\nrequirepass secret\nmasterauth secret\n{PROXY_USER}\nuser app on >app-secret +@all ~* &*\n"
+            );
+            text.extend((index > 0).then(|| format!("replicaof {master}\n")));
+            (redis::program()?, &mut world.servers)
+        } else {
+            text += &format!(
+                "admin-port 0\nrequirepass secret\nsentinel announce-ip {IP}\nsentinel monitor {GROUP} {master} 2\nsentinel auth-pass {GROUP} secret\nsentinel down-after-milliseconds {GROUP} 5000\nsentinel durability {GROUP} {durability}\n"
+            );
+            (sentinel.clone(), &mut world.nodes)
+        };
+        let mut daemon = Daemon::prepare(&format!("process-{index}"), tls.path(), &program, (IP, *port))?
+            .with_credentials(Some(Credentials {
+                user: None,
+                password: "secret".to_owned(),
+            }));
+        daemon.write(&text)?;
+        daemon.start()?;
+        list.push(daemon);
+    }
+    wait("the cluster has formed", || {
+        world
+            .nodes
+            .iter()
+            .try_for_each(|node| node.info_says(GROUP, "slaves=2,sentinels=3"))
+    })?;
+    wait("failover is enabled", || world.acting(&[0, 1, 2], GROUP))?;
+    Ok(secure[3..].iter().map(|port| format!("{IP}:{port}")).collect())
+}
+
+/// Each library twice: with RESP2 through the plain proxy, and with RESP3 through the one with TLS.
+fn start_drivers(proxies: &[Proxy; 2], tls: &World) -> Result<Vec<Driver>> {
+    let mut drivers = Vec::new();
+    for (name, driver) in [
+        ("redis-py", "busy_redis_py.py"),
+        ("ioredis", "busy_node.js"),
+        ("node-redis", "busy_node.js"),
+        ("redis (crate)", "busy_redis_rs"),
+    ] {
+        let library = LIBRARIES
+            .into_iter()
+            .find(|library| library.name == name)
+            .context("no such library")?;
+        let (program, folder) = Library { driver, ..library }.program()?;
+        for (proxy, protocol) in proxies.iter().zip([2, 3]) {
+            drivers.push(Driver::start(&Task {
+                program: program.clone(),
+                folder: folder.clone(),
+                library: library.package().to_owned(),
+                sentinels: vec![proxy.port()],
+                master: GROUP.to_owned(),
+                key: format!("{name}:resp{protocol}"),
+                sentinel_access: None,
+                access: Some(Credentials {
+                    user: Some("app".to_owned()),
+                    password: "app-secret".to_owned(),
+                }),
+                ca: (protocol == 3).then(|| tls.ca.file.clone()),
+            })?);
+        }
+    }
+    Ok(drivers)
+}
+
+/// Workers first, then producers.
+fn start_queues(proxy: &Proxy, folder: &Path) -> Result<Vec<Process>> {
+    let mut processes = Vec::new();
+    for (role, framework) in ["worker", "producer"]
+        .into_iter()
+        .flat_map(|role| [(role, "rq"), (role, "bullmq")])
+    {
+        let mut args = job_runtime(framework)?;
+        args.extend([
+            role.to_owned(),
+            format!("redis://app:app-secret@127.0.0.1:{}", proxy.port()),
+        ]);
+        let env = find_program("env").context("env is not installed")?;
+        let name = format!("{framework}.{role}");
+        processes.push(Process::spawn(&name, &env, &args, folder, &folder.join(&name))?);
+    }
+    Ok(processes)
+}
+
+fn lines(file: &Path) -> Vec<String> {
+    std::fs::read_to_string(file)
+        .unwrap_or_default()
+        .lines()
+        .map(str::to_owned)
+        .collect()
+}
+
+fn await_work(drivers: &mut [Driver], queues: &mut [Process], folder: &Path) -> Result<()> {
+    drivers.iter_mut().try_for_each(Driver::listen)?;
+    let written: Vec<usize> = drivers.iter().map(|driver| driver.written().len()).collect();
+    let ran = || ["rq", "bullmq"].map(|framework| lines(&folder.join(format!("{framework}.ran"))).len());
+    let before = ran();
+    let outcome = wait("every application works", || {
+        for (driver, before) in drivers.iter_mut().zip(&written) {
+            driver.listen()?;
+            ensure!(
+                driver.errors() > 0 || driver.written().len() > before + 1,
+                "{}",
+                driver.key()
+            );
+        }
+        ensure!(
+            ran().iter().zip(before).all(|(now, before)| *now > before),
+            "jobs: {:?}",
+            ran()
+        );
+        Ok(())
+    });
+    for driver in drivers {
+        ensure!(driver.errors() == 0, "{}: {}", driver.key(), driver.tail());
+    }
+    for process in queues {
+        let said = tail(&folder.join(process.name()), 30);
+        // Only the RQ worker reports its ordinary work.
+        ensure!(
+            process.exit_status().is_none() && (said.trim().is_empty() || process.name() == "rq.worker"),
+            "{}: {said}",
+            process.name()
+        );
+    }
+    outcome
+}
+
+/// Runs until it is told to stop, and returns how many `INCR`s it has sent.
+fn benchmark(proxy: &Proxy, requests: u64, is_over: &AtomicBool) -> Result<u64> {
+    let valkey = script("../../target/servers/valkey-9/bin/valkey-benchmark");
+    let program = Some(valkey)
+        .filter(|path| path.is_file())
+        .or(find_program("redis-benchmark"))
+        .context("redis-benchmark is not installed")?;
+    let mut sent = 0;
+    while !is_over.load(SeqCst) {
+        let line = format!(
+            "-p {} --user app -a app-secret -c 2 -P 4 -n {requests} -q INCR benchmark",
+            proxy.port()
+        );
+        let output = Command::new(&program).args(line.split(' ')).output()?;
+        ensure!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        sent += requests;
+    }
+    Ok(sent)
+}
+
+fn switch_over(world: &Deployment) -> Result<()> {
+    let old = world.nodes[0].master_port_of(GROUP)?;
+    wait("the switchover is accepted", || {
+        let attached = world.servers.iter().map(|server| {
+            Ok(server
+                .ask(&["INFO", "replication"])?
+                .matches("state=online")
+                .count())
+        });
+        ensure!(attached.sum::<Result<usize>>()? == 2, "a replica is not attached");
+        world.nodes[0].do_it(&["SENTINEL", "FAILOVER", GROUP])
+    })?;
+    world
+        .wait_new_master(&[0, 1, 2], GROUP, old, crate::PATIENCE)
+        .map(drop)
+}
+
+fn expect_jobs_ran_once(queues: &mut [Process], folder: &Path) -> Result<()> {
+    queues[2..].iter_mut().try_for_each(Process::kill9)?;
+    for framework in ["rq", "bullmq"] {
+        let [accepted, ran] = ["accepted", "ran"].map(|file| folder.join(format!("{framework}.{file}")));
+        wait("every accepted job has run", || {
+            let ran = lines(&ran);
+            ensure!(
+                lines(&accepted).iter().all(|job| ran.contains(job)),
+                "{framework}: {} have run",
+                ran.len()
+            );
+            Ok(())
+        })?;
+        let ran = lines(&ran);
+        ensure!(
+            ran.iter().collect::<std::collections::BTreeSet<_>>().len() == ran.len(),
+            "{framework} ran a job twice"
+        );
+    }
+    Ok(())
+}
+
+fn notice_nothing(
+    world: &mut Deployment,
+    tls: &World,
+    durability: &str,
+    switchovers: usize,
+    requests: u64,
+) -> Result<()> {
+    let sentinels = deploy(world, tls, durability)?;
+    let options = format!(
+        "--user proxy --password proxy-secret --sentinel-password secret --tls-servers --tls-sentinels --tls-ca-cert-file {} --tls-cert-file {} --tls-key-file {} {}",
+        tls.ca.file.display(),
+        tls.shown.cert.display(),
+        tls.shown.key.display(),
+        if durability == "sync" {
+            "--require-sync"
+        } else {
+            ""
+        }
+    );
+    let proxies = [
+        Proxy::start(&sentinels, &options)?,
+        Proxy::start(&sentinels, &format!("{options} --tls-clients"))?,
+    ];
+    proxies
+        .iter()
+        .try_for_each(|proxy| proxy.await_holds_of(&world.nodes[0], 2))?;
+    let (mut drivers, mut queues) = (
+        start_drivers(&proxies, tls)?,
+        start_queues(&proxies[0], tls.path())?,
+    );
+    let is_over = AtomicBool::new(false);
+    let sent = std::thread::scope(|scope| {
+        let benchmark = scope.spawn(|| benchmark(&proxies[0], requests, &is_over));
+        let outcome = (0..=switchovers).try_for_each(|done| {
+            await_work(&mut drivers, &mut queues, tls.path())?;
+            if done < switchovers {
+                switch_over(world)
+            } else {
+                Ok(())
+            }
+        });
+        is_over.store(true, SeqCst);
+        println!("closed: {:?}", proxies.each_ref().map(Proxy::dropped));
+        outcome.and(benchmark.join().unwrap())
+    })?;
+    let mut client = proxies[0].connect()?;
+    client.command(&["AUTH", "app", "app-secret"])?;
+    ensure!(
+        client.command(&["GET", "benchmark"])?.text()? == sent.to_string(),
+        "{sent} INCRs were sent"
+    );
+    expect_jobs_ran_once(&mut queues, tls.path())?;
+    // RQ's worker subscribes to a channel for commands.
+    proxies.iter().try_for_each(|proxy| {
+        proxy
+            .dropped()?
+            .iter()
+            .try_for_each(|sample| contains(sample, "subscriber"))
+    })
+}
+
+fn run(durability: &str, conditions: &str, switchovers: usize) -> Result<()> {
+    // Packages are installed while the network is still reachable.
+    for library in LIBRARIES
+        .iter()
+        .filter(|library| ["redis-py", "ioredis", "redis (crate)"].contains(&library.name))
+    {
+        library.program()?;
+    }
+    ["rq", "bullmq"]
+        .into_iter()
+        .try_for_each(|framework| job_runtime(framework).map(drop))?;
+    let slow = SlowNetwork::enter(conditions.parse()?)?;
+    if slow.is_some() {
+        // Connections to this address then come from it too, so the proxies' are slow as well.
+        ensure!(
+            Command::new("ip")
+                .args(["address", "add", IP, "dev", "lo"])
+                .status()?
+                .success()
+        );
+    }
+    let (tls, mut world) = (World::for_libraries(), Deployment::new()?);
+    let requests = if slow.is_some() { 80 } else { 4_000 };
+    notice_nothing(&mut world, &tls, durability, switchovers, requests).with_context(|| world.tails(25))
+}
+
+#[test]
+fn under_async() -> Result<()> {
+    run("async", "none", runs(3, 20))
+}
+
+#[test]
+fn under_sync() -> Result<()> {
+    run("sync", "none", runs(3, 20))
+}
+
+#[test]
+#[ignore = "takes minutes; make soak runs it"]
+fn over_a_slow_link_under_async() -> Result<()> {
+    run("async", "rtt=70", 5)
+}
+
+#[test]
+#[ignore = "takes minutes; make soak runs it"]
+fn over_a_slow_link_under_sync() -> Result<()> {
+    run("sync", "rtt=70", 5)
+}

@@ -1,0 +1,109 @@
+//! A blocking command that can be sent again with the rest of its timeout.
+
+use crate::time::MonoTime;
+
+use super::{Words, encode, is, parse};
+
+/// A timeout of 0 would block for ever.
+const LEAST_MS: u64 = 1;
+
+/// Where a command has its timeout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timeout {
+    /// In seconds, as the first or last argument.
+    First,
+    Last,
+    /// In milliseconds, after `BLOCK`.
+    Stream,
+}
+
+#[derive(Debug)]
+pub(super) struct Blocking {
+    name: Vec<u8>,
+    arguments: Words,
+    timeout_at: usize,
+    is_in_seconds: bool,
+    /// 0 means no timeout.
+    timeout_ms: u64,
+    /// When the server can have begun it, at the earliest.
+    pub(super) since: MonoTime,
+}
+
+/// What a request that might block turns out to be.
+pub(super) enum Parsed {
+    NotBlocking,
+    Repeatable(Box<Blocking>),
+    /// It reads from the end of a stream, which would be another position later.
+    Unrepeatable,
+}
+
+impl Blocking {
+    pub(super) fn parse(name: &[u8], arguments: Words, timeout: Timeout, now: MonoTime) -> Parsed {
+        let timeout_at = match timeout {
+            Timeout::First => Some(0),
+            Timeout::Last => arguments.len().checked_sub(1),
+            Timeout::Stream => match stream_options(&arguments) {
+                (Some(_), ids) if ids.iter().any(|id| id == b"$" || id == b"+") => {
+                    return Parsed::Unrepeatable;
+                }
+                (timeout_at, _) => timeout_at,
+            },
+        };
+        let Some((timeout_at, word)) = timeout_at.and_then(|at| Some((at, arguments.get(at)?))) else {
+            return Parsed::NotBlocking;
+        };
+        let is_in_seconds = timeout != Timeout::Stream;
+        let Some(value) = parse::<f64>(word).filter(|value| value.is_finite() && *value >= 0.0) else {
+            return Parsed::Unrepeatable;
+        };
+        Parsed::Repeatable(Box::new(Self {
+            name: name.to_vec(),
+            arguments,
+            timeout_at,
+            is_in_seconds,
+            timeout_ms: (value * if is_in_seconds { 1_000.0 } else { 1.0 }).ceil() as u64,
+            since: now,
+        }))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.arguments
+            .iter()
+            .map(|word| word.len() + size_of_val(word))
+            .sum()
+    }
+
+    /// Appends the request, with the time that is left.
+    pub(super) fn resend(&mut self, now: MonoTime, out: &mut Vec<u8>) {
+        if self.timeout_ms > 0 {
+            let ms = self
+                .timeout_ms
+                .saturating_sub(now.ms_since(self.since))
+                .max(LEAST_MS);
+            // Redis rounds seconds down to milliseconds, so half of one is added.
+            let text = match self.is_in_seconds {
+                true => format!("{}.{:03}5", ms / 1_000, ms % 1_000),
+                false => ms.to_string(),
+            };
+            (self.arguments[self.timeout_at], self.timeout_ms, self.since) = (text.into_bytes(), ms, now);
+        }
+        encode(&self.name, &self.arguments, out);
+    }
+}
+
+/// For `XREAD` and `XREADGROUP`: the index of the timeout, and the IDs.
+fn stream_options(arguments: &[Vec<u8>]) -> (Option<usize>, &[Vec<u8>]) {
+    let (mut at, mut timeout_at) = (0, None);
+    while let Some(option) = arguments.get(at) {
+        at += 1;
+        if is(option, "STREAMS") {
+            let streams = &arguments[at..];
+            return (timeout_at, &streams[streams.len() / 2..]);
+        } else if is(option, "BLOCK") {
+            timeout_at = Some(at);
+        } else if is(option, "GROUP") {
+            at += 2;
+        }
+    }
+    (None, &[])
+}

@@ -1,0 +1,172 @@
+//! The commands that matter to the proxy, and what their replies will mean.
+
+use super::blocking::{Blocking, Timeout};
+use super::settings::{Settings, Slot};
+use super::{Reason, Words, is, parse};
+
+/// The most that is kept of a script, and of any other command.
+const SCRIPT_BYTES: usize = 1 << 20;
+const COMMAND_BYTES: usize = 64 << 10;
+/// `CLIENT` subcommands that leave nothing behind on the connection.
+const STATELESS: [&str; 10] = [
+    "GETNAME",
+    "GETREDIR",
+    "HELP",
+    "INFO",
+    "KILL",
+    "LIST",
+    "PAUSE",
+    "TRACKINGINFO",
+    "UNBLOCK",
+    "UNPAUSE",
+];
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Command {
+    #[default]
+    Other,
+    Multi,
+    /// `EXEC` or `DISCARD`.
+    End,
+    Watch,
+    Unwatch,
+    Reset,
+    Auth,
+    Hello,
+    Select,
+    Client,
+    Eval,
+    EvalSha,
+    Script,
+    Blocking(Timeout),
+    Wait,
+    /// With the number of arguments up to its cursor.
+    Scan(usize),
+    /// From here on, replies cannot be counted.
+    Uncounted(Reason),
+    Quit,
+}
+
+impl Command {
+    pub(super) fn named(name: &[u8]) -> Self {
+        match name {
+            b"MULTI" => Self::Multi,
+            b"EXEC" | b"DISCARD" => Self::End,
+            b"WATCH" => Self::Watch,
+            b"UNWATCH" => Self::Unwatch,
+            b"RESET" => Self::Reset,
+            b"AUTH" => Self::Auth,
+            b"HELLO" => Self::Hello,
+            b"SELECT" => Self::Select,
+            b"CLIENT" => Self::Client,
+            b"EVAL" | b"EVAL_RO" => Self::Eval,
+            b"EVALSHA" | b"EVALSHA_RO" => Self::EvalSha,
+            b"SCRIPT" => Self::Script,
+            b"BLPOP" | b"BRPOP" | b"BLMOVE" | b"BRPOPLPUSH" | b"BZPOPMIN" | b"BZPOPMAX" => {
+                Self::Blocking(Timeout::Last)
+            }
+            b"BLMPOP" | b"BZMPOP" => Self::Blocking(Timeout::First),
+            b"XREAD" | b"XREADGROUP" => Self::Blocking(Timeout::Stream),
+            b"WAIT" | b"WAITAOF" => Self::Wait,
+            b"SCAN" => Self::Scan(1),
+            b"HSCAN" | b"SSCAN" | b"ZSCAN" => Self::Scan(2),
+            b"SUBSCRIBE" | b"PSUBSCRIBE" | b"SSUBSCRIBE" | b"UNSUBSCRIBE" | b"PUNSUBSCRIBE"
+            | b"SUNSUBSCRIBE" => Self::Uncounted(Reason::Subscriber),
+            b"MONITOR" | b"SYNC" | b"PSYNC" | b"REPLCONF" => Self::Uncounted(Reason::Unsupported),
+            b"QUIT" => Self::Quit,
+            _ => Self::Other,
+        }
+    }
+
+    /// How many of its arguments are needed, and how many bytes they may take.
+    pub(super) fn needs(self) -> Option<(usize, usize)> {
+        match self {
+            Self::Auth | Self::Hello | Self::Select | Self::Client | Self::Blocking(_) => {
+                Some((usize::MAX, COMMAND_BYTES))
+            }
+            Self::Eval => Some((1, SCRIPT_BYTES)),
+            Self::Script => Some((2, SCRIPT_BYTES)),
+            Self::Scan(count) => Some((count, COMMAND_BYTES)),
+            _ => None,
+        }
+    }
+}
+
+/// The meaning of a reply that is still to come.
+#[derive(Debug)]
+pub(super) enum Expected {
+    /// So many replies that only need counting.
+    Plain(u64),
+    /// Of `CLIENT ID`, which the proxy itself may have sent.
+    Id {
+        is_hidden: bool,
+    },
+    /// Of a request that restores a setting. It is hidden.
+    Restored,
+    Setting(Settings),
+    Reset,
+    /// The request should end a transaction or a watch.
+    Ended,
+    /// If it succeeds, the connection cannot move. With the target of a tracking redirect.
+    Pins(Reason, Option<u64>),
+    Script(Vec<u8>),
+    ScriptsFlushed,
+    /// With the command, if it can be sent again.
+    Blocked(Option<Box<Blocking>>),
+    /// The reply would mislead the client, which is closed instead.
+    Misleading(Reason),
+}
+
+impl Expected {
+    /// For a command that changes the connection. `None` if replies can no longer be counted.
+    pub(super) fn of_setting(command: Command, arguments: &Words) -> Option<Self> {
+        let settings = match (command, arguments.split_first()) {
+            (Command::Auth, _) => Some(Settings::of(Slot::Login, "AUTH", arguments)),
+            (Command::Select, _) => Some(Settings::of(Slot::Database, "SELECT", arguments)),
+            (Command::Hello, _) => Settings::of_hello(arguments),
+            (_, Some((word, _))) if is(word, "REPLY") => return None,
+            (_, Some((word, []))) if is(word, "ID") => return Some(Self::Id { is_hidden: false }),
+            (_, Some((word, _))) if STATELESS.iter().any(|known| is(word, known)) => {
+                return Some(Self::Plain(1));
+            }
+            (_, Some((word, options))) if is(word, "TRACKING") => {
+                let redirect = options.windows(2).find(|pair| is(&pair[0], "REDIRECT"));
+                return Some(Self::Pins(
+                    Reason::Tracking,
+                    redirect.and_then(|pair| parse(&pair[1])),
+                ));
+            }
+            _ => Settings::of_client(arguments),
+        };
+        Some(settings.map_or(Self::Pins(Reason::Unsupported, None), Self::Setting))
+    }
+
+    /// For `EVAL` and `SCRIPT`. `None` if replies can no longer be counted.
+    pub(super) fn of_script(command: Command, arguments: Option<Words>) -> Option<Self> {
+        let Some(mut arguments) = arguments else {
+            return Some(Self::Pins(Reason::Scripts, None));
+        };
+        Some(match (command, arguments.as_mut_slice()) {
+            (Command::Eval, [body]) => Self::Script(std::mem::take(body)),
+            (Command::Script, [word, body]) if is(word, "LOAD") => Self::Script(std::mem::take(body)),
+            (Command::Script, [word, ..]) if is(word, "FLUSH") => Self::ScriptsFlushed,
+            (Command::Script, [word, ..]) if is(word, "DEBUG") => return None,
+            _ => Self::Plain(1),
+        })
+    }
+
+    /// About the memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Setting(settings) => settings.requests().map(|request| request.len() + 512).sum(),
+                Self::Script(body) => body.len(),
+                Self::Blocked(Some(blocking)) => blocking.bytes() + size_of::<Blocking>(),
+                _ => 0,
+            }
+    }
+
+    pub(super) fn is_hidden(&self) -> bool {
+        matches!(self, Self::Id { is_hidden: true } | Self::Restored)
+    }
+}

@@ -1,0 +1,546 @@
+//! One client's connection, across the servers that it is attached to.
+
+use std::collections::VecDeque;
+
+use sentinel_proto::resp::{Malformed, ReplyScanner, RequestScanner, Scanned};
+
+use crate::time::MonoTime;
+
+use super::blocking::{Blocking, Parsed};
+use super::commands::{Command, Expected};
+use super::settings::{Settings, Slot};
+use super::{Memory, Reason, encode, parse};
+
+/// A connection whose unanswered requests need more memory than this is only copied.
+const MAX_EXPECTED_BYTES: usize = 2 << 20;
+/// This much of a reply is enough to understand it: `HELLO` has the client's ID early on.
+const REPLY_HEAD_BYTES: usize = 256;
+/// An empty queue keeps its memory up to this many entries.
+const KEPT_ENTRIES: usize = 8;
+
+/// The progress of `CLIENT UNBLOCK`. While it is not idle, nothing more is forwarded.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Unblock {
+    #[default]
+    Idle,
+    Asked,
+    /// The server has confirmed it, so its error is on the way.
+    Confirmed,
+}
+
+/// Where the bytes of the current reply go.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Delivery {
+    #[default]
+    Forwarded,
+    Push,
+    Hidden,
+    /// An error that may be the result of the proxy's `CLIENT UNBLOCK`.
+    Withheld,
+}
+
+/// What belongs to one server connection.
+#[derive(Debug, Default)]
+struct Server {
+    config_epoch: u64,
+    replies: ReplyScanner,
+    expected: VecDeque<Expected>,
+    expected_bytes: usize,
+    delivery: Delivery,
+    reply_head: Vec<u8>,
+    client_id: Option<u64>,
+    has_asked_for_id: bool,
+    unblock: Unblock,
+    /// The current blocking command cannot be interrupted.
+    is_unblock_refused: bool,
+}
+
+/// Counts one client's requests and replies, and remembers what is needed to move it.
+#[derive(Default)]
+pub struct Connection {
+    requests: RequestScanner,
+    /// The start of a request, which is not forwarded until its command is known.
+    request_head: Vec<u8>,
+    command: Command,
+    is_in_multi: bool,
+    is_watching: bool,
+    settings: Settings,
+    uses_scripts: bool,
+    has_forwarded: bool,
+    has_moved: bool,
+    has_quit: bool,
+    /// Why it can never move.
+    pinned: Option<Reason>,
+    /// Further requests are only copied.
+    is_copying: bool,
+    /// A blocking command that was interrupted, and goes before any other request.
+    interrupted: Option<Box<Blocking>>,
+    server: Server,
+}
+
+impl Connection {
+    /// A connection that never moves, and whose bytes are never looked at.
+    #[must_use]
+    pub fn copying() -> Self {
+        Self {
+            pinned: Some(Reason::InFlight),
+            is_copying: true,
+            ..Self::default()
+        }
+    }
+
+    /// Begins a server connection: the first, or one after [`Self::obstacle`] has found none. Appends the restoring requests.
+    pub fn attach(&mut self, config_epoch: u64, to_server: &mut Vec<u8>) {
+        self.has_moved = self.has_forwarded;
+        self.server = Server {
+            config_epoch,
+            ..Server::default()
+        };
+        for request in self.settings.requests() {
+            to_server.extend_from_slice(request);
+            self.server.expect(Expected::Restored);
+        }
+    }
+
+    /// Why it cannot leave its server now. `has_scripts` says whether the next server has all remembered scripts.
+    #[must_use]
+    pub fn obstacle(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
+        let Server {
+            config_epoch,
+            client_id,
+            ..
+        } = self.server;
+        let is_target = client_id.is_some_and(|id| memory.is_redirect_target(config_epoch, id));
+        self.pinned
+            .or(self.unfinished())
+            .or(is_target.then_some(Reason::Tracking))
+            .or((self.uses_scripts && !has_scripts).then_some(Reason::Scripts))
+    }
+
+    /// What keeps it from being clean.
+    fn unfinished(&self) -> Option<Reason> {
+        match self.server.expected.back() {
+            Some(Expected::Blocked(_)) => Some(Reason::Blocked),
+            Some(Expected::Restored) | None if !self.requests.is_named() => {
+                self.is_in_transaction().then_some(Reason::Transaction)
+            }
+            _ => Some(Reason::InFlight),
+        }
+    }
+
+    fn is_in_transaction(&self) -> bool {
+        self.is_in_multi || self.is_watching
+    }
+
+    /// Whether a hold should wait for it: it is not clean, but may become so.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        let is_stuck = match self.server.only() {
+            Some(Expected::Blocked(command)) => {
+                command.is_none() || self.server.is_unblock_refused || self.server.client_id.is_none()
+            }
+            _ => false,
+        };
+        !self.is_copying && !is_stuck && self.unfinished().is_some()
+    }
+
+    /// Whether closing it would interrupt no command.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        let is_followed = !self.is_copying || self.pinned == Some(Reason::Subscriber);
+        is_followed && self.unfinished().is_none() && self.interrupted.is_none()
+    }
+
+    /// Whether its requests are still counted, and not only copied.
+    #[must_use]
+    pub fn is_counting(&self) -> bool {
+        !self.is_copying
+    }
+
+    /// Whether [`Self::client_sent`] has a blocking command to send again, even without input.
+    #[must_use]
+    pub fn is_interrupted(&self) -> bool {
+        self.interrupted.is_some()
+    }
+
+    /// Whether the client has asked the server to close.
+    #[must_use]
+    pub fn has_quit(&self) -> bool {
+        self.has_quit
+    }
+
+    /// Appends what may be forwarded, and takes that from `input`. What stays must be offered again after any other call.
+    pub fn client_sent(&mut self, input: &mut &[u8], is_held: bool, now: MonoTime, to_server: &mut Vec<u8>) {
+        to_server.reserve(input.len());
+        if !self.must_wait(is_held)
+            && let Some(mut command) = self.interrupted.take()
+        {
+            self.ask_for_id(to_server);
+            command.resend(now, to_server);
+            self.server.expect(Expected::Blocked(Some(command)));
+        }
+        while !self.is_copying {
+            let (before, is_named) = (*input, self.requests.is_named());
+            if !is_named && (input.is_empty() || self.must_wait(is_held)) {
+                return;
+            }
+            let scanned = self.requests.scan(input);
+            let piece = &before[..before.len() - input.len()];
+            if is_named {
+                to_server.extend_from_slice(piece);
+            } else if scanned == Ok(Scanned::More) {
+                self.request_head.extend_from_slice(piece);
+            } else {
+                if scanned == Ok(Scanned::Named) {
+                    self.begin_request(to_server);
+                }
+                to_server.extend(std::mem::take(&mut self.request_head));
+                to_server.extend_from_slice(piece);
+            }
+            match scanned {
+                Ok(Scanned::More) => return,
+                Ok(Scanned::Empty | Scanned::Named) => {}
+                Ok(Scanned::Complete) => self.end_request(now),
+                Err(Malformed) => self.stop_counting(Reason::Unsupported),
+            }
+        }
+        to_server.extend(std::mem::take(&mut self.request_head));
+        to_server.extend_from_slice(std::mem::take(input));
+    }
+
+    /// Whether the next request must wait. An open transaction may finish during a hold.
+    fn must_wait(&self, is_held: bool) -> bool {
+        is_held && !self.is_in_transaction()
+            || self.server.unblock != Unblock::Idle
+            || matches!(
+                self.server.expected.back(),
+                Some(Expected::Restored | Expected::Misleading(_))
+            )
+    }
+
+    fn begin_request(&mut self, to_server: &mut Vec<u8>) {
+        self.command = match Command::named(self.requests.name()) {
+            Command::Blocking(_) if self.is_in_multi => Command::Other,
+            command => command,
+        };
+        self.has_forwarded = true;
+        if let Some((arguments, bytes)) = self.command.needs() {
+            self.requests.keep(arguments, bytes);
+        }
+        if matches!(self.command, Command::Blocking(_)) {
+            self.ask_for_id(to_server);
+        }
+    }
+
+    fn ask_for_id(&mut self, to_server: &mut Vec<u8>) {
+        if !std::mem::replace(&mut self.server.has_asked_for_id, true) {
+            encode(b"CLIENT", &["ID"], to_server);
+            self.server.expect(Expected::Id { is_hidden: true });
+        }
+    }
+
+    fn end_request(&mut self, now: MonoTime) {
+        match self.expectation(now) {
+            Ok(expected) => self.server.expect(expected),
+            Err(reason) => self.stop_counting(reason),
+        }
+        if self.server.expected_bytes > MAX_EXPECTED_BYTES {
+            self.stop_counting(Reason::Unsupported);
+        }
+    }
+
+    /// What the reply to the request that has just ended will mean, or why replies can no longer be counted.
+    fn expectation(&mut self, now: MonoTime) -> Result<Expected, Reason> {
+        let (command, arguments) = (self.command, self.requests.take_arguments());
+        self.uses_scripts |= matches!(command, Command::Eval | Command::EvalSha | Command::Script);
+        let before = (self.is_in_multi, self.is_watching);
+        (self.is_in_multi, self.is_watching) = match command {
+            Command::Multi => (true, self.is_watching),
+            Command::Watch if !self.is_in_multi => (false, true),
+            Command::End if self.is_in_multi => (false, false),
+            Command::Unwatch if !self.is_in_multi => (false, false),
+            Command::Reset => (false, false),
+            _ => before,
+        };
+        Ok(match command {
+            Command::End | Command::Unwatch if before != (self.is_in_multi, self.is_watching) => {
+                Expected::Ended
+            }
+            Command::Reset => Expected::Reset,
+            Command::Auth | Command::Hello | Command::Select | Command::Client => {
+                match arguments.and_then(|arguments| Expected::of_setting(command, &arguments)) {
+                    Some(Expected::Setting(_)) if self.is_in_multi => {
+                        Expected::Pins(Reason::Unsupported, None)
+                    }
+                    expected => expected.ok_or(Reason::Unsupported)?,
+                }
+            }
+            Command::Eval | Command::Script => {
+                Expected::of_script(command, arguments).ok_or(Reason::Unsupported)?
+            }
+            Command::Blocking(timeout) => {
+                match arguments
+                    .map(|arguments| Blocking::parse(self.requests.name(), arguments, timeout, now))
+                {
+                    Some(Parsed::NotBlocking) => Expected::Plain(1),
+                    Some(Parsed::Repeatable(command)) => Expected::Blocked(Some(command)),
+                    Some(Parsed::Unrepeatable) | None => Expected::Blocked(None),
+                }
+            }
+            Command::Wait => self.bound_to_server(Reason::Wait),
+            Command::Scan(_)
+                if arguments.is_none_or(|words| words.last().is_some_and(|cursor| cursor != b"0")) =>
+            {
+                self.bound_to_server(Reason::Scan)
+            }
+            Command::Uncounted(reason) => return Err(reason),
+            Command::Quit => {
+                self.has_quit = true;
+                return Err(Reason::InFlight);
+            }
+            _ => Expected::Plain(1),
+        })
+    }
+
+    /// For a command that refers to earlier ones on the same server.
+    fn bound_to_server(&mut self, reason: Reason) -> Expected {
+        self.pinned.get_or_insert(reason);
+        match self.has_moved {
+            true => Expected::Misleading(reason),
+            false => Expected::Plain(1),
+        }
+    }
+
+    fn stop_counting(&mut self, reason: Reason) {
+        (self.pinned, self.is_copying) = (Some(reason), true);
+    }
+
+    /// Appends what the client is to receive. Returns whether that needs a barrier under `durability sync`.
+    ///
+    /// # Errors
+    /// The client must be closed, after it has received what was appended.
+    pub fn server_sent(
+        &mut self,
+        mut input: &[u8],
+        now: MonoTime,
+        memory: &mut Memory,
+        to_client: &mut Vec<u8>,
+    ) -> Result<bool, Reason> {
+        let mut needs_barrier = false;
+        while let Some(&first) = input.first() {
+            let is_start = self.server.replies.is_between();
+            if self.server.expected.is_empty() && (self.is_copying || is_start && first != b'>') {
+                // For example a protocol error, after which the server closes.
+                self.stop_counting(self.pinned.unwrap_or(Reason::Unsupported));
+                to_client.extend_from_slice(input);
+                return Ok(true);
+            }
+            if is_start {
+                self.begin_reply(first)?;
+            }
+            let before = input;
+            let has_ended = self
+                .server
+                .replies
+                .scan(&mut input)
+                .map_err(|Malformed| Reason::Unsupported)?;
+            let piece = &before[..before.len() - input.len()];
+            if self.server.deliver(piece, to_client) {
+                let is_login = matches!(self.server.expected.front(), Some(Expected::Setting(_)));
+                needs_barrier |=
+                    self.server.delivery == Delivery::Push || !(is_login || is_start && is_busy(piece));
+            }
+            if has_ended && self.server.delivery != Delivery::Push {
+                needs_barrier |= self.end_reply(now, memory, to_client)?;
+            }
+        }
+        Ok(needs_barrier)
+    }
+
+    fn begin_reply(&mut self, first: u8) -> Result<(), Reason> {
+        self.server.delivery = match self.server.expected.front() {
+            _ if first == b'>' => {
+                self.pinned.get_or_insert(Reason::Tracking);
+                Delivery::Push
+            }
+            Some(Expected::Misleading(reason)) => return Err(*reason),
+            Some(expected) if expected.is_hidden() => Delivery::Hidden,
+            Some(Expected::Blocked(_)) if first == b'-' && self.server.unblock != Unblock::Idle => {
+                Delivery::Withheld
+            }
+            _ => Delivery::Forwarded,
+        };
+        Ok(())
+    }
+
+    /// Returns whether it has released a withheld reply.
+    fn end_reply(
+        &mut self,
+        now: MonoTime,
+        memory: &mut Memory,
+        to_client: &mut Vec<u8>,
+    ) -> Result<bool, Reason> {
+        let Some(expected) = self.server.answered(now) else {
+            return Ok(false);
+        };
+        let reply = std::mem::take(&mut self.server.reply_head);
+        let is_error = matches!(reply.first(), Some(b'-' | b'!'));
+        let mut pin = None;
+        match expected {
+            Expected::Blocked(command) => return Ok(self.end_blocking(command, &reply, to_client)),
+            Expected::Restored if is_error => return Err(Reason::Restore),
+            Expected::Ended if is_error && !reply.starts_with(b"-EXECABORT") => {
+                pin = Some(Reason::Transaction)
+            }
+            Expected::Reset if is_error => pin = Some(Reason::Transaction),
+            _ if is_error => {}
+            Expected::Id { .. } => {
+                self.server.client_id = number_after(&reply, b":").or(self.server.client_id)
+            }
+            Expected::Setting(settings) => {
+                self.server.client_id = number_after(&reply, b"\nid\r\n:").or(self.server.client_id);
+                // The new user may be allowed to ask.
+                self.server.has_asked_for_id &= !settings.has(Slot::Login) || self.server.client_id.is_some();
+                self.settings.update(settings);
+            }
+            Expected::Reset => self.settings.reset(),
+            Expected::Pins(reason, redirect) => {
+                redirect
+                    .into_iter()
+                    .for_each(|id| memory.remember_redirect(self.server.config_epoch, id));
+                pin = Some(reason);
+            }
+            Expected::Script(body) => pin = (!memory.remember_script(body)).then_some(Reason::Scripts),
+            Expected::ScriptsFlushed => memory.forget_scripts(),
+            Expected::Plain(_) | Expected::Restored | Expected::Ended | Expected::Misleading(_) => {}
+        }
+        self.pinned = self.pinned.or(pin);
+        Ok(false)
+    }
+
+    fn end_blocking(
+        &mut self,
+        command: Option<Box<Blocking>>,
+        reply: &[u8],
+        to_client: &mut Vec<u8>,
+    ) -> bool {
+        self.server.is_unblock_refused = false;
+        if self.server.unblock == Unblock::Confirmed {
+            self.server.unblock = Unblock::Idle;
+        }
+        if self.server.delivery != Delivery::Withheld {
+            return false;
+        }
+        self.interrupted = command.filter(|_| reply.starts_with(b"-UNBLOCKED"));
+        if self.interrupted.is_none() {
+            to_client.extend_from_slice(reply);
+        }
+        self.interrupted.is_none()
+    }
+
+    /// During a hold: the client ID for `CLIENT UNBLOCK <id> ERROR`, if that would make it clean. [`Self::unblocked`] must follow.
+    pub fn to_unblock(&mut self) -> Option<u64> {
+        let is_due = matches!(self.server.only(), Some(Expected::Blocked(Some(_))))
+            && self.server.unblock == Unblock::Idle
+            && self.server.replies.is_between()
+            && !(self.server.is_unblock_refused
+                || self.is_copying
+                || self.is_in_transaction()
+                || self.requests.is_named());
+        let id = self.server.client_id.filter(|_| is_due)?;
+        self.server.unblock = Unblock::Asked;
+        Some(id)
+    }
+
+    /// Takes the result of `CLIENT UNBLOCK`: whether the client was blocked, or `None` if it was refused.
+    pub fn unblocked(&mut self, was_blocked: Option<bool>) {
+        let is_unanswered = !self.server.expected.is_empty();
+        self.server.is_unblock_refused = is_unanswered && was_blocked.is_none();
+        self.server.unblock = match is_unanswered && was_blocked == Some(true) {
+            true => Unblock::Confirmed,
+            false => Unblock::Idle,
+        };
+    }
+
+    /// A hold has ended, so the next one may try again to interrupt the same command.
+    pub fn resumed(&mut self) {
+        self.server.is_unblock_refused = false;
+    }
+}
+
+impl Server {
+    fn expect(&mut self, expected: Expected) {
+        // A pipeline may repeat a script many times.
+        let expected = match expected {
+            Expected::Script(body)
+                if self
+                    .expected
+                    .iter()
+                    .rev()
+                    .take(8)
+                    .any(|other| matches!(other, Expected::Script(other) if *other == body)) =>
+            {
+                Expected::Plain(1)
+            }
+            other => other,
+        };
+        if let (Some(Expected::Plain(count)), Expected::Plain(_)) = (self.expected.back_mut(), &expected) {
+            *count += 1;
+        } else {
+            self.expected_bytes += expected.bytes();
+            self.expected.push_back(expected);
+        }
+    }
+
+    fn only(&self) -> Option<&Expected> {
+        self.expected.front().filter(|_| self.expected.len() == 1)
+    }
+
+    /// Returns whether the client has been given this piece of a reply.
+    fn deliver(&mut self, piece: &[u8], to_client: &mut Vec<u8>) -> bool {
+        let room = REPLY_HEAD_BYTES - self.reply_head.len();
+        if self.delivery == Delivery::Withheld && piece.len() > room {
+            to_client.extend_from_slice(&self.reply_head);
+            self.delivery = Delivery::Forwarded;
+        }
+        if self.delivery != Delivery::Push && !matches!(self.expected.front(), Some(Expected::Plain(_))) {
+            self.reply_head.extend_from_slice(&piece[..piece.len().min(room)]);
+        }
+        let is_given = matches!(self.delivery, Delivery::Forwarded | Delivery::Push);
+        if is_given {
+            to_client.extend_from_slice(piece);
+        }
+        is_given
+    }
+
+    /// Removes the oldest expectation. `None` for one of several plain ones.
+    fn answered(&mut self, now: MonoTime) -> Option<Expected> {
+        if let Some(Expected::Plain(count @ 2..)) = self.expected.front_mut() {
+            *count -= 1;
+            return None;
+        }
+        let expected = self.expected.pop_front()?;
+        self.expected_bytes -= expected.bytes();
+        // A command behind a blocked one starts only now. After the proxy's own request, it has not waited.
+        if let Some(Expected::Blocked(Some(next))) =
+            self.expected.front_mut().filter(|_| !expected.is_hidden())
+        {
+            next.since = now;
+        }
+        if self.expected.is_empty() {
+            self.expected.shrink_to(KEPT_ENTRIES);
+        }
+        Some(expected)
+    }
+}
+
+/// The server has not run the command, and cannot run a barrier either.
+fn is_busy(reply: &[u8]) -> bool {
+    reply.starts_with(b"-BUSY ") && reply.windows(16).any(|words| words == b" is busy running")
+}
+
+fn number_after(reply: &[u8], label: &[u8]) -> Option<u64> {
+    let at = reply.windows(label.len()).position(|window| window == label)?;
+    let rest = &reply[at + label.len()..];
+    parse(&rest[..rest.iter().position(|byte| *byte == b'\r')?])
+}

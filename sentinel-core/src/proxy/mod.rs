@@ -1,0 +1,97 @@
+//! The proxy's rules for moving a client to another master.
+//!
+//! **Drain first, then move. Never repeat a command that may have run. When in doubt, close the connection.**
+//!
+//! A [`Connection`] forwards bytes as they come, and counts requests and replies. It is *clean* when every forwarded request is
+//! answered, none is forwarded in part, and no transaction is open. Only a clean connection moves, and it first restores its
+//! settings on the new server. A blocked command is made clean with `CLIENT UNBLOCK`, whose error proves that it did nothing.
+
+mod blocking;
+mod commands;
+mod connection;
+mod memory;
+mod settings;
+
+pub use connection::Connection;
+pub use memory::Memory;
+
+/// Why a connection is closed rather than moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    /// A command is unanswered, or only partly sent.
+    InFlight,
+    /// `MULTI` or `WATCH` is open.
+    Transaction,
+    /// A blocking command could not be interrupted.
+    Blocked,
+    /// It could miss messages without noticing.
+    Subscriber,
+    /// It tracks keys, or receives another connection's invalidations.
+    Tracking,
+    /// The new master may lack one of its scripts.
+    Scripts,
+    /// `WAIT` could succeed on a master that lacks the write.
+    Wait,
+    /// A cursor is valid on one server only.
+    Scan,
+    /// The new master refused one of its settings.
+    Restore,
+    /// It has state that the proxy does not understand, or its stream cannot be followed.
+    Unsupported,
+}
+
+impl Reason {
+    /// Every reason.
+    pub const ALL: [Self; 10] = [
+        Self::InFlight,
+        Self::Transaction,
+        Self::Blocked,
+        Self::Subscriber,
+        Self::Tracking,
+        Self::Scripts,
+        Self::Wait,
+        Self::Scan,
+        Self::Restore,
+        Self::Unsupported,
+    ];
+
+    /// The metric's label.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::InFlight => "master-lost",
+            Self::Transaction => "transaction",
+            Self::Blocked => "blocked",
+            Self::Subscriber => "subscriber",
+            Self::Tracking => "tracking",
+            Self::Scripts => "scripts",
+            Self::Wait => "wait",
+            Self::Scan => "scan",
+            Self::Restore => "restore",
+            Self::Unsupported => "unsupported",
+        }
+    }
+}
+
+type Words = Vec<Vec<u8>>;
+
+/// Appends a request.
+fn encode<T: AsRef<[u8]>>(name: &[u8], arguments: &[T], out: &mut Vec<u8>) {
+    out.extend(format!("*{}\r\n", arguments.len() + 1).bytes());
+    for word in std::iter::once(name).chain(arguments.iter().map(AsRef::as_ref)) {
+        out.extend(format!("${}\r\n", word.len()).bytes());
+        out.extend_from_slice(word);
+        out.extend_from_slice(b"\r\n");
+    }
+}
+
+fn is(word: &[u8], keyword: &str) -> bool {
+    word.eq_ignore_ascii_case(keyword.as_bytes())
+}
+
+fn parse<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
+    std::str::from_utf8(word).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests;

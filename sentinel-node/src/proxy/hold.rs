@@ -1,0 +1,211 @@
+//! Holds: during a planned failover, its leader asks the proxies to stop between commands.
+//!
+//! The proxy polls each sentinel with `SENTINEL HOLD`, naming the last hold that it has drained. A hold ends when its sentinel
+//! resumes, when any sentinel names a later master, or by itself.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use sentinel_core::deadlines::{DRAIN_MS, HOLD_LEASE_MS, LONGEST_HOLD_MS};
+use sentinel_core::route::Route;
+use sentinel_proto::MasterName;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::upstream::{Upstream, ask};
+use crate::clock::Moment;
+use crate::deadlines::STEP;
+
+const RECONNECT: Duration = Duration::from_millis(500);
+/// How soon a refused command is tried again: the proxy's rights may have changed.
+const REFUSED: Duration = Duration::from_secs(30);
+const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
+
+/// Tells the connections to stop, and counts those that are not clean yet.
+#[derive(Default)]
+pub(super) struct Gate {
+    holds: Cell<usize>,
+    is_stopping: Cell<bool>,
+    changed: Notify,
+    draining: Cell<usize>,
+    drained: Notify,
+}
+
+impl Gate {
+    pub(super) fn is_held(&self) -> bool {
+        self.holds.get() > 0
+    }
+
+    /// The proxy is shutting down.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.get()
+    }
+
+    pub(super) fn stop(&self) {
+        self.is_stopping.set(true);
+        self.changed.notify_waiters();
+    }
+
+    /// Resolves at the next change after this call.
+    pub(super) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    pub(super) async fn opened(&self) {
+        while self.is_held() {
+            self.changed().await;
+        }
+    }
+
+    /// A hold waits until this is dropped.
+    pub(super) fn draining(&self) -> Draining<'_> {
+        self.draining.set(self.draining.get() + 1);
+        Draining(self)
+    }
+
+    async fn drained(&self) {
+        while self.draining.get() > 0 {
+            self.drained.notified().await;
+        }
+    }
+}
+
+pub(super) struct Draining<'a>(&'a Gate);
+
+impl Drop for Draining<'_> {
+    fn drop(&mut self) {
+        self.0.draining.set(self.0.draining.get() - 1);
+        if self.0.draining.get() == 0 && self.0.is_held() {
+            self.0.drained.notify_waiters();
+        }
+    }
+}
+
+/// One sentinel's hold. It ends when this is dropped.
+struct Hold<'a> {
+    gate: &'a Gate,
+    config_epoch: u64,
+    since: Moment,
+    heard: Moment,
+}
+
+impl<'a> Hold<'a> {
+    fn begin(gate: &'a Gate, config_epoch: u64) -> Self {
+        gate.holds.set(gate.holds.get() + 1);
+        gate.changed.notify_waiters();
+        Self {
+            gate,
+            config_epoch,
+            since: Moment::now(),
+            heard: Moment::now(),
+        }
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.gate.holds.set(self.gate.holds.get() - 1);
+        self.gate.changed.notify_waiters();
+        metrics::histogram!("sentinel_proxy_hold_seconds").record(self.since.elapsed());
+    }
+}
+
+/// Follows the holds of all sentinels.
+pub(super) struct Holder {
+    pub(super) sentinels: Upstream,
+    pub(super) master: MasterName,
+    pub(super) routes: watch::Receiver<Option<Route>>,
+    pub(super) gate: Rc<Gate>,
+    pub(super) has_warned: Cell<bool>,
+}
+
+impl Holder {
+    pub(super) async fn follow(self: Rc<Self>, address: String) {
+        let mut seen = 0;
+        loop {
+            let mut hold = None;
+            // `discovery` reports a sentinel that cannot be asked.
+            let Err(_) = self.poll(&address, &mut seen, &mut hold).await;
+            // Its successor may still switch.
+            if let Some(hold) = hold {
+                self.expired(&hold).await;
+            }
+            sleep(RECONNECT).await;
+        }
+    }
+
+    async fn poll<'a>(
+        &'a self,
+        address: &str,
+        seen: &mut u64,
+        hold: &mut Option<Hold<'a>>,
+    ) -> Result<Infallible> {
+        let (mut sentinel, _) = self.sentinels.log_in(address).await?;
+        loop {
+            let drained = seen.to_string();
+            let words = ["SENTINEL", "HOLD", self.master.as_str(), &drained];
+            let reply = {
+                let mut reply = pin!(ask(&mut sentinel, &words, STEP));
+                loop {
+                    let Some(current) = hold else { break reply.await? };
+                    tokio::select! {
+                        reply = &mut reply => break reply?,
+                        () = self.expired(current) => *hold = None,
+                    }
+                }
+            };
+            if let Some(error) = reply.as_error() {
+                *hold = None;
+                sleep(self.refused(address, error)).await;
+                continue;
+            }
+            let field = |index: usize| u64::try_from(reply.elements()?.get(index)?.as_i64()?).ok();
+            let (number, config_epoch) = field(0).zip(field(1)).context("its answer is not a hold")?;
+            if std::mem::replace(seen, number) == number {
+                hold.iter_mut().for_each(|hold| hold.heard = Moment::now());
+                continue;
+            }
+            // Nothing more may go to an older master.
+            if hold.is_some() {
+                let _ = timeout(LEASE, self.reached(config_epoch)).await;
+            }
+            *hold = (number != 0).then(|| Hold::begin(&self.gate, config_epoch));
+            if hold.is_some() {
+                let _ = timeout(Duration::from_millis(DRAIN_MS), self.gate.drained()).await;
+            }
+        }
+    }
+
+    /// Returns how long to wait before the next attempt.
+    fn refused(&self, address: &str, error: &str) -> Duration {
+        if error.starts_with("ERR No such master") {
+            return RECONNECT;
+        }
+        if !self.has_warned.replace(true) {
+            tracing::warn!(
+                "The sentinel at {address} refuses SENTINEL HOLD ({error}), so its planned failovers close busy connections. Upgrade it, and give the proxy's user +sentinel|hold"
+            );
+        }
+        REFUSED
+    }
+
+    async fn expired(&self, hold: &Hold<'_>) {
+        let left = Duration::from_millis(LONGEST_HOLD_MS).saturating_sub(hold.since.elapsed());
+        let left = left.min(LEASE.saturating_sub(hold.heard.elapsed()));
+        let _ = timeout(left, self.reached(hold.config_epoch.saturating_add(1))).await;
+    }
+
+    async fn reached(&self, config_epoch: u64) {
+        let is_reached = |route: &Option<Route>| {
+            route
+                .as_ref()
+                .is_some_and(|route| route.config_epoch >= config_epoch)
+        };
+        let _ = self.routes.clone().wait_for(is_reached).await;
+    }
+}

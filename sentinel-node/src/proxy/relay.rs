@@ -1,0 +1,317 @@
+//! Carries bytes between a client and one server connection. Each direction holds at most one chunk.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+use sentinel_core::proxy::{Connection, Reason};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, Interest, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use super::client::Front;
+use super::hold::Draining;
+use super::master::Session;
+use crate::clock::Clock as _;
+use crate::net::stream::Stream;
+
+const CHUNK_BYTES: usize = 64 * 1024;
+/// During a shutdown, a connection that is at rest for this long is closed.
+const IDLE: Duration = Duration::from_millis(500);
+/// `CLIENT UNBLOCK` can overtake the command that it is meant for, so it is repeated.
+const UNBLOCK_ATTEMPTS: u32 = 100;
+
+thread_local! {
+    /// All connections read into this, so an idle one needs no buffer.
+    static CHUNK: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK_BYTES]);
+}
+
+/// What outlasts a server connection.
+pub(super) struct Client {
+    pub(super) stream: Stream,
+    pub(super) connection: Connection,
+    /// Requests that are held.
+    unread: Vec<u8>,
+    replies: Outbox,
+}
+
+/// Why the relay has stopped.
+pub(super) enum End {
+    /// The client has gone.
+    Left,
+    /// The client must be closed, for the reason that the metric shows.
+    Closed(&'static str),
+    /// The server connection has ended, or its master was replaced. With the reason if that interrupted a reply.
+    Lost(Option<Reason>),
+}
+
+impl Client {
+    pub(super) fn new(stream: Stream, connection: Connection) -> Self {
+        Self {
+            stream,
+            connection,
+            unread: Vec::new(),
+            replies: Outbox::default(),
+        }
+    }
+
+    /// A client that leaves while it is held has given up on its commands, and may have retried them.
+    pub(super) fn has_hung_up(&self) -> bool {
+        let state = self
+            .stream
+            .tcp()
+            .and_then(|tcp| tcp.ready(Interest::READABLE | Interest::WRITABLE).now_or_never());
+        state.is_some_and(|state| state.is_err() || state.is_ok_and(|state| state.is_read_closed()))
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.unread.is_empty() && self.replies.bytes.is_empty() && self.connection.is_at_rest()
+    }
+
+    pub(super) async fn relay(&mut self, server: Stream, session: &Session, front: &Front) -> End {
+        let mut requests = Outbox::default();
+        self.connection
+            .attach(session.route.config_epoch, &mut requests.bytes);
+        let mut relay = Relay {
+            client: self,
+            server,
+            session,
+            front,
+            requests,
+            sending: Sending::Open,
+            is_held: true,
+            barrier: None,
+            unblock: None,
+            unblock_attempts: 0,
+            closing: None,
+            timer: None,
+            draining: None,
+        };
+        let (mut ended, mut changed) = (pin!(session.ended.cancelled()), pin!(front.gate.changed()));
+        poll_fn(|cx| {
+            if ended.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(relay.lost());
+            }
+            while changed.as_mut().poll(cx).is_ready() {
+                changed.set(front.gate.changed());
+            }
+            relay.poll(cx)
+        })
+        .await
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sending {
+    Open,
+    /// The client has no more requests. The server is told, and its remaining replies are awaited.
+    Ending,
+    Ended,
+    /// The server takes no more. Its last replies, such as a protocol error, are still delivered.
+    Broken,
+}
+
+struct Relay<'a> {
+    client: &'a mut Client,
+    server: Stream,
+    session: &'a Session,
+    front: &'a Front,
+    requests: Outbox,
+    sending: Sending,
+    is_held: bool,
+    /// The client's replies wait for this.
+    barrier: Option<LocalBoxFuture<'a, bool>>,
+    unblock: Option<LocalBoxFuture<'a, Option<bool>>>,
+    unblock_attempts: u32,
+    /// The client is closed once it has its replies.
+    closing: Option<Reason>,
+    /// Ends a connection whose requests have ended, or that is idle during a shutdown.
+    timer: Option<Pin<Box<Sleep>>>,
+    draining: Option<Draining<'a>>,
+}
+
+impl Relay<'_> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        let gate = &*self.front.gate;
+        let was_held = self.is_held;
+        self.is_held = gate.is_held() || was_held && !self.session.is_current();
+        if was_held && !self.is_held {
+            self.client.connection.resumed();
+            self.unblock_attempts = 0;
+        }
+        loop {
+            let steps = [Self::poll_replies, Self::poll_unblock, Self::poll_requests];
+            let mut has_progressed = false;
+            for step in steps {
+                match step(self, cx) {
+                    Poll::Ready(Err(end)) => return Poll::Ready(end),
+                    Poll::Ready(Ok(())) => has_progressed = true,
+                    Poll::Pending => {}
+                }
+            }
+            if !has_progressed {
+                break;
+            }
+            if self.sending == Sending::Open {
+                self.timer = None;
+            }
+        }
+        let connection = &self.client.connection;
+        let is_draining = connection.is_draining() || self.barrier.is_some() && connection.is_counting();
+        if is_draining != self.draining.is_some() {
+            self.draining = is_draining.then(|| gate.draining());
+        }
+        if self.timer.is_none() && gate.is_stopping() && self.client.is_idle() {
+            self.timer = Some(Box::pin(sleep(IDLE)));
+        }
+        match &mut self.timer {
+            Some(timer) => timer.as_mut().poll(cx).map(|()| End::Left),
+            None => Poll::Pending,
+        }
+    }
+
+    fn lost(&self) -> End {
+        match self.sending {
+            Sending::Ending | Sending::Ended => End::Left,
+            _ => End::Lost(self.closing.or(self.barrier.as_ref().map(|_| Reason::InFlight))),
+        }
+    }
+
+    /// `Ready(Ok)` after any progress.
+    fn poll_requests(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
+        if self.sending == Sending::Ending {
+            let _ = ready!(Pin::new(&mut self.server).poll_shutdown(cx));
+            self.sending = Sending::Ended;
+        }
+        if self.sending != Sending::Open || self.closing.is_some() {
+            return Poll::Pending;
+        }
+        if ready!(self.requests.poll_send(cx, &mut self.server)).is_err() {
+            return self.end_requests(Sending::Broken);
+        }
+        let (is_held, clock, out) = (self.is_held, &self.front.clock, &mut self.requests.bytes);
+        if !self.client.unread.is_empty() && self.client.has_hung_up() {
+            self.client.unread.clear();
+            return self.end_requests(Sending::Ending);
+        }
+        let Client {
+            stream,
+            connection,
+            unread,
+            ..
+        } = &mut *self.client;
+        let mut offer = |mut input: &[u8]| {
+            connection.client_sent(&mut input, is_held, clock.mono(), out);
+            input.to_vec()
+        };
+        let has_read = match unread.is_empty() {
+            true => poll_chunk(cx, stream, |chunk| *unread = offer(chunk)),
+            false => Poll::Pending,
+        };
+        match has_read {
+            Poll::Ready(None) => return self.end_requests(Sending::Ending),
+            Poll::Ready(Some(())) => return Poll::Ready(Ok(())),
+            Poll::Pending if !unread.is_empty() || connection.is_interrupted() => {}
+            Poll::Pending => return Poll::Pending,
+        }
+        let mut input = &unread[..];
+        connection.client_sent(&mut input, is_held, clock.mono(), out);
+        let taken = unread.len() - input.len();
+        *unread = unread.split_off(taken);
+        match taken > 0 || !out.is_empty() {
+            true => Poll::Ready(Ok(())),
+            false => Poll::Pending,
+        }
+    }
+
+    fn end_requests(&mut self, sending: Sending) -> Poll<Result<(), End>> {
+        (self.sending, self.timer) = (sending, Some(Box::pin(sleep(self.front.hold))));
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_replies(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
+        if let Some(barrier) = &mut self.barrier {
+            if !ready!(barrier.as_mut().poll(cx)) {
+                return Poll::Ready(Err(End::Closed("unconfirmed")));
+            }
+            self.barrier = None;
+        }
+        let Client {
+            stream,
+            connection,
+            replies,
+            ..
+        } = &mut *self.client;
+        ready!(replies.poll_send(cx, stream)).map_err(|_| End::Left)?;
+        if let Some(reason) = self.closing {
+            return Poll::Ready(Err(End::Closed(reason.name())));
+        }
+        let Front { clock, memory, .. } = self.front;
+        let take = |chunk: &[u8]| {
+            replies.bytes.reserve(chunk.len());
+            connection.server_sent(chunk, clock.mono(), &mut memory.borrow_mut(), &mut replies.bytes)
+        };
+        let Some(taken) = ready!(poll_chunk(cx, &mut self.server, take)) else {
+            return Poll::Ready(Err(self.lost()));
+        };
+        self.closing = taken.err();
+        if self.session.has_barriers && taken != Ok(false) && !replies.bytes.is_empty() {
+            self.barrier = Some(self.session.confirm().boxed_local());
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_unblock(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
+        let connection = &mut self.client.connection;
+        if self.is_held && self.unblock.is_none() {
+            self.unblock = connection
+                .to_unblock()
+                .map(|id| self.front.unblock(self.session, id).boxed_local());
+        }
+        let Some(unblock) = &mut self.unblock else {
+            return Poll::Pending;
+        };
+        let was_blocked = ready!(unblock.as_mut().poll(cx));
+        (self.unblock, self.unblock_attempts) = (None, self.unblock_attempts + 1);
+        connection.unblocked(
+            was_blocked.filter(|was_blocked| *was_blocked || self.unblock_attempts < UNBLOCK_ATTEMPTS),
+        );
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Passes the next chunk to `take`. `None` once the connection has ended.
+fn poll_chunk<T>(cx: &mut Context<'_>, from: &mut Stream, take: impl FnOnce(&[u8]) -> T) -> Poll<Option<T>> {
+    CHUNK.with_borrow_mut(|chunk| {
+        let mut chunk = ReadBuf::new(chunk);
+        let result = ready!(Pin::new(from).poll_read(cx, &mut chunk));
+        Poll::Ready((result.is_ok() && !chunk.filled().is_empty()).then(|| take(chunk.filled())))
+    })
+}
+
+/// Bytes on their way to a socket. It has no buffer while it is empty.
+#[derive(Default)]
+struct Outbox {
+    bytes: Vec<u8>,
+    sent: usize,
+}
+
+impl Outbox {
+    fn poll_send(&mut self, cx: &mut Context<'_>, to: &mut Stream) -> Poll<io::Result<()>> {
+        while self.sent < self.bytes.len() {
+            match ready!(Pin::new(&mut *to).poll_write(cx, &self.bytes[self.sent..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.sent += count,
+            }
+        }
+        if self.sent > 0 {
+            ready!(Pin::new(to).poll_flush(cx))?;
+        }
+        *self = Self::default();
+        Poll::Ready(Ok(()))
+    }
+}

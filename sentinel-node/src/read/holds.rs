@@ -1,0 +1,77 @@
+//! The holds that this sentinel asks of proxies, and which proxies have drained. None of it is in the log.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use sentinel_core::deadlines::{HOLD_LEASE_MS, HOLD_POLL_MS};
+use sentinel_proto::MasterName;
+use tokio::sync::watch;
+
+use crate::clock::Moment;
+
+/// What `SENTINEL HOLD` answers.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Hold {
+    /// The failover epoch of the plan that asks for it, or 0 to resume.
+    pub number: u64,
+    /// The master's config epoch when the hold began or ended.
+    pub config_epoch: u64,
+}
+
+#[derive(Debug)]
+struct Proxy {
+    master: MasterName,
+    drained: u64,
+    polled: Moment,
+}
+
+/// Written by the quorum actor and by the proxies' connections.
+#[derive(Debug, Default)]
+pub struct Holds {
+    asked: watch::Sender<BTreeMap<MasterName, Hold>>,
+    /// By client ID.
+    proxies: watch::Sender<BTreeMap<u64, Proxy>>,
+}
+
+impl Holds {
+    /// Begins or ends a hold.
+    pub(crate) fn set(&self, master: MasterName, hold: Hold) {
+        self.asked.send_modify(|asked| asked.extend([(master, hold)]));
+    }
+
+    /// Waits until every proxy that has polled lately has drained for this hold, or has disconnected.
+    pub(crate) async fn drained(&self, master: &MasterName, number: u64) {
+        let is_awaited = |proxy: &Proxy| {
+            proxy.master == *master
+                && proxy.drained != number
+                && proxy.polled.elapsed() < Duration::from_millis(HOLD_LEASE_MS)
+        };
+        let _ = self
+            .proxies
+            .subscribe()
+            .wait_for(|proxies| !proxies.values().any(is_awaited))
+            .await;
+    }
+
+    /// A proxy says for which hold it has drained. Answers when that is out of date, and otherwise after a while.
+    pub(crate) async fn poll(&self, client: u64, master: &MasterName, drained: u64) -> Hold {
+        let proxy = Proxy {
+            master: master.clone(),
+            drained,
+            polled: Moment::now(),
+        };
+        self.proxies
+            .send_modify(|proxies| drop(proxies.insert(client, proxy)));
+        let of = |asked: &BTreeMap<MasterName, Hold>| asked.get(master).copied().unwrap_or_default();
+        let mut asked = self.asked.subscribe();
+        let changed = async { drop(asked.wait_for(|asked| of(asked).number != drained).await) };
+        let _ = tokio::time::timeout(Duration::from_millis(HOLD_POLL_MS), changed).await;
+        of(&self.asked.borrow())
+    }
+
+    /// A client has disconnected.
+    pub(crate) fn forget(&self, client: u64) {
+        self.proxies
+            .send_if_modified(|proxies| proxies.remove(&client).is_some());
+    }
+}

@@ -1,0 +1,359 @@
+//! Finds where requests and replies end, without decoding them. Bulk bodies are skipped by their length.
+//!
+//! Both scanners take any split of their stream. They are stricter than Redis, so that the two never disagree on a boundary.
+
+use super::{parse_integer, split_words};
+
+/// A sign, 19 digits, and the line ending.
+const NUMBER_BYTES: usize = 22;
+/// No command that the proxy has to recognise has a longer name.
+const NAME_BYTES: usize = 16;
+/// Redis's own limit.
+const INLINE_BYTES: usize = 64 * 1024;
+/// What a kept argument costs beside its bytes.
+const WORD_BYTES: usize = 32;
+
+/// The rest of the stream cannot be followed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Malformed;
+
+/// The number on a header line.
+#[derive(Debug, Default)]
+struct Number {
+    text: [u8; NUMBER_BYTES],
+    length: usize,
+}
+
+impl Number {
+    /// Takes bytes up to the end of the line.
+    fn read(&mut self, input: &mut &[u8]) -> Result<Option<i64>, Malformed> {
+        while let Some((&byte, rest)) = input.split_first() {
+            *input = rest;
+            if byte == b'\n' {
+                let text = self.text.get(..std::mem::take(&mut self.length));
+                let digits = text.and_then(|text| text.strip_suffix(b"\r"));
+                return digits.and_then(parse_integer).map(Some).ok_or(Malformed);
+            }
+            *self.text.get_mut(self.length).ok_or(Malformed)? = byte;
+            self.length = self.length.saturating_add(1);
+        }
+        Ok(None)
+    }
+}
+
+fn take<'a>(input: &mut &'a [u8], most: usize) -> &'a [u8] {
+    let (taken, rest) = input.split_at(most.min(input.len()));
+    *input = rest;
+    taken
+}
+
+/// The length of a bulk body with its line ending.
+fn with_ending(length: i64) -> Result<usize, Malformed> {
+    let length = usize::try_from(length).map_err(|_| Malformed)?;
+    length.checked_add(2).ok_or(Malformed)
+}
+
+/// Follows what a server sends.
+#[derive(Debug, Default)]
+pub struct ReplyScanner {
+    at: ReplyPart,
+    number: Number,
+    /// Values that the current reply still needs, at any depth.
+    owed: u64,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+enum ReplyPart {
+    #[default]
+    Type,
+    Line,
+    Header(u8),
+    Body(usize),
+}
+
+impl ReplyScanner {
+    /// Whether the next byte begins a reply or a push.
+    #[must_use]
+    pub fn is_between(&self) -> bool {
+        self.owed == 0
+    }
+
+    /// Takes bytes up to the end of the current reply. Returns whether it has ended.
+    ///
+    /// # Errors
+    /// The stream is not RESP, or has a value of unknown length.
+    pub fn scan(&mut self, input: &mut &[u8]) -> Result<bool, Malformed> {
+        while let Some(&first) = input.first() {
+            self.owed = self.owed.max(1);
+            let has_ended = match self.at {
+                ReplyPart::Type => {
+                    take(input, 1);
+                    self.at = match first {
+                        b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => ReplyPart::Line,
+                        b'$' | b'!' | b'=' | b'*' | b'~' | b'>' | b'%' | b'|' => ReplyPart::Header(first),
+                        _ => return Err(Malformed),
+                    };
+                    false
+                }
+                ReplyPart::Line => {
+                    let end = input.iter().position(|byte| *byte == b'\n');
+                    take(input, end.map_or(usize::MAX, |end| end.saturating_add(1)));
+                    end.is_some()
+                }
+                ReplyPart::Header(kind) => match self.number.read(input)? {
+                    Some(number) => self.open(kind, number)?,
+                    None => false,
+                },
+                ReplyPart::Body(left) => {
+                    let left = left.saturating_sub(take(input, left).len());
+                    self.at = ReplyPart::Body(left);
+                    left == 0
+                }
+            };
+            if has_ended {
+                (self.at, self.owed) = (ReplyPart::Type, self.owed.saturating_sub(1));
+                if self.owed == 0 {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the value ends with its header. The elements of an aggregate are values of their own.
+    fn open(&mut self, kind: u8, number: i64) -> Result<bool, Malformed> {
+        if number == -1 {
+            return Ok(true);
+        }
+        let count = u64::try_from(number).map_err(|_| Malformed)?;
+        let more = match kind {
+            b'$' | b'!' | b'=' => {
+                self.at = ReplyPart::Body(with_ending(number)?);
+                return Ok(false);
+            }
+            b'%' => count.saturating_mul(2),
+            // Attributes precede the value that they describe.
+            b'|' => count.saturating_mul(2).saturating_add(1),
+            _ => count,
+        };
+        self.owed = self.owed.checked_add(more).ok_or(Malformed)?;
+        Ok(true)
+    }
+}
+
+/// Where [`RequestScanner::scan`] has stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scanned {
+    /// At the end of the input.
+    More,
+    /// After a request without words, which gets no reply.
+    Empty,
+    /// The command's name is known. At most one inline command, or a hundred bytes, precede this.
+    Named,
+    /// At the end of the request.
+    Complete,
+}
+
+/// Follows what a client sends.
+#[derive(Debug, Default)]
+pub struct RequestScanner {
+    at: RequestPart,
+    number: Number,
+    /// Words that have not ended yet.
+    left: u64,
+    is_named: bool,
+    name: [u8; NAME_BYTES],
+    name_length: usize,
+    /// `None` once they have outgrown their room.
+    kept: Option<Vec<Vec<u8>>>,
+    /// How many arguments to keep, and how many more bytes.
+    room: (usize, usize),
+}
+
+#[derive(Debug, Default)]
+enum RequestPart {
+    #[default]
+    Start,
+    Inline(Vec<u8>),
+    InlineArguments(Vec<Vec<u8>>),
+    Count,
+    Dollar,
+    Length,
+    /// The bytes left of a word, with its line ending, and where they go.
+    Word(usize, Target),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Name,
+    Kept,
+    Skipped,
+}
+
+impl RequestScanner {
+    /// Whether the current request has been [`Scanned::Named`], and has not ended.
+    #[must_use]
+    pub fn is_named(&self) -> bool {
+        self.is_named
+    }
+
+    /// The command's name in upper case; empty if it is longer than any that matters.
+    #[must_use]
+    pub fn name(&self) -> &[u8] {
+        self.name.get(..self.name_length).unwrap_or_default()
+    }
+
+    /// After [`Scanned::Named`]: keeps up to this many arguments, if they fit into this many bytes.
+    pub fn keep(&mut self, arguments: usize, bytes: usize) {
+        (self.kept, self.room) = (Some(Vec::new()), (arguments, bytes));
+    }
+
+    /// After [`Scanned::Complete`]: the arguments that were to be kept, unless they did not fit.
+    pub fn take_arguments(&mut self) -> Option<Vec<Vec<u8>>> {
+        self.kept.take()
+    }
+
+    /// Takes bytes up to the next point of interest. Call it again after `Named`, even without input.
+    ///
+    /// # Errors
+    /// The stream is not RESP, or has an inline command with quotes or control characters.
+    pub fn scan(&mut self, input: &mut &[u8]) -> Result<Scanned, Malformed> {
+        loop {
+            if self.is_named && self.left == 0 {
+                if let RequestPart::InlineArguments(words) = std::mem::take(&mut self.at) {
+                    words.iter().for_each(|word| self.keep_whole(word));
+                }
+                self.is_named = false;
+                return Ok(Scanned::Complete);
+            }
+            let Some(&first) = input.first() else {
+                return Ok(Scanned::More);
+            };
+            let stop = match self.at {
+                RequestPart::Start => {
+                    (self.name_length, self.kept) = (0, None);
+                    self.at = match take(input, usize::from(first == b'*')) {
+                        [] => RequestPart::Inline(Vec::new()),
+                        _ => RequestPart::Count,
+                    };
+                    None
+                }
+                RequestPart::Inline(_) | RequestPart::InlineArguments(_) => self.inline(input)?,
+                RequestPart::Count => self.number.read(input)?.and_then(|count| self.begin(count)),
+                RequestPart::Dollar if take(input, 1) == b"$" => {
+                    self.at = RequestPart::Length;
+                    None
+                }
+                RequestPart::Dollar => return Err(Malformed),
+                RequestPart::Length => match self.number.read(input)? {
+                    Some(length) => self.begin_word(with_ending(length)?),
+                    None => None,
+                },
+                RequestPart::Word(left, target) => self.word(input, left, target),
+            };
+            if let Some(stop) = stop {
+                self.is_named = stop == Scanned::Named;
+                return Ok(stop);
+            }
+        }
+    }
+
+    fn begin(&mut self, count: i64) -> Option<Scanned> {
+        self.left = u64::try_from(count).unwrap_or(0);
+        self.at = match self.left {
+            0 => RequestPart::Start,
+            _ => RequestPart::Dollar,
+        };
+        (self.left == 0).then_some(Scanned::Empty)
+    }
+
+    fn begin_word(&mut self, bytes: usize) -> Option<Scanned> {
+        let length = bytes.saturating_sub(2);
+        let target = if !self.is_named && length <= NAME_BYTES {
+            Target::Name
+        } else if self.is_named && self.make_room(length) {
+            Target::Kept
+        } else {
+            Target::Skipped
+        };
+        self.at = RequestPart::Word(bytes, target);
+        (!self.is_named && target == Target::Skipped).then_some(Scanned::Named)
+    }
+
+    fn word(&mut self, input: &mut &[u8], left: usize, target: Target) -> Option<Scanned> {
+        let mut piece = take(input, left);
+        let rest = left.saturating_sub(piece.len());
+        let text = take(&mut piece, left.saturating_sub(2));
+        match target {
+            Target::Name => self.extend_name(text),
+            Target::Kept => self.extend_kept(text),
+            Target::Skipped => {}
+        }
+        if rest > 0 {
+            self.at = RequestPart::Word(rest, target);
+            return None;
+        }
+        (self.at, self.left) = (RequestPart::Dollar, self.left.saturating_sub(1));
+        (target == Target::Name).then_some(Scanned::Named)
+    }
+
+    fn inline(&mut self, input: &mut &[u8]) -> Result<Option<Scanned>, Malformed> {
+        let RequestPart::Inline(line) = &mut self.at else {
+            return Err(Malformed);
+        };
+        let end = input.iter().position(|byte| *byte == b'\n');
+        let piece = take(input, end.map_or(usize::MAX, |end| end.saturating_add(1)));
+        let is_unusual = |byte: &u8| b"\"'".contains(byte) || *byte < b' ' && !b"\t\r\n".contains(byte);
+        if line.len().saturating_add(piece.len()) > INLINE_BYTES || piece.iter().any(is_unusual) {
+            return Err(Malformed);
+        }
+        line.extend_from_slice(piece);
+        if end.is_none() {
+            return Ok(None);
+        }
+        let mut words = split_words(line).ok_or(Malformed)?.into_iter();
+        let Some(name) = words.next() else {
+            self.at = RequestPart::Start;
+            return Ok(Some(Scanned::Empty));
+        };
+        if name.len() <= NAME_BYTES {
+            self.extend_name(&name);
+        }
+        (self.at, self.left) = (RequestPart::InlineArguments(words.collect()), 0);
+        Ok(Some(Scanned::Named))
+    }
+
+    fn extend_name(&mut self, text: &[u8]) {
+        for (place, byte) in self.name.iter_mut().skip(self.name_length).zip(text) {
+            *place = byte.to_ascii_uppercase();
+        }
+        self.name_length = self.name_length.saturating_add(text.len());
+    }
+
+    /// Begins another kept argument, if it is wanted and fits.
+    fn make_room(&mut self, length: usize) -> bool {
+        let Some(kept) = self.kept.as_mut().filter(|kept| kept.len() < self.room.0) else {
+            return false;
+        };
+        match self.room.1.checked_sub(length.saturating_add(WORD_BYTES)) {
+            Some(left) => {
+                self.room.1 = left;
+                kept.push(Vec::new());
+            }
+            None => self.kept = None,
+        }
+        self.kept.is_some()
+    }
+
+    fn extend_kept(&mut self, text: &[u8]) {
+        if let Some(word) = self.kept.as_mut().and_then(|kept| kept.last_mut()) {
+            word.extend_from_slice(text);
+        }
+    }
+
+    fn keep_whole(&mut self, word: &[u8]) {
+        if self.make_room(word.len()) {
+            self.extend_kept(word);
+        }
+    }
+}
