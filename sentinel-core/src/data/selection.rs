@@ -234,7 +234,7 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Op
         });
         narrow(&mut field, |x, all| !all.iter().any(|y| trails(view, x, y)));
         narrow(&mut field, |x, _| is_manually_promoted(view, x));
-        let defects = |x: &HostPort| view.shown(x).map(|shown| shown.defects);
+        let defects = |x: &HostPort| view.last_shown(x).map(|shown| shown.defects).unwrap_or_default();
         narrow(&mut field, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
         let is_comparable =
             |x: &&HostPort| view.stayed_in_sync(x) || field.iter().all(|y| view.loss(x, y) != Loss::Unknown);

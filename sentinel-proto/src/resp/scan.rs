@@ -2,10 +2,8 @@
 //!
 //! Both scanners take any split of their stream. They are stricter than Redis, so that the two never disagree on a boundary.
 
-use super::{parse_integer, split_words};
+use super::split_words;
 
-/// A sign, 19 digits, and the line ending.
-const NUMBER_BYTES: usize = 22;
 /// No command that the proxy has to recognise has a longer name.
 const NAME_BYTES: usize = 16;
 /// Redis's own limit.
@@ -17,11 +15,12 @@ const WORD_BYTES: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Malformed;
 
-/// The number on a header line.
+/// The number on a header line, in canonical form.
 #[derive(Debug, Default)]
 struct Number {
-    text: [u8; NUMBER_BYTES],
-    length: usize,
+    magnitude: Option<i64>,
+    is_negative: bool,
+    has_return: bool,
 }
 
 impl Number {
@@ -29,13 +28,25 @@ impl Number {
     fn read(&mut self, input: &mut &[u8]) -> Result<Option<i64>, Malformed> {
         while let Some((&byte, rest)) = input.split_first() {
             *input = rest;
-            if byte == b'\n' {
-                let text = self.text.get(..std::mem::take(&mut self.length));
-                let digits = text.and_then(|text| text.strip_suffix(b"\r"));
-                return digits.and_then(parse_integer).map(Some).ok_or(Malformed);
+            match (byte, self.magnitude, self.has_return) {
+                (b'0', None, _) if self.is_negative => return Err(Malformed),
+                (b'0'..=b'9', None | Some(1..), false) => {
+                    let tens = self.magnitude.unwrap_or(0).checked_mul(10);
+                    let sum = tens.and_then(|tens| tens.checked_add(i64::from(byte & 0x0f)));
+                    self.magnitude = Some(sum.ok_or(Malformed)?);
+                }
+                (b'-', None, _) if !self.is_negative => self.is_negative = true,
+                (b'\r', Some(_), false) => self.has_return = true,
+                (b'\n', Some(magnitude), true) => {
+                    let is_negative = std::mem::take(self).is_negative;
+                    return Ok(Some(if is_negative {
+                        magnitude.saturating_neg()
+                    } else {
+                        magnitude
+                    }));
+                }
+                _ => return Err(Malformed),
             }
-            *self.text.get_mut(self.length).ok_or(Malformed)? = byte;
-            self.length = self.length.saturating_add(1);
         }
         Ok(None)
     }
