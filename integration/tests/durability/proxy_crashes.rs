@@ -192,6 +192,37 @@ fn the_old_master_dies() {
 }
 
 #[test]
+fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
+    crate::group::with_async(|group| {
+        group.tell(0, "SET key kept")?;
+        group.await_calm()?;
+        wait("the key is replicated", || {
+            crate::contains(group.tell(1, "GET key")?, "kept")
+        })?;
+        let reached = |group: &Group| {
+            wait("the step is reached", || {
+                group.delay.sentinel().ok_or(anyhow::anyhow!("not yet"))
+            })
+        };
+        group.delay.arm(RoleChange::Pause);
+        group
+            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .text()?;
+        reached(group)?;
+        group.kill(0)?;
+        group.delay.arm(RoleChange::Promote);
+        let leader = reached(group)?;
+        group.start_parked(0)?;
+        wait("the restart is seen", || {
+            crate::contains(group.world.nodes[leader].log(), "+reboot master")
+        })?;
+        group.delay.deliver();
+        let master = group.await_calm()?;
+        crate::contains(group.tell(master, "GET key")?, "kept")
+    });
+}
+
+#[test]
 fn the_new_master_dies() {
     survives(Victim::NewMaster);
 }

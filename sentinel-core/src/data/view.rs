@@ -147,7 +147,7 @@ impl<'a> GroupView<'a> {
         self.group.replicas.keys()
     }
 
-    pub(super) fn is_master(&self, server: &HostPort) -> bool {
+    pub(crate) fn is_master(&self, server: &HostPort) -> bool {
         self.shown(server)
             .is_some_and(|shown| shown.role == ReportedRole::Master)
     }

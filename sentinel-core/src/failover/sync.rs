@@ -54,8 +54,8 @@ pub(super) struct SyncFailover {
     waited_at: Option<MonoTime>,
     /// Servers whose promotion failed.
     failed: BTreeSet<HostPort>,
-    /// A server that was found unfenced after a restart.
-    alarm: Option<HostPort>,
+    /// A server that was found unfenced after a restart, with the version of the ledger that did not know it.
+    alarm: Option<(u64, HostPort)>,
 }
 
 #[derive(Debug, Default)]
@@ -194,7 +194,12 @@ impl SyncFailover {
     fn fence_all(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) {
         let view = cx.view();
         let is_sealed = accepts_loss(plan) || is_sealed(cx, ledger);
-        self.alarm = self.alarm.take().or_else(|| sync::unparked(&view).cloned());
+        // After a restart, this node may not have applied the choice that explains a master.
+        let earlier = self
+            .alarm
+            .take()
+            .filter(|(version, _)| *version == ledger.version);
+        self.alarm = earlier.or_else(|| Some((ledger.version, sync::unparked(&view)?.clone())));
         for server in cx.group.servers() {
             let is_next = match *server == cx.group.address {
                 true => is_sealed && view.shown(server).is_some(),
@@ -278,7 +283,7 @@ impl SyncFailover {
         };
         let chosen = sync::best(&view, &next, fenced, plan.cause.is_requested(), allowed).ok()?;
         next.choose(plan.failover_epoch, &chosen, fenced.get(&chosen)?);
-        next.alarm = next.alarm.or(self.alarm.clone());
+        next.alarm = next.alarm.or(self.alarm.clone().map(|(_, server)| server));
         Some(LedgerChange::Choose {
             ledger: next,
             executor_generation: plan.executor_generation,

@@ -99,6 +99,7 @@ impl Front {
                 End::Left => return Ok(()),
                 End::Closed(reason) => return Err(reason),
                 End::Lost(_) if client.connection.has_quit() => return Ok(()),
+                End::Lost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
                 End::Lost(reason) => reason.or(client.connection.obstacle(&self.memory.borrow(), true)),
             };
             if obstacle.is_some() {

@@ -51,6 +51,13 @@ impl Session {
             .is_some_and(|latest| self.route.keeps_clients(latest))
     }
 
+    /// The session has ended because the durability has changed, so no later master is to be expected.
+    pub(super) fn has_changed_mode(&self) -> bool {
+        let is_changed =
+            |latest: &Route| latest.address == self.route.address && latest.mode != self.route.mode;
+        self.ended.is_cancelled() && self.routes.borrow().as_ref().is_some_and(is_changed)
+    }
+
     /// Waits for a barrier that is sent after this call. Returns whether the bytes read so far may be released.
     pub(super) async fn confirm(&self) -> bool {
         timeout(down_after(&self.routes), self.request(Request::Barrier)).await == Ok(Some(()))

@@ -91,8 +91,8 @@ impl Revocation {
 
     /// Skips the revocation where it makes no sense.
     pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, replica: &HostPort) {
-        // Nothing is sent to an unrelated server at the master's address.
-        if is_unrelated(&cx.view(), &plan.old_address) {
+        // Nothing is sent to an unrelated server at the master's address, or to one that has lost its data.
+        if is_unrelated(&cx.view(), &plan.old_address) || super::rollback::has_lost_data(cx, plan, replica) {
             *self = Self {
                 stage: Stage::Skipped,
                 ..Self::default()

@@ -3,6 +3,8 @@
 //! The plan is closed only when no switch can still be committed, and the replica is known to be a replica or to hold writes of
 //! its own.
 
+use sentinel_proto::types::HostPort;
+
 use super::promote::{Promotion, Status};
 use super::revoke::Revocation;
 use crate::data::gate::RoleChange;
@@ -40,7 +42,7 @@ pub(crate) fn step(
         return Some(outcome);
     }
     let is_down = !cx.may_answer(master) && cx.facts(master).is_none_or(|facts| facts.sdown_since.is_some());
-    if is_down && promotion.status != Status::Replica {
+    if (is_down || has_lost_data(cx, plan, &promotion.replica)) && promotion.status != Status::Replica {
         revocation.into_iter().for_each(Revocation::reset);
         promotion.restart(cx);
         return None;
@@ -101,6 +103,15 @@ fn demote_replica(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) 
         }
     };
     WAIT
+}
+
+/// Whether the old master has restarted with less than it had, and either takes no writes or has a successor already. It is then
+/// neither compared nor restored, like a master that is down.
+pub(super) fn has_lost_data(cx: &Context<'_>, plan: &Plan, replica: &HostPort) -> bool {
+    let (view, master) = (cx.view(), &plan.old_address);
+    view.has_restarted(master)
+        && (!view.is_master(master) || view.is_master(replica))
+        && verdict(&view) == Some(Verdict::Stale)
 }
 
 /// Whether the server at the old master's address is the recorded process, or has lost nothing by its restart.
