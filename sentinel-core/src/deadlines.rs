@@ -24,8 +24,17 @@ pub fn answer_ms(down_after_ms: u64) -> u64 {
     silence_ms(down_after_ms).max(2_000)
 }
 
-/// How long a planned failover waits for the proxies to drain, beside a round trip.
-pub const DRAIN_MS: u64 = 500;
+/// How long a planned failover waits for the proxies to drain. Under `durability sync`, a reply takes six round trips at worst:
+/// its own, two for the barrier in progress, one for `CLIENT UNBLOCK`, and two for its own barrier.
+pub(crate) fn drain_ms(round_trip_ms: u64) -> u64 {
+    round_trip_ms
+        .saturating_mul(6)
+        .saturating_add(500)
+        .min(LONGEST_DRAIN_MS)
+}
+
+/// Less than [`HOLD_LEASE_MS`], because a proxy does not poll while it drains.
+pub const LONGEST_DRAIN_MS: u64 = 2_500;
 
 /// A sentinel answers a proxy's `SENTINEL HOLD` after this at the latest.
 pub const HOLD_POLL_MS: u64 = 1_000;

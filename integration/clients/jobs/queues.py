@@ -49,7 +49,7 @@ def produce(enqueue):
             print(repr(error), flush=True)
         if ROLE == "one-job":
             return
-        time.sleep(0.1)
+        time.sleep(float(os.environ.get("JOB_EVERY", "0.1")))
 
 
 if __name__ == "__main__":

@@ -101,13 +101,15 @@ fn start_drivers(proxies: &[Proxy; 2], tls: &World) -> Result<Vec<Driver>> {
 }
 
 /// Workers first, then producers.
-fn start_queues(proxy: &Proxy, folder: &Path) -> Result<Vec<Process>> {
+fn start_queues(proxy: &Proxy, folder: &Path, is_slow: bool) -> Result<Vec<Process>> {
     let mut processes = Vec::new();
     for (role, framework) in ["worker", "producer"]
         .into_iter()
         .flat_map(|role| [(role, "rq"), (role, "bullmq")])
     {
         let mut args = job_runtime(framework)?;
+        // RQ needs many round trips for a job, and would fall behind.
+        args.insert(0, format!("JOB_EVERY={}", if is_slow { 8.0 } else { 0.1 }));
         args.extend([
             role.to_owned(),
             format!("redis://app:app-secret@127.0.0.1:{}", proxy.port()),
@@ -231,7 +233,7 @@ fn notice_nothing(
     tls: &World,
     durability: &str,
     switchovers: usize,
-    requests: u64,
+    is_slow: bool,
 ) -> Result<()> {
     let sentinels = deploy(world, tls, durability)?;
     let options = format!(
@@ -254,11 +256,11 @@ fn notice_nothing(
         .try_for_each(|proxy| proxy.await_holds_of(&world.nodes[0], 2))?;
     let (mut drivers, mut queues) = (
         start_drivers(&proxies, tls)?,
-        start_queues(&proxies[0], tls.path())?,
+        start_queues(&proxies[0], tls.path(), is_slow)?,
     );
     let is_over = AtomicBool::new(false);
     let sent = std::thread::scope(|scope| {
-        let benchmark = scope.spawn(|| benchmark(&proxies[0], requests, &is_over));
+        let benchmark = scope.spawn(|| benchmark(&proxies[0], if is_slow { 80 } else { 4_000 }, &is_over));
         let outcome = (0..=switchovers).try_for_each(|done| {
             await_work(&mut drivers, &mut queues, tls.path())?;
             if done < switchovers {
@@ -268,7 +270,10 @@ fn notice_nothing(
             }
         });
         is_over.store(true, SeqCst);
-        println!("closed: {:?}", proxies.each_ref().map(Proxy::dropped));
+        println!(
+            "{durability}, {switchovers} switchovers, closed: {:?}",
+            proxies.each_ref().map(Proxy::dropped)
+        );
         outcome.and(benchmark.join().unwrap())
     })?;
     let mut client = proxies[0].connect()?;
@@ -309,8 +314,7 @@ fn run(durability: &str, conditions: &str, switchovers: usize) -> Result<()> {
         );
     }
     let (tls, mut world) = (World::for_libraries(), Deployment::new()?);
-    let requests = if slow.is_some() { 80 } else { 4_000 };
-    notice_nothing(&mut world, &tls, durability, switchovers, requests).with_context(|| world.tails(25))
+    notice_nothing(&mut world, &tls, durability, switchovers, slow.is_some()).with_context(|| world.tails(25))
 }
 
 #[test]

@@ -21,6 +21,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 
 use super::context::{Context, Flow, Input, LOOK_AGAIN_MS, Reply, Stop, WAIT};
 use super::repair::ledger::{self, fence, is_due, receipts};
+use super::steps::hold;
 use super::steps::pause::{CatchUp, LONGEST_PAUSE_MS, Pause};
 use super::steps::promote::announce;
 use super::steps::reconfigure::Reconfiguration;
@@ -50,7 +51,7 @@ pub(super) struct SyncFailover {
     pause: Pause,
     /// The master may be paused, and this node has not yet tried to end that.
     owes_resume: bool,
-    /// When the plan last waited for a slow server.
+    /// When the plan last waited for a slow server, or for the proxies.
     waited_at: Option<MonoTime>,
     /// Servers whose promotion failed.
     failed: BTreeSet<HostPort>,
@@ -151,6 +152,7 @@ impl SyncFailover {
         let catch_up = match &self.state {
             State::Starting | State::Pausing if is_serving => {
                 (self.state, self.owes_resume) = (State::Pausing, true);
+                hold::step(cx).inspect_err(|_| self.waited_at = Some(cx.now))?;
                 let ms = PAUSE_MS
                     .saturating_add(cx.slack_ms.saturating_mul(2))
                     .min(LONGEST_PAUSE_MS);

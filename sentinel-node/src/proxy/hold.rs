@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use sentinel_core::deadlines::{DRAIN_MS, HOLD_LEASE_MS, LONGEST_HOLD_MS};
+use sentinel_core::deadlines::{HOLD_LEASE_MS, LONGEST_DRAIN_MS, LONGEST_HOLD_MS};
 use sentinel_core::route::Route;
 use sentinel_proto::MasterName;
 use tokio::sync::futures::Notified;
@@ -175,8 +175,11 @@ impl Holder {
                 let _ = timeout(LEASE, self.reached(config_epoch)).await;
             }
             *hold = (number != 0).then(|| Hold::begin(&self.gate, config_epoch));
-            if hold.is_some() {
-                let _ = timeout(Duration::from_millis(DRAIN_MS), self.gate.drained()).await;
+            if let Some(hold) = hold {
+                tokio::select! {
+                    _ = timeout(Duration::from_millis(LONGEST_DRAIN_MS), self.gate.drained()) => {}
+                    () = self.expired(hold) => {}
+                }
             }
         }
     }

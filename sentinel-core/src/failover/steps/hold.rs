@@ -2,7 +2,7 @@
 //!
 //! A proxy that is late only loses its connections. The hold ends with the switch, or when this node no longer leads the plan.
 
-use crate::deadlines::DRAIN_MS;
+use crate::deadlines::drain_ms;
 use crate::failover::context::{Context, Flow};
 use crate::groups::GroupsEffect;
 use crate::replicated::Phase;
@@ -34,7 +34,7 @@ pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
     {
         cx.work.hold = Some(Box::new(Hold {
             failover_epoch,
-            awaited_until: Some(cx.now.plus(DRAIN_MS).plus(cx.soft.round_trip_ms())),
+            awaited_until: Some(cx.now.plus(drain_ms(cx.soft.round_trip_ms()))),
         }));
         cx.effects.push(GroupsEffect::Hold {
             master: cx.group.name.clone(),
