@@ -100,7 +100,13 @@ fn needs_recover(d: &mut Topology) -> Result<()> {
         "no new cluster starts",
         std::time::Duration::from_secs(18),
         || {
-            ensure!(d.raft_status(0)?["gid"] == old && d.raft_status(1)?["role"] == "lone");
+            // A survivor that has not yet noticed its loss admits the newcomer, which then waits for a log.
+            let (survivor, newcomer) = (d.raft_status(0)?, d.raft_status(1)?);
+            ensure!(survivor["gid"] == old, "{survivor:?}");
+            ensure!(
+                newcomer["role"] == "lone" || newcomer["gid"] == old,
+                "{newcomer:?}"
+            );
             Ok(())
         },
     )?;

@@ -1,4 +1,4 @@
-//! A classic sentinel that watches the same master: it is warned of, and nothing that it says is believed. Uses the
+//! A classic sentinel that watches the same master: it is warned of, and believed only if the servers agree. Uses the
 //! system's `redis-sentinel`.
 
 use std::collections::BTreeMap;
@@ -39,6 +39,38 @@ fn a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed() {
             |cluster| classic_beside_us(cluster, access),
         );
     }
+}
+
+#[test]
+fn a_failover_by_a_classic_sentinel_is_followed() {
+    require("redis-sentinel");
+    scenario(
+        "a_failover_by_a_classic_sentinel_is_followed",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.recorded()?;
+            let old = cluster.master_port()?;
+            let mut classic = Daemon::sentinel(9, &Program::Stock, &cluster.base().join("classic"))?;
+            classic.write_config(old, &[], Access::Open, &cluster.options().settings)?;
+            classic.start()?;
+            wait_for("it accepts a failover", PATIENCE, || {
+                classic.do_it(&["SENTINEL", "FAILOVER", GROUP])
+            })?;
+            let new = wait_for("it names another master", PATIENCE, || {
+                let named = classic.master_port()?;
+                ensure!(named != old, "not yet");
+                Ok(named)
+            })?;
+            cluster.server_at(new)?.do_it(&["SET", "after", "1"])?;
+            cluster.wait_new_master(old, PATIENCE)?;
+            cluster.wait_ready()?;
+            ensure!(cluster.master_port()? == new, "another server is the master");
+            wait_for("the old master has the write", PATIENCE, || {
+                ensure!(cluster.server_at(old)?.ask(&["GET", "after"])? == "1");
+                Ok(())
+            })
+        },
+    );
 }
 
 fn classic_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {

@@ -26,6 +26,7 @@ pub(crate) mod unrelated;
 mod view;
 pub(crate) mod witness;
 
+pub(crate) use view::RedisSentinel;
 pub use view::{GroupView, Loss};
 
 #[cfg(test)]

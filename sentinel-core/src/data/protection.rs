@@ -130,6 +130,21 @@ pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> b
     was_replica && *server != view.group.address && !was_ordered && !is_committed()
 }
 
+/// The replica that a Redis Sentinel has failed over to. A stop script may end that sentinel before it announces the result,
+/// and then it ends the old master too.
+pub(super) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    let (sentinel, master) = (view.redis_sentinel?, &view.group.address);
+    let has_stopped =
+        view.instances.get(master).is_some_and(|facts| !facts.connected) || view.has_restarted(master);
+    let is_implied = has_stopped && view.now.ms_since(sentinel.heard_at) < MANUAL_PATIENCE_MS;
+    view.replicas().find(|server| {
+        (is_implied || sentinel.announced.as_ref() == Some(*server))
+            && !view.group.lineage.protected.contains_key(*server)
+            && view.is_master(server)
+            && is_manually_promoted(view, server)
+    })
+}
+
 /// Until when a manually promoted server and its replicas are left alone, so that an operator can finish a switchover.
 pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Option<MonoTime> {
     let source = view.shown(server)?.follows.as_ref().unwrap_or(server);

@@ -21,7 +21,7 @@ pub(crate) enum Verdict {
     Park,
     /// A candidate has data that it lost.
     Stale,
-    /// It started as a replica of one of its own replicas.
+    /// It started as a replica of one of its own replicas, or a Redis Sentinel has promoted one.
     WrongRole,
     /// It is unrelated, and a candidate has the group's history.
     Usurper,
@@ -42,6 +42,9 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         return super::sync::is_deposed(view, ledger).then_some(Verdict::Stale);
     }
     let master = &view.group.address;
+    if super::protection::promoted_by_redis_sentinel(view).is_some() {
+        return Some(Verdict::WrongRole);
+    }
     let shown = view.shown(master)?;
     let is_stale = || view.replicas().any(|replica| has_more_than_master(view, replica));
     if !view.has_restarted(master) {

@@ -303,6 +303,9 @@ pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
 
 /// The server to which an operator has handed over, by making the running master its replica.
 fn successor<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    if let Some(promoted) = super::protection::promoted_by_redis_sentinel(view) {
+        return Some(promoted);
+    }
     let master = view.instances.get(&view.group.address);
     let master = master.filter(|m| m.connected && view.is_recorded_process(&m.address))?;
     let followed = master.report.as_ref()?.follows.as_ref()?;

@@ -18,6 +18,14 @@ const LEAST_BYTES: u64 = 1_024;
 /// How old a reply may be when it is read.
 const IN_FLIGHT_MS: u64 = 250;
 
+/// The hellos of Redis Sentinels that monitor a group.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RedisSentinel {
+    pub(crate) heard_at: MonoTime,
+    /// The master that one of them names in a later config epoch.
+    pub(crate) announced: Option<HostPort>,
+}
+
 /// What overwriting one server with another would discard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
@@ -36,6 +44,7 @@ pub struct GroupView<'a> {
     pub(super) instances: &'a Instances,
     /// The committed history, plus the forks that the servers show.
     pub(super) line: Cow<'a, Line>,
+    pub(super) redis_sentinel: Option<&'a RedisSentinel>,
     held_ms: u64,
     pub(super) now: MonoTime,
     pub(super) wall: WallTime,
@@ -58,9 +67,18 @@ impl<'a> GroupView<'a> {
             group,
             instances,
             line,
+            redis_sentinel: None,
             held_ms: group.lineage.held_ms,
             now,
             wall,
+        }
+    }
+
+    /// Adds what is known of Redis Sentinels that monitor the group.
+    pub(crate) fn beside(self, redis_sentinel: Option<&'a RedisSentinel>) -> Self {
+        Self {
+            redis_sentinel,
+            ..self
         }
     }
 

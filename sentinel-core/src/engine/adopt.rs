@@ -166,6 +166,7 @@ impl GroupSoft {
         self.hold = None;
         self.held = HeldClock::default();
         self.listed = None;
+        self.redis_sentinel = None;
         self.no_good_announced = false;
         // Links and lags were those of the former master.
         self.surveyed

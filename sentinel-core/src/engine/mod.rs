@@ -197,7 +197,7 @@ impl Engine {
                 Touched::None
             }
             GroupsInput::Hello(name, hello) => {
-                heard(&mut self.core, &name, &hello, effects);
+                heard(&mut self.core, &name, &hello, now, effects);
                 Touched::None
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),

@@ -57,7 +57,7 @@ impl Candidate {
 impl GroupSoft {
     /// What the group's servers hold, as far as this node sees.
     pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
-        GroupView::new(group, &self.instances, now, wall)
+        GroupView::new(group, &self.instances, now, wall).beside(self.redis_sentinel.as_deref())
     }
 
     /// What is known of its replicas.

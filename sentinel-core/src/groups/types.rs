@@ -220,6 +220,8 @@ pub struct GroupSoft {
     pub(crate) agreeing: u32,
     /// Classic sentinels that were warned of.
     pub(crate) foreign: BTreeSet<SentinelId>,
+    /// What they have said in this config epoch.
+    pub(crate) redis_sentinel: Option<Box<crate::data::RedisSentinel>>,
     /// Since when the lineage in the log is behind.
     pub(crate) lineage_since: Option<MonoTime>,
     /// Unrelated servers, and when to publish `+foreign-instance` for each; `None` once that is done.

@@ -1,7 +1,8 @@
 //! Sentinels that are not of this group and watch the same master.
 //!
-//! They are never believed: no hello changes anything here. But they may fail the master over by themselves, so every node
-//! warns of each once. The hellos of ours have other fields, so one of this kind is always foreign, also with the `myid` of a
+//! A hello alone changes nothing. But they may fail the master over by themselves, as a chart's stop script makes the last one do
+//! during a migration. Such a failover is followed once the promoted replica confirms it, and every node
+//! warns of each sentinel once. The hellos of ours have other fields, so one of this kind is always foreign, also with the `myid` of a
 //! member: that is a classic sentinel that was left running when its file was taken over.
 
 use sentinel_proto::event::{Event, InstanceRef};
@@ -19,12 +20,18 @@ pub(crate) fn heard(
     core: &mut GroupsCore,
     name: &MasterName,
     hello: &Hello,
+    now: crate::time::MonoTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
     let group = core.state.groups.get(name);
     let Some((group, soft)) = group.zip(core.groups.get_mut(name)) else {
         return;
     };
+    let sentinel = soft.redis_sentinel.get_or_insert_default();
+    sentinel.heard_at = now;
+    if hello.config_epoch > group.config_epoch && group.replicas.contains_key(&hello.master) {
+        sentinel.announced = Some(hello.master.clone());
+    }
     // The text of an event is split at spaces.
     let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
     if clean && soft.foreign.len() < MAX_WARNINGS && soft.foreign.insert(hello.id.clone()) {
