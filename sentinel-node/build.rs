@@ -12,12 +12,15 @@ fn rev_parse(args: &[&str]) -> Option<String> {
 }
 
 fn main() {
-    let commit = std::env::var("SENTINEL_COMMIT").ok().or_else(|| {
-        if let Some(log) = rev_parse(&["--git-path", "logs/HEAD"]).filter(|log| Path::new(log).exists()) {
-            println!("cargo::rerun-if-changed={log}");
-        }
-        rev_parse(&["--short=7", "HEAD"])
-    });
+    let commit = std::env::var("SENTINEL_COMMIT")
+        .ok()
+        .filter(|commit| !commit.is_empty())
+        .or_else(|| {
+            if let Some(log) = rev_parse(&["--git-path", "logs/HEAD"]).filter(|log| Path::new(log).exists()) {
+                println!("cargo::rerun-if-changed={log}");
+            }
+            rev_parse(&["--short=7", "HEAD"])
+        });
     println!("cargo::rerun-if-env-changed=SENTINEL_COMMIT");
     println!(
         "cargo::rustc-env=SENTINEL_COMMIT={}",

@@ -1,7 +1,7 @@
 //! The engines that a `RaftHandle` exchanges, and how that of a group starts and stops.
 //!
 //! After a restart a node neither votes nor campaigns for one lease. Before the restart it may have confirmed a
-//! raft_leader that still relies on that confirmation; openraft forgets the time of it. A new generation never voted.
+//! Raft leader that still relies on that confirmation; openraft forgets the time of it. A new generation never voted.
 //!
 //! A stopped engine is silent: its state machine has ended, its files are closed, its status is published no more.
 
@@ -232,7 +232,7 @@ impl GroupEngine {
         Arc::clone(&self.view.borrow().state)
     }
 
-    /// Becomes the raft_leader of a group of one, and waits until its first entry is applied; whether it was in time.
+    /// Becomes the Raft leader of a group of one, and waits until its first entry is applied; whether it was in time.
     pub(crate) async fn lead_alone(&self) -> bool {
         if let Err(e) = self.raft.trigger().elect(false).await {
             tracing::warn!(error = %e, "raft: first election of a new cluster");
@@ -249,7 +249,7 @@ impl GroupEngine {
         applied.await.is_ok()
     }
 
-    /// Hands the role of raft_leader to another voter, if this node has it.
+    /// Hands the role of Raft leader to another voter, if this node has it.
     pub(crate) async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         let status = self.observer.status();
         if status.raft_leader != Some(self.me) {

@@ -114,7 +114,7 @@ impl RaftHandle {
     }
 
     /// Joins a group: durable when this returns, and its requests are served from then on. Entries come when its
-    /// raft_leader adds this node; until then nothing is sent over `applied`. Repeating it for the same group is fine.
+    /// Raft leader adds this node; until then nothing is sent over `applied`. Repeating it for the same group is fine.
     ///
     /// # Errors
     /// [`ExchangeError`]; a member of another group has to leave that first.
@@ -492,7 +492,7 @@ fn left(generation: &Generation, why: LeftBecause, others: Vec<HostPort>) -> Lef
     }
 }
 
-/// What the log of a group of one begins with: a snapshot of term 0, which no raft_leader wrote, with this node as the only
+/// What the log of a group of one begins with: a snapshot of term 0, which no Raft leader wrote, with this node as the only
 /// voter. So a single rename makes the whole group.
 fn founding(next: &Generation, mut state: State) -> Result<Content, ExchangeError> {
     let me = next.raft_id;

@@ -52,7 +52,7 @@ pub enum Proposal {
 /// Whether this node may act in the name of the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authority {
-    /// A majority stood behind the raft_leader a moment ago, and everything committed until then is applied here.
+    /// A majority stood behind the Raft leader a moment ago, and everything committed until then is applied here.
     Granted {
         /// Applied index at that moment, or later.
         applied_index: u64,
@@ -173,7 +173,7 @@ impl RaftHandle {
         self.gid()
     }
 
-    /// Whether this node holds a group's log: it founded one, or a raft_leader sent it entries.
+    /// Whether this node holds a group's log: it founded one, or a Raft leader sent it entries.
     #[must_use]
     pub fn is_initialised(&self) -> bool {
         match &self.shared.running.load().engine {
@@ -189,7 +189,7 @@ impl RaftHandle {
         serve::serve(&running.engine, from, &request).await
     }
 
-    /// Proposes a command; forwarded to the raft_leader when that is another node. A lone node takes changes of settings
+    /// Proposes a command; forwarded to the Raft leader when that is another node. A lone node takes changes of settings
     /// only, and stores them.
     ///
     /// Not to be awaited by the task that drains the `applied` channel: applying waits when that is full.
@@ -207,7 +207,7 @@ impl RaftHandle {
         }
     }
 
-    /// Asks whether a majority stands behind what this node has applied: the raft_leader is asked, and asks a majority. No
+    /// Asks whether a majority stands behind what this node has applied: the Raft leader is asked, and asks a majority. No
     /// clock is relied on, so it holds for machines that were suspended, too.
     pub async fn confirm_authority(&self, deadline: Duration) -> Authority {
         let running = self.shared.running.load_full();
@@ -279,7 +279,7 @@ impl RaftHandle {
         self.shared.context.status.subscribe()
     }
 
-    /// Hands the role of raft_leader to `to` (a voter), if this node has it.
+    /// Hands the role of Raft leader to `to` (a voter), if this node has it.
     ///
     /// # Errors
     /// Text that says why it did not happen.

@@ -1,8 +1,8 @@
-//! Changes of the membership, on the raft_leader.
+//! Changes of the membership, on the Raft leader.
 //!
 //! ```text
 //! voters {a}  ── promote b ──>  joint {a}{a b} ── committed ──>  {a b}     (the second step follows by itself)
-//!                                     └─ the raft_leader is lost between: `Config::old` is there, `finish_joint` goes on
+//!                                     └─ the Raft leader is lost between: `Config::old` is there, `finish_joint` goes on
 //! ```
 //!
 //! * Every change of voters passes through a joint configuration, although openraft would skip it for a single voter. The rules for
@@ -34,7 +34,7 @@ pub enum ChangeError {
     /// This node has no engine of a group.
     #[error("{0}")]
     NotInGroup(String),
-    /// Only the raft_leader changes the membership. Nothing was changed.
+    /// Only the Raft leader changes the membership. Nothing was changed.
     #[error("this sentinel is not the Raft leader")]
     NotLeader {
         /// Who is, if it is known.
@@ -57,7 +57,7 @@ pub enum ChangeError {
     /// A majority does not answer. Nothing was changed.
     #[error("no majority: {0}")]
     NoMajority(String),
-    /// The raft_leader was asked, and says why not.
+    /// The Raft leader was asked, and says why not.
     #[error("the Raft leader answers: {0}")]
     Refused(String),
     /// Not committed in time. It may still be.
@@ -111,7 +111,7 @@ impl RaftHandle {
         .await
     }
 
-    /// Takes voters and learners out of the group; the raft_leader is asked if that is another node.
+    /// Takes voters and learners out of the group; the Raft leader is asked if that is another node.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -136,7 +136,7 @@ impl RaftHandle {
         }
     }
 
-    /// Which of these nodes the raft_leader hears, if that is another node: who runs is not to be removed by one that does not reach it.
+    /// Which of these nodes the Raft leader hears, if that is another node: who runs is not to be removed by one that does not reach it.
     ///
     /// # Errors
     /// [`ChangeError`], where it does not answer.
@@ -176,7 +176,7 @@ impl RaftHandle {
         .await
     }
 
-    /// Makes the second step of a change whose raft_leader was lost after the first one: from a joint configuration to its
+    /// Makes the second step of a change whose Raft leader was lost after the first one: from a joint configuration to its
     /// new half. Voters of the old half only are no members any more.
     ///
     /// # Errors
@@ -272,7 +272,7 @@ impl GroupEngine {
         self.change(target, expected, deadline).await
     }
 
-    /// On the raft_leader.
+    /// On the Raft leader.
     pub(crate) async fn remove_here(
         &self,
         nodes: &BTreeSet<NodeId>,

@@ -60,8 +60,8 @@ impl Mirror {
 
     /// The part of the remembered committed id that this log can vouch for.
     ///
-    /// After a power loss the log may end before it, or hold an entry of another raft_leader there. A log whose
-    /// last entry is of the same raft_leader is a prefix of what was committed; otherwise nothing is known.
+    /// After a power loss the log may end before it, or hold an entry of another Raft leader there. A log whose
+    /// last entry is of the same Raft leader is a prefix of what was committed; otherwise nothing is known.
     pub(crate) fn usable_committed(&self) -> Option<LogId> {
         let committed = self.committed?;
         let last = self.last()?;

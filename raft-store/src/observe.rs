@@ -43,7 +43,7 @@ pub(crate) struct Observer {
     pub(crate) generation: Arc<Generation>,
     pub(crate) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     pub(crate) peers: Arc<Peers>,
-    /// The raft_leader this node last accepted an append from, and when.
+    /// The Raft leader this node last accepted an append from, and when.
     pub(crate) heard_leader: watch::Receiver<Option<(u64, Instant)>>,
     /// The first error of the log.
     pub(crate) log_failed: watch::Receiver<Option<String>>,
@@ -133,7 +133,7 @@ impl Observer {
         *self.metrics.borrow_watched().membership_config.log_id()
     }
 
-    /// How long ago this node last accepted something from a raft_leader.
+    /// How long ago this node last accepted something from a Raft leader.
     fn heard_age_ms(&self) -> Option<u64> {
         let (_, at) = (*self.heard_leader.borrow())?;
         Some(millis(now().saturating_duration_since(at)))
@@ -233,7 +233,7 @@ impl Observer {
         }
     }
 
-    /// The raft_leader, if this node heard from it recently.
+    /// The Raft leader, if this node heard from it recently.
     fn follows(&self, metrics: &Metrics) -> Option<u64> {
         let (raft_leader, at) = (*self.heard_leader.borrow())?;
         let fresh = now() < at + self.settings.contact();

@@ -1,13 +1,13 @@
 //! Proposals and authority, from any node.
 //!
 //! ```text
-//! propose: raft_leader known? ── here ──> client_write ──┬─> applied: Yes / No
+//! propose: Raft leader known? ── here ──> client_write ──┬─> applied: Yes / No
 //!            │        └──── elsewhere ─> Request::Propose ┤
 //!            │                                            ├─> certainly not accepted: again, until the deadline
 //!            └─ no: wait for one until the deadline       └─> anything else: Unknown
 //! ```
 //!
-//! A raft_leader that knows that no majority hears it appends nothing. A proposal is repeated only when nobody can have accepted it: a repetition after an unknown outcome could
+//! A Raft leader that knows that no majority hears it appends nothing. A proposal is repeated only when nobody can have accepted it: a repetition after an unknown outcome could
 //! apply a command twice.
 //!
 //! A caller's deadline is how long it waits for a majority that is not heard. While one is heard, it waits up to [`BROKEN`].
@@ -130,7 +130,7 @@ impl GroupEngine {
         }
     }
 
-    /// Proposes on this node, if it is the raft_leader.
+    /// Proposes on this node, if it is the Raft leader.
     pub(crate) async fn propose_here(&self, command: Command, until: Patience) -> Proposed {
         if !self.observer.may_commit() {
             return Proposed::NotAccepted { raft_leader: None };
@@ -159,8 +159,8 @@ impl GroupEngine {
             Err(CallError::Refused(_) | CallError::Transport(TransportError::Unreachable)) => {
                 Proposed::NotAccepted { raft_leader: None }
             }
-            Err(CallError::Transport(e)) => Proposed::Unknown(format!("raft_leader {raft_leader}: {e}")),
-            Err(CallError::Garbled(e)) => Proposed::Unknown(format!("raft_leader {raft_leader}: {e}")),
+            Err(CallError::Transport(e)) => Proposed::Unknown(format!("the Raft leader {raft_leader}: {e}")),
+            Err(CallError::Garbled(e)) => Proposed::Unknown(format!("the Raft leader {raft_leader}: {e}")),
         }
     }
 
@@ -251,9 +251,9 @@ impl GroupEngine {
             Err(CallError::Refused(why)) if how == Confirm::Soon && why.starts_with("request: ") => {
                 Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, until)).await
             }
-            Err(CallError::Transport(e)) => Err(format!("raft_leader {raft_leader}: {e}")),
+            Err(CallError::Transport(e)) => Err(format!("the Raft leader {raft_leader}: {e}")),
             Err(CallError::Refused(why) | CallError::Garbled(why)) => {
-                Err(format!("raft_leader {raft_leader}: {why}"))
+                Err(format!("the Raft leader {raft_leader}: {why}"))
             }
         }
     }
@@ -271,7 +271,7 @@ impl GroupEngine {
     }
 }
 
-/// How a majority is asked whether it still stands behind its raft_leader.
+/// How a majority is asked whether it still stands behind its Raft leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Confirm {
     /// With heartbeats of its own: something is to be done.

@@ -53,14 +53,14 @@ pub(crate) enum Request {
     },
     /// Leadership transfer.
     Transfer(Transfer),
-    /// Propose this to the log, if the receiver is the raft_leader.
+    /// Propose this to the log, if the receiver is the Raft leader.
     Propose {
         /// The command.
         command: Command,
         /// How long to wait at least.
         deadline_ms: u64,
     },
-    /// Up to which index must be applied to act with authority, if the receiver is the raft_leader?
+    /// Up to which index must be applied to act with authority, if the receiver is the Raft leader?
     ReadIndex {
         /// How long to wait at least.
         deadline_ms: u64,
@@ -70,7 +70,7 @@ pub(crate) enum Request {
         /// How long to wait at least.
         deadline_ms: u64,
     },
-    /// Take these out of the group, if the receiver is the raft_leader and the membership in use is still the one at that index.
+    /// Take these out of the group, if the receiver is the Raft leader and the membership in use is still the one at that index.
     Remove {
         /// Voters and learners.
         nodes: BTreeSet<NodeId>,
@@ -118,9 +118,9 @@ pub(crate) enum Proposed {
         /// What `apply` said.
         outcome: Outcome,
     },
-    /// Certainly not accepted: not the raft_leader, or without a majority.
+    /// Certainly not accepted: not the Raft leader, or without a majority.
     NotAccepted {
-        /// The raft_leader, as known there.
+        /// The Raft leader, as known there.
         raft_leader: Option<u64>,
     },
     /// May be committed or not.

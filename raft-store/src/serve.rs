@@ -159,8 +159,8 @@ impl GroupEngine {
         Reply::Removed(removed.map(|_| ()).map_err(|why| why.to_string()))
     }
 
-    /// A node that has just started may have confirmed a raft_leader that still relies on it; a transfer is
-    /// authorised by that raft_leader itself.
+    /// A node that has just started may have confirmed a Raft leader that still relies on it; a transfer is
+    /// authorised by that Raft leader itself.
     fn may_vote(&self, rpc: wire::VoteRequest) -> Result<VoteRequest<TypeConfig>, String> {
         match self.no_votes_until {
             Some(until) if now() < until && !rpc.is_transfer => {

@@ -73,7 +73,7 @@ impl RaftSettings {
             purge_batch_size: 64,
             api_channel_size: Some(API_QUEUE),
             enable_pre_vote: Some(true),
-            // A raft_leader that restarts is elected again like any other: its lease is gone.
+            // A Raft leader that restarts is elected again like any other: its lease is gone.
             enable_leader_restore: Some(false),
             // See `crate::election`.
             enable_elect: false,

@@ -85,7 +85,7 @@ pub struct RaftStatus {
     pub role: RaftRole,
     /// This node, by the raft id of the present generation.
     pub node: NodeId,
-    /// The raft_leader as known here; `None` while there is none.
+    /// The Raft leader as known here; `None` while there is none.
     pub raft_leader: Option<NodeId>,
     /// Raft's term; never shown as an epoch.
     pub raft_term: u64,
@@ -111,7 +111,7 @@ pub struct RaftStatus {
     pub matched: BTreeMap<NodeId, u64>,
     /// On the raft_leader: milliseconds since a majority last confirmed it; `None` elsewhere, or never.
     pub quorum_ack_age_ms: Option<u64>,
-    /// Milliseconds since the last sign of a raft_leader; 0 on one with a lease. `None` = never since the engine started.
+    /// Milliseconds since the last sign of a Raft leader; 0 on one with a lease. `None` = never since the engine started.
     pub leader_heard_ms: Option<u64>,
     /// A name is settled here, or a `Settle` is in the log behind what is applied, committed or not.
     pub settle_in_log: bool,
@@ -131,7 +131,7 @@ pub struct RaftStatus {
     pub has_majority: bool,
     /// The Raft leader found that this log lacks entries which it had acknowledged.
     pub is_reverted: bool,
-    /// Voters that do not answer this node. A follower that hears from the raft_leader does not ask the others,
+    /// Voters that do not answer this node. A follower that hears from the Raft leader does not ask the others,
     /// so there it is empty.
     pub unreachable: BTreeSet<NodeId>,
 }

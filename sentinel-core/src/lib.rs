@@ -11,6 +11,7 @@
 
 pub mod acl;
 pub mod boot;
+pub mod credentials;
 pub mod data;
 pub mod deadlines;
 pub mod drain;

@@ -109,6 +109,11 @@ fn encoded(text: &str) -> String {
     })
 }
 
+/// `durability_alerts_follow_the_state` and the TLS tests see these metrics.
+fn needs_sync_or_tls(expression: &str) -> bool {
+    expression.contains("sentinel_durability_state") || expression.contains("sentinel_certificate_expiry")
+}
+
 /// Expressions of the dashboard that give no data.
 fn empty_panels(port: u16) -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_str(&shipped("dashboard.json")?).context("the dashboard")?;
@@ -116,10 +121,12 @@ fn empty_panels(port: u16) -> Result<Vec<String>> {
     for panel in dashboard["panels"].as_array().context("no panels")? {
         for target in panel["targets"].as_array().context("no targets")? {
             let expression = target["expr"].as_str().context("no expression")?;
-            let expression = expression
-                .replace("$master", ".*")
-                .replace("$__rate_interval", "10s");
-            if !has_data(port, &expression)? {
+            let expression = ["$master", "$cluster", "$namespace", "$job", "$proxy_job"]
+                .iter()
+                .fold(expression.replace("$__rate_interval", "10s"), |text, variable| {
+                    text.replace(variable, ".*")
+                });
+            if !has_data(port, &expression)? && !needs_sync_or_tls(&expression) {
                 empty.push(expression);
             }
         }
@@ -165,6 +172,30 @@ fn rules_and_dashboard_speak_of_what_there_is() {
         cluster.node_mut(1)?.process()?.kill9()?;
         expect_alert(port, "SentinelWithoutMajority")
     });
+}
+
+#[test]
+fn rules_and_dashboard_tell_clusters_apart() {
+    require("promtool");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus");
+    let mut tool = std::process::Command::new(find_program("promtool").unwrap());
+    let status = tool
+        .args(["test", "rules", "alerts-test.yml"])
+        .current_dir(folder)
+        .status()
+        .unwrap();
+    assert!(status.success());
+    let rules = shipped("alerts.yml").unwrap();
+    let dashboard = shipped("dashboard.json").unwrap();
+    for line in rules
+        .lines()
+        .chain(dashboard.lines())
+        .filter(|line| line.contains("expr"))
+    {
+        for grouping in line.split(" by (").skip(1).chain(line.split(" on (").skip(1)) {
+            assert!(grouping.starts_with("cluster, namespace, job"), "{line}");
+        }
+    }
 }
 
 #[test]
@@ -265,8 +296,7 @@ fn every_rule_has_data(port: u16) -> Result<()> {
         for rule in rules
             .lines()
             .filter_map(|line| line.trim().strip_prefix("expr: "))
-            // An async master has no such series; `durability_alerts_follow_the_state` fires each of these rules.
-            .filter(|rule| !rule.contains("sentinel_durability_state"))
+            .filter(|rule| !needs_sync_or_tls(rule))
         {
             let words = rule.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
             for metric in words.filter(|word| word.starts_with("sentinel_")) {
@@ -283,14 +313,18 @@ fn every_rule_has_data(port: u16) -> Result<()> {
 fn whatever_the_value(rule: &str) -> String {
     let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0.35", "> 0.6", "> 0", "> 1"];
     let (own, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
-    let own = own.replace(" < ", " <= ").replace("absent(", "(");
+    let own = own.replace(" < ", " <= ");
     conditions
         .iter()
         .fold(own, |rule, condition| rule.replace(condition, ">= 0"))
 }
 
 fn has_data(port: u16, expression: &str) -> Result<bool> {
-    let answer = get_json(port, &format!("/api/v1/query?query={}", encoded(expression)))?;
+    let answer = get_json(
+        port,
+        &format!("/api/v1/query?query={}", encoded(&format!("count({expression})"))),
+    )?;
+    ensure!(answer["status"] == "success", "{expression}: {answer}");
     Ok(answer["data"]["result"][0].is_object())
 }
 

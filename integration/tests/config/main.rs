@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod classic_takeover;
+mod credentials;
 mod errors;
 mod every_directive;
 mod hostnames;

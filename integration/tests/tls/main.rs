@@ -4,6 +4,7 @@
 mod admin;
 mod certs;
 mod libraries;
+mod renewal;
 mod world;
 
 use std::io::{Read as _, Write as _};

@@ -346,7 +346,7 @@ async fn a_receiver_that_hangs_does_not_keep_the_engine() {
     live.shutdown().await;
 }
 
-/// A raft_leader that was lost between the two steps leaves a joint configuration behind.
+/// A Raft leader that was lost between the two steps leaves a joint configuration behind.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_joint_configuration_is_shown_and_finished() {
     let root = tempfile::tempdir().unwrap();

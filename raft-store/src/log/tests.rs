@@ -148,7 +148,7 @@ async fn the_remembered_committed_id_is_used_only_where_the_log_vouches_for_it()
     let cases = [
         (Some(id(1, 9)), Some(id(1, 9)), 9),
         (Some(id(1, 4)), Some(id(1, 4)), 4),
-        // The log ends earlier, after a power loss: what is there is of the same raft_leader.
+        // The log ends earlier, after a power loss: what is there is of the same Raft leader.
         (Some(id(1, 12)), Some(id(1, 9)), 12),
         // Of another one: nothing is known, and everything counts as replayed.
         (Some(id(2, 12)), None, 9),

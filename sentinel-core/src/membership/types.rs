@@ -284,6 +284,32 @@ pub enum ConfigChange {
     FinishJoint,
 }
 
+impl ConfigChange {
+    /// For the log, once it is done. `state` is from before the change.
+    #[must_use]
+    pub fn describe(&self, state: &State) -> String {
+        let name = |node: &NodeId| {
+            state
+                .members
+                .get(node)
+                .map_or_else(|| node.to_string(), |member| member.address.to_string())
+        };
+        match self {
+            Self::AddLearner(node) => format!("Sentinel {} has joined as a learner", name(node)),
+            Self::Promote(node, replaced) => {
+                let replaced: String = replaced
+                    .iter()
+                    .map(|old| format!(", in place of {}", name(old)))
+                    .collect();
+                format!("Sentinel {} is now a voter{replaced}", name(node))
+            }
+            Self::RemoveLearner(node) => format!("Sentinel {} has been removed from the cluster", name(node)),
+            Self::Demote(node) => format!("Sentinel {} is no longer a voter", name(node)),
+            Self::FinishJoint => "An interrupted membership change is complete".to_owned(),
+        }
+    }
+}
+
 /// What the core asks its shell to do.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {

@@ -119,6 +119,12 @@ impl Finding {
     }
 }
 
+/// Whether a failover works in spite of a finding with this code.
+#[must_use]
+pub fn is_advice(code: &str) -> bool {
+    matches!(code, "not-looked-at" | "small-backlog")
+}
+
 /// Judges one group by what its servers said. What is the matter with a server on which somebody works is no fault.
 #[must_use]
 pub fn preflight(

@@ -31,8 +31,16 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
                 &server.address,
                 format!("this sentinel cannot reach it: {error}"),
                 "this sentinel cannot monitor or repair it",
-                "start it, or check its 'bind', 'protected-mode' and the network. If it is gone for good, \
-                 run SENTINEL RESET",
+                format!(
+                    "start it, or check its 'bind', 'protected-mode' and the network. If it is gone for good, run {}",
+                    match group.options.is_sync {
+                        true => format!(
+                            "'sentinel-node declare-destroyed {} {}'",
+                            group.name, server.address
+                        ),
+                        false => "SENTINEL RESET".to_owned(),
+                    }
+                ),
             )];
         }
         Access::Open => {}

@@ -195,7 +195,7 @@ impl Explanation {
             Stage::Healthy => format!("{master} ({address}) is healthy."),
             Stage::Parked => format!("{master} ({address}) is parked: it is read-only."),
             Stage::Suspect => format!(
-                "{master} ({address}) does not answer {} of the sentinels; {} must agree.",
+                "{master} ({address}) is down according to {} of the {} sentinels that must agree.",
                 self.agreeing.max(1),
                 self.odown_quorum
             ),

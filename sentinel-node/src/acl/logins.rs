@@ -22,7 +22,7 @@ pub(crate) fn credentials(auth: &[Bytes]) -> (&[u8], &[u8]) {
     }
 }
 
-/// The users that ACL commands have changed or deleted since the start, and whether each ever had `+sentinel|peer`.
+/// The users that ACL commands have changed or deleted, and whether each ever had `+sentinel|peer`.
 ///
 /// A sentinel accepts its own `sentinel-pass` and `requirepass` even without such a user, until a command takes them away.
 #[derive(Debug, Clone, Default)]

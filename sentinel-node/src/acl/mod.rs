@@ -8,7 +8,7 @@
 //! - A connection holds its user. It asks for a newer one only when the generation has changed, so an unrestricted user
 //!   costs one comparison of numbers a request.
 //! - A change closes the connections of users that are gone, and makes subscribers look at their channels again.
-//! - Changes live until the node ends unless saved (ACL SAVE, or `sentinel rewrite-config yes`), as in Sentinel.
+//! - Changes survive a restart (`write::credentials`). With an `aclfile`, they need ACL SAVE, as in Redis.
 
 mod file;
 mod logins;
@@ -40,6 +40,8 @@ const QUEUE: usize = 1024;
 pub struct AclSettings {
     /// The users.
     pub users: Users,
+    /// The users after an earlier run's changes, if it made any.
+    pub restored: Option<Users>,
     /// `aclfile`, absolute.
     pub file: Option<PathBuf>,
     /// `acllog-max-len`.
@@ -61,6 +63,7 @@ impl AclSettings {
         }
         Self {
             users,
+            restored: None,
             file: acl.file.as_ref().map(|path| config.dir.join(path)),
             log_max_len: acl.log_max_len,
             all_channels: acl.all_channels,
@@ -119,9 +122,14 @@ impl Acl {
     #[must_use]
     pub(crate) fn start(settings: AclSettings, clients: Clients, clock: SharedClock) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE);
+        let mut changed = Changed::default();
+        settings
+            .restored
+            .iter()
+            .for_each(|restored| changed.note(&settings.users, restored));
         let shared = Arc::new(Shared {
-            users: ArcSwap::from_pointee(settings.users),
-            changed: ArcSwap::default(),
+            users: ArcSwap::from_pointee(settings.restored.unwrap_or(settings.users)),
+            changed: ArcSwap::from_pointee(changed),
             generation: AtomicU64::new(0),
             file: settings.file,
         });
@@ -176,7 +184,7 @@ impl Acl {
         matches!(auth.len(), 1 | 2) && users.get(name).is_some_and(is_proven)
     }
 
-    /// Whether an ACL command has taken these credentials away since the start.
+    /// Whether an ACL command has taken these credentials away.
     pub(crate) fn has_revoked(&self, auth: &[Bytes]) -> bool {
         let users = self.users();
         self.shared.changed.load().revokes(&users, credentials(auth))

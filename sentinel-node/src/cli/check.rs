@@ -17,7 +17,7 @@ pub(super) struct CheckArgs {
     master: Option<MasterName>,
 }
 
-/// The exit status is 0 when nothing was found, 2 when something was, 1 when the sentinel cannot be asked.
+/// The exit status is 0 when nothing was found, 3 when only advice was, 2 for a fault, 1 when the sentinel cannot be asked.
 pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
     let findings = match of_each::<Vec<Finding>>(client, args.master.as_ref(), "/check") {
         Ok(findings) => findings.concat(),
@@ -27,7 +27,12 @@ pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
         true => json(&findings),
         false => page(&findings),
     });
-    ExitCode::from(if findings.is_empty() { 0 } else { 2 })
+    let is_fault = |finding: &Finding| !sentinel_core::preflight::is_advice(&finding.code);
+    ExitCode::from(match findings.iter().any(is_fault) {
+        true => 2,
+        false if findings.is_empty() => 0,
+        false => 3,
+    })
 }
 
 fn page(findings: &[Finding]) -> String {

@@ -1,14 +1,20 @@
 //! `sentinel-node check-config`: reads a file as a starting sentinel does, and writes nothing.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::clients::Settings;
-use crate::file;
+use sentinel_proto::WallTime;
+
+use crate::clients::{Settings, check_listeners};
+use crate::clock::{Clock as _, SystemClock};
+use crate::file::{self, Config};
 use crate::tls;
 
 use super::http::Client;
 use super::output::{failed, json, print};
+
+/// The same as in the alert.
+const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckConfigArgs {
@@ -18,10 +24,7 @@ pub(super) struct CheckConfigArgs {
 
 /// The exit status is 0 if the file loads, with or without warnings.
 pub(super) fn check_config(client: &Client, args: &CheckConfigArgs) -> ExitCode {
-    let checked = file::load(&args.file, "", tls::check).and_then(|config| {
-        Settings::from_config(&config).acl.read_file(&config)?;
-        Ok(config.warnings)
-    });
+    let checked = check(&args.file, SystemClock::start().wall());
     if client.json {
         let warnings = checked.as_deref().unwrap_or_default();
         print(&json(
@@ -34,4 +37,46 @@ pub(super) fn check_config(client: &Client, args: &CheckConfigArgs) -> ExitCode 
         print(&format!("{} is valid.\n", args.file.display()));
     }
     checked.map_or_else(|error| failed(&error), |_| ExitCode::SUCCESS)
+}
+
+/// Returns the warnings.
+fn check(path: &Path, now: WallTime) -> Result<Vec<String>, String> {
+    let config = file::load(path, "", tls::check)?;
+    Settings::from_config(&config).acl.read_file(&config)?;
+    if config.sentinel.rewrite_config == Some(true) {
+        file::check_writable(&config.path).map_err(|why| {
+            format!(
+                "{} is not writable: {why}. 'sentinel rewrite-config yes' needs that",
+                path.display()
+            )
+        })?;
+    }
+    file::settings::check_limits(&config, now)?;
+    let listeners = check_listeners(&config)?;
+    Ok([
+        listeners,
+        file::advice(&config),
+        expiring(&config, now),
+        config.warnings,
+    ]
+    .into_iter()
+    .rev()
+    .flatten()
+    .collect())
+}
+
+fn expiring(config: &Config, now: WallTime) -> Vec<String> {
+    let now = now.0 / 1_000;
+    let soon = tls::expiry(&config.tls)
+        .0
+        .into_iter()
+        .filter(|(_, end)| end.saturating_sub(now) < EXPIRY_WARNING_S);
+    soon.map(|(name, end)| match end.checked_sub(now) {
+        Some(left) => format!(
+            "the {name} certificate expires in {}: renew it",
+            super::render::duration(left.saturating_mul(1_000))
+        ),
+        None => format!("the {name} certificate has expired, so TLS connections fail: renew it"),
+    })
+    .collect()
 }

@@ -34,6 +34,7 @@ pub(super) struct Client {
         long,
         global = true,
         value_name = "HOST:PORT",
+        env = "SENTINEL_ADMIN_ADDRESS",
         default_value = "127.0.0.1:27379"
     )]
     pub(super) admin: String,

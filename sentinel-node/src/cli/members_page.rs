@@ -87,7 +87,7 @@ fn milliseconds(us: u64) -> String {
 
 fn role(member: &Member) -> &str {
     if member.raft_leader {
-        "raft_leader"
+        "Raft leader"
     } else {
         &member.role
     }
@@ -99,7 +99,7 @@ fn state(member: &Member) -> &'static str {
         (true, true) => "this node",
         (true, false) => "this node, UNHEALTHY",
         (false, true) => "up",
-        (false, false) => "away",
+        (false, false) => "down",
     }
 }
 
@@ -118,19 +118,14 @@ fn watches(member: &Member) -> String {
 }
 
 fn names(members: &Members) -> Vec<Vec<String>> {
-    let mut rows = vec![row(["MASTER", "SETTLED", "ACTED ON", "CLASSIC SENTINELS"])];
+    let mut rows = vec![row(["MASTER", "FAILOVER", "REDIS SENTINELS"])];
     for name in &members.names {
-        let acted_on = match &name.suspended_for {
+        let failover = match &name.suspended_for {
             Some(gid) => format!("suspended for {gid}"),
-            None if name.is_acted_on() => "yes".to_owned(),
-            None => "NO".to_owned(),
+            None if name.is_acted_on() => "enabled".to_owned(),
+            None => "NOT ENABLED".to_owned(),
         };
-        rows.push(row([
-            &name.name,
-            if name.settled { "yes" } else { "no" },
-            &acted_on,
-            &name.classic_sentinels.to_string(),
-        ]));
+        rows.push(row([&name.name, &failover, &name.classic_sentinels.to_string()]));
     }
     rows
 }
@@ -215,7 +210,7 @@ mod tests {
             "",
             "SENTINEL                                  ADDRESS         ROLE         STATE      LAST CONTACT  CONNECTED FOR  LOG  ROUND TRIP  FSYNC   WATCHES",
             &format!(
-                "{}  10.0.0.1:26379  raft_leader  this node  -             -              17   -           4.2 ms  a b c and 2 more",
+                "{}  10.0.0.1:26379  Raft leader  this node  -             -              17   -           4.2 ms  a b c and 2 more",
                 id("01")
             ),
             &format!(
@@ -223,12 +218,12 @@ mod tests {
                 id("02")
             ),
             &format!(
-                "{}  10.0.0.3:26379  voter        away       142 ms ago    -              -    -           -       m",
+                "{}  10.0.0.3:26379  voter        down       142 ms ago    -              -    -           -       m",
                 id("03")
             ),
             "",
-            "MASTER  SETTLED  ACTED ON  CLASSIC SENTINELS",
-            "m       yes      yes       0",
+            "MASTER  FAILOVER  REDIS SENTINELS",
+            "m       enabled   0",
             "",
         ];
         assert_eq!(page, expected.join("\n"));

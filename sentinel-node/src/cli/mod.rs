@@ -37,6 +37,7 @@ mod token;
 mod top;
 mod topology;
 mod why;
+mod words;
 
 pub use args::{Invocation, parse, version};
 pub use commands::Cli;

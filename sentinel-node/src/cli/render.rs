@@ -2,6 +2,8 @@
 
 use crate::admin::model::{ClosedPlan, Instance, Master, MasterSummary, Plan, Status};
 
+use super::words;
+
 /// The whole page.
 pub(super) fn page(status: &Status, masters: &[Master]) -> String {
     let mut out = head(status);
@@ -95,7 +97,7 @@ fn sentinels(status: &Status) -> Vec<Vec<String>> {
 
 fn overview(status: &Status) -> Vec<Vec<String>> {
     let mut rows = vec![row([
-        "MASTER", "STATUS", "SETTLED", "ADDRESS", "EPOCH", "REPLICAS", "AGREE", "FAILOVER",
+        "MASTER", "STATUS", "ENABLED", "ADDRESS", "EPOCH", "REPLICAS", "AGREE", "FAILOVER",
     ])];
     for master in &status.masters {
         rows.push(row([
@@ -122,14 +124,14 @@ fn settled(master: &MasterSummary) -> &'static str {
 
 fn instances(master: &Master) -> Vec<Vec<String>> {
     let mut rows = vec![row([
-        "  ROLE", "ADDRESS", "FLAGS", "EVIDENCE", "LINK", "LAG", "LAST OK",
+        "  ROLE", "ADDRESS", "FLAGS", "STATE", "LINK", "LAG", "LAST OK",
     ])];
     for instance in &master.instances {
         rows.push(row([
             &format!("  {}", instance.role),
             &instance.address,
             &instance.flags,
-            &instance.evidence,
+            words::condition(&instance.evidence),
             link(instance),
             &instance.lag_bytes.map_or_else(|| "-".to_owned(), bytes),
             &instance.last_ok_ms.map_or_else(|| "-".to_owned(), ago),
@@ -139,7 +141,11 @@ fn instances(master: &Master) -> Vec<Vec<String>> {
 }
 
 fn link(instance: &Instance) -> &'static str {
-    match instance.link_up {
+    // The last report of a server that does not answer is outdated.
+    match instance
+        .link_up
+        .filter(|_| instance.evidence == "alive" && instance.s_down_ms.is_none())
+    {
         None => "-",
         Some(true) => "up",
         Some(false) => "DOWN",
@@ -148,9 +154,9 @@ fn link(instance: &Instance) -> &'static str {
 
 fn open_plan(plan: &Plan) -> String {
     format!(
-        "  failover {} ({}), led by {}{}: {}\n  {}\n",
+        "  failover in epoch {} ({}), led by {}{}: {}\n{}",
         plan.failover_epoch,
-        plan.cause,
+        words::cause(&plan.cause),
         short(&plan.executor),
         if plan.executor_generation > 1 {
             " after a change of failover leader"
@@ -171,11 +177,11 @@ pub(super) fn finished(title: &str, closed: &ClosedPlan) -> String {
         .loss_bound_bytes
         .map_or_else(|| "unknown".to_owned(), bytes);
     format!(
-        "  {title} {} ({}): {}, {}, estimated loss {loss}\n  {}\n",
+        "  {title} in epoch {} ({}): {}, {}, estimated loss {loss}\n{}",
         closed.plan.failover_epoch,
-        closed.plan.cause,
+        words::cause(&closed.plan.cause),
         way(&closed.plan),
-        closed.outcome,
+        words::outcome(&closed.outcome),
         timeline(&closed.plan),
     )
 }
@@ -185,12 +191,10 @@ fn way(plan: &Plan) -> String {
 }
 
 fn timeline(plan: &Plan) -> String {
-    let steps: Vec<String> = plan
-        .timeline
-        .iter()
-        .map(|step| format!("{} +{} ms", step.step, step.offset_ms))
-        .collect();
-    steps.join(", ")
+    let steps = plan.timeline.iter();
+    steps
+        .map(|step| format!("    +{} ms: {}\n", step.offset_ms, words::step(&step.step)))
+        .collect()
 }
 
 fn short(id: &str) -> &str {

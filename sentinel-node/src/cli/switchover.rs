@@ -99,7 +99,11 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     let mut told = Vec::new();
     let ended = begin(client, wanted, |plan| {
         for step in plan.timeline.iter().filter(|step| !told.contains(*step)) {
-            print(&format!("  {} +{} ms\n", step.step, step.offset_ms));
+            print(&format!(
+                "  +{} ms: {}\n",
+                step.offset_ms,
+                super::words::step(&step.step)
+            ));
         }
         told.clone_from(&plan.timeline);
     })?;
@@ -112,7 +116,10 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     let after = after.map_or_else(|| client.get(&path(&master)), Ok)?;
     print(&format!("\n{}", tree(&after)));
     if closed.outcome != "done" {
-        print(&format!("\nThe switchover failed: {}.\n", closed.outcome));
+        print(&format!(
+            "\nThe switchover failed: {}. Run 'sentinel-node timeline {master}'.\n",
+            super::words::outcome(&closed.outcome)
+        ));
         return Ok(ExitCode::from(2));
     }
     let remarks = remarks(&closed, is_whole);

@@ -10,6 +10,7 @@ use super::events::local;
 use super::http::{Client, encoded};
 use super::output::{failed, json, print};
 use super::render::{bytes, duration, row, table};
+use super::words;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TimelineArgs {
@@ -39,23 +40,31 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
 fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     let began = plan.started_at.map_or_else(|| "?".to_owned(), local);
     let to = plan.to.as_deref().unwrap_or("not chosen yet");
-    let how = closed.map_or("in progress", |closed| closed.outcome.as_str());
-    let mut text = format!("{began}: {}, {} -> {to}: {how}\n", cause(&plan.cause), plan.from);
+    let how = closed.map_or("in progress", |closed| words::outcome(&closed.outcome));
+    let mut text = format!(
+        "{began}: {}, {} -> {to}: {how}\n",
+        words::cause(&plan.cause),
+        plan.from
+    );
     let steps = plan.timeline.iter().map(|step| {
         let after = format!("  +{} ms", step.offset_ms);
-        row([after.as_str(), words(&step.step)])
+        row([after.as_str(), words::step(&step.step)])
     });
     text.push_str(&table(&steps.collect::<Vec<_>>()));
     for seen in &plan.evidence {
         let observer = seen.observer.get(..8).unwrap_or(&seen.observer);
         let since = duration(seen.age_ms);
         text.push_str(&format!(
-            "  sentinel {observer} observed for {since}: {}\n",
-            seen.evidence
+            "  sentinel {observer} saw it {} for {since}\n",
+            words::condition(&seen.evidence)
         ));
     }
     for refused in &plan.refused {
-        text.push_str(&format!("  not {}: {}\n", refused.replica, refused.reason));
+        text.push_str(&format!(
+            "  {} was not chosen: {}\n",
+            refused.replica,
+            words::refusal(&refused.reason)
+        ));
     }
     let lost = |closed: &ClosedPlan| match closed.loss_bound_bytes {
         Some(0) => "  nothing was lost\n".to_owned(),
@@ -67,34 +76,6 @@ fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     };
     text.push_str(&closed.map_or_else(String::new, lost));
     text
-}
-
-fn cause(name: &str) -> &str {
-    match name {
-        "odown" => "the master was down",
-        "forced" | "named" => "requested by an operator",
-        "coordinated" => "the master handed over",
-        other => other,
-    }
-}
-
-/// The console says the same.
-fn words(step: &str) -> &str {
-    match step {
-        "first-miss" => "the master misses its first probe",
-        "first-down" => "a sentinel marks the master down",
-        "odown" => "enough sentinels agree",
-        "opened" => "the failover is committed",
-        "chosen" => "the replica is chosen",
-        "reassigned" => "another sentinel takes over",
-        "revoked" => "the old master stops accepting writes",
-        "promoted" => "the replica is promoted",
-        "switched" => "clients are told the new address",
-        "closed" => "the other servers replicate from it",
-        "first-write" => "the new master receives its first write",
-        "loss-counted" => "the loss is recorded",
-        other => other,
-    }
 }
 
 #[cfg(test)]
@@ -117,8 +98,8 @@ mod tests {
             "?: the master was down, 10.0.0.1:6379 -> 10.0.0.2:6379: done",
             "enough sentinels agree",
             "clients are told the new address",
-            "sentinel 3fbf9a41 observed for 120 ms: refused",
-            "not 10.0.0.3:6379: ranked-lower",
+            "sentinel 3fbf9a41 saw it refusing connections for 120 ms",
+            "10.0.0.3:6379 was not chosen: another replica ranked higher",
             "nothing was lost",
         ] {
             assert!(text.contains(words), "{words}: {text}");

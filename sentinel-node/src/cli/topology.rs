@@ -110,10 +110,17 @@ fn branches<'a>(
 /// Whether it is as it should be, and how it is.
 fn state(server: &Instance) -> (bool, String) {
     if let Some(ms) = server.s_down_ms {
-        return (false, format!("DOWN for {} ({})", duration(ms), server.evidence));
+        return (
+            false,
+            format!(
+                "DOWN for {} ({})",
+                duration(ms),
+                super::words::condition(&server.evidence)
+            ),
+        );
     }
     if server.evidence != "alive" {
-        return (false, server.evidence.clone());
+        return (false, super::words::condition(&server.evidence).to_owned());
     }
     let behind = server.lag_bytes.map(|lag| format!("{} behind", bytes(lag)));
     match (server.link_up, behind) {
@@ -173,7 +180,7 @@ mod tests {
         ]);
         assert_eq!(
             tree(&master),
-            "m (config epoch 3)\n  h:1  master   up\n  ├─ h:2  replica  DOWN for 5 s (refused)\n  \
+            "m (config epoch 3)\n  h:1  master   up\n  ├─ h:2  replica  DOWN for 5 s (refusing connections)\n  \
              │  └─ h:3  replica  up, 0 B behind\n  └─ h:4  replica  up, 0 B behind\n"
         );
         assert!(!is_whole(&master));

@@ -120,7 +120,10 @@ fn paragraph(why: &Why) -> String {
         for opinion in &why.opinions {
             let sentinel = opinion.sentinel.get(..8).unwrap_or(&opinion.sentinel);
             let verdict = if opinion.down { "down" } else { "up" };
-            let (evidence, since) = (&opinion.evidence, duration(opinion.evidence_ms));
+            let (evidence, since) = (
+                super::words::condition(&opinion.evidence),
+                duration(opinion.evidence_ms),
+            );
             let _ = writeln!(
                 text,
                 "  sentinel {sentinel} says {verdict}: {evidence} for {since}, reported {}",
@@ -129,7 +132,11 @@ fn paragraph(why: &Why) -> String {
         }
     }
     for refusal in &why.forecast.refused {
-        let _ = writeln!(text, "  not {}: {}", refusal.replica, refusal.text);
+        let _ = writeln!(
+            text,
+            "  {} would not be chosen: {}",
+            refusal.replica, refusal.text
+        );
     }
     text
 }
@@ -193,8 +200,8 @@ mod tests {
         }];
         assert_eq!(
             page(&[healthy("a"), ill]),
-            "ill is down.\n  what to do: add one\n  sentinel 01234567 says down: refused for 2 s, reported 40 ms ago\n  \
-             not h:3: it is down: start it\n\na is healthy.\n  a hang is noticed after 1 ms; the last failover took another 9 ms\n"
+            "ill is down.\n  what to do: add one\n  sentinel 01234567 says down: refusing connections for 2 s, reported 40 ms ago\n  \
+             h:3 would not be chosen: it is down: start it\n\na is healthy.\n  a hang is noticed after 1 ms; the last failover took another 9 ms\n"
         );
         assert!(page(&[]).contains("SENTINEL MONITOR"));
     }

@@ -102,6 +102,10 @@ pub(super) fn perform(context: &Context, session: &Session, request: AclRequest)
 pub(super) async fn run(context: &Context, me: u64, operation: AclOperation) -> Frame {
     let acl = &context.acl;
     let done = |()| Frame::OK;
+    let is_change = matches!(
+        operation,
+        AclOperation::Set(..) | AclOperation::Delete(_) | AclOperation::Load
+    );
     let result = match operation {
         AclOperation::Set(name, rules) => acl.set(me, name, rules).await.map(done),
         AclOperation::Delete(names) => {
@@ -117,6 +121,9 @@ pub(super) async fn run(context: &Context, me: u64, operation: AclOperation) -> 
         }),
         AclOperation::ResetLog => acl.reset_log().await.map(done),
     };
+    if is_change && result.is_ok() {
+        context.save_credentials().await;
+    }
     result.unwrap_or_else(Frame::from)
 }
 

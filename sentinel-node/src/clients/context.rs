@@ -24,6 +24,7 @@ use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
 use crate::read::view::NodeView;
 use crate::write::control::Control;
+use crate::write::credentials::CredentialStore;
 use crate::write::rewriter::Rewriter;
 
 use super::pause::Pause;
@@ -87,6 +88,8 @@ pub struct Settings {
     pub replay_switch: bool,
     /// Writes that file, where it is to be written.
     pub rewriter: Rewriter,
+    /// Keeps changed credentials across restarts.
+    pub credentials: CredentialStore,
 }
 
 impl Settings {
@@ -112,6 +115,7 @@ impl Settings {
             config_file: config.path.display().to_string(),
             replay_switch: config.sentinel.replay_switch,
             rewriter: Rewriter::default(),
+            credentials: CredentialStore::default(),
         }
     }
 }
@@ -223,6 +227,12 @@ pub struct Context {
 }
 
 impl Context {
+    /// To be called after the users or the parameters have changed.
+    pub(super) async fn save_credentials(&self) {
+        let (users, parameters) = (Arc::clone(&self.acl.users()), self.parameters.load_full());
+        self.settings.credentials.save(&users, &parameters).await;
+    }
+
     /// A context that starts now. Must be called on a tokio runtime (the client table is a task).
     #[must_use]
     pub fn new(

@@ -113,6 +113,7 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
             return members::removal(result.map_err(refusal));
         }
         Deferred::Save { force } => {
+            context.save_credentials().await;
             return match context.settings.rewriter.save(force).await {
                 true => done,
                 false => ErrorReply::config_not_saved().into(),

@@ -112,6 +112,61 @@ fn open(
     Ok(bound)
 }
 
+/// Checks the listeners of a file without taking their ports, which a running sentinel may have. Returns warnings.
+///
+/// # Errors
+/// No host could open them.
+pub(crate) fn check_listeners(config: &crate::file::Config) -> Result<Vec<String>, String> {
+    let mut ports: Vec<u16> = [config.port, config.tls.port]
+        .into_iter()
+        .filter(|port| *port != 0 && !config.bind.is_empty())
+        .collect();
+    if ports.is_empty() && config.unixsocket.is_none() {
+        return Err(
+            "Configured to not listen anywhere. Set port or tls-port, and bind to an address.".to_owned(),
+        );
+    }
+    let is_local = |ip: IpAddr| std::net::TcpListener::bind((ip, 0)).is_ok();
+    let required = config
+        .bind
+        .iter()
+        .filter(|address| !address.optional && !ports.is_empty());
+    let hosts = required.map(|address| ("bind", address.host.clone()));
+    let admin = config.admin.port.filter(|port| *port != 0);
+    let mut foreign = hosts.chain(admin.map(|_| ("admin-bind", config.admin.bind.to_string())));
+    if let Some((directive, host)) = foreign.find(|(_, host)| !parse(host).is_ok_and(is_local)) {
+        return Err(format!(
+            "{directive} {host:?} is not an address of this host: correct it, or check the file on its own host"
+        ));
+    }
+    let shares_address = |address: &BindAddress| {
+        parse(&address.host).is_ok_and(|ip| {
+            ip == config.admin.bind || ip.is_unspecified() || config.admin.bind.is_unspecified()
+        })
+    };
+    ports.extend(admin.filter(|_| config.bind.iter().any(shares_address)));
+    ports.sort_unstable();
+    if let Some([port, _]) = ports.windows(2).find(|pair| pair.first() == pair.last()) {
+        return Err(format!(
+            "port {port} is used twice: give port, tls-port and admin-port different numbers"
+        ));
+    }
+    let folder = |path: &Option<std::path::PathBuf>| {
+        path.as_deref()?
+            .parent()
+            .filter(|folder| !folder.is_dir())
+            .map(Path::to_owned)
+    };
+    // A service manager may create it at the start.
+    let missing = folder(&config.unixsocket).map(|folder| {
+        format!(
+            "the directory of unixsocket, {}, must exist at the start",
+            folder.display()
+        )
+    });
+    Ok(missing.into_iter().collect())
+}
+
 /// A name stands for its first IPv4 address, as in Redis.
 fn parse(host: &str) -> Result<IpAddr, String> {
     match host {

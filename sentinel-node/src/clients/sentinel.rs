@@ -367,7 +367,7 @@ fn config_get(context: &Context, patterns: &[Bytes]) -> Frame {
     replies::text_map(shown)
 }
 
-/// All or nothing; node-local, until the next start unless the file is written.
+/// All or nothing, and for this node only.
 fn config_set(
     context: &Context,
     pairs: &[(String, String)],

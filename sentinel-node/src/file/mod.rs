@@ -22,6 +22,7 @@ mod seeding;
 mod tests;
 mod values;
 
+pub(crate) use reading::advice::advice;
 pub use reading::load::{REDIS_VERSION, load, report};
 pub(crate) use reading::load::{is_executable, os_text, present_text};
 pub(crate) use reading::mistakes::likely_cause;

@@ -485,8 +485,8 @@ impl Task {
 
     fn change(&self, change: ConfigChange, index: u64) {
         let (raft, inputs) = (self.parts.raft.clone(), self.inputs.clone());
+        let text = change.describe(&raft.state());
         tokio::spawn(async move {
-            let text = format!("{change:?}");
             let changed = match change {
                 ConfigChange::AddLearner(node) => raft.add_learner(node, index, STEP).await,
                 ConfigChange::Promote(node, out) => raft.promote(node, out, index, STEP).await,
@@ -499,13 +499,13 @@ impl Task {
             };
             match &changed {
                 Ok(config) => {
-                    tracing::info!("members: {text}");
+                    tracing::info!("{text}");
                     // The next one is decided on what the status says, which follows a moment later.
                     let mut status = raft.watch();
                     let shown = status.wait_for(|status| status.config.index >= config.index);
                     let _ = tokio::time::timeout(SHOWN_WITHIN, shown).await;
                 }
-                Err(why) => tracing::debug!("members: {text}: {why}"),
+                Err(why) => tracing::debug!("A membership change failed ({text}): {why}"),
             }
             inputs.input(Input::Changed(changed.is_ok()));
         });

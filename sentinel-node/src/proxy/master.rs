@@ -125,19 +125,25 @@ impl Keeper {
         let mut was_accepted = true;
         loop {
             sleep(LOGIN_EVERY).await;
-            let is_accepted = match self.servers.log_in(&route.address.to_string()).await {
-                Ok((mut dialogue, _)) if route.mode != Mode::Async => !ask(&mut dialogue, &["PING"], STEP)
-                    .await
-                    .is_ok_and(|reply| has_code(&reply, "NOAUTH")),
-                Ok(_) => true,
-                Err(error) if error.is::<Rejected>() => false,
-                Err(_) => continue,
+            let address = route.address.to_string();
+            let login = async {
+                let (mut dialogue, _) = self.servers.log_in(&address).await?;
+                // Under TLS 1.3, a server rejects a client's certificate only after the handshake.
+                let reply = ask(&mut dialogue, &["PING"], STEP).await?;
+                ensure!(route.mode == Mode::Async || !has_code(&reply, "NOAUTH"), Rejected);
+                Ok(())
             };
-            metrics::gauge!("sentinel_proxy_login_ok").set(u8::from(is_accepted));
-            if std::mem::replace(&mut was_accepted, is_accepted) && !is_accepted {
+            let problem = match login.await {
+                Ok(()) => None,
+                Err(error) if error.is::<Rejected>() => Some("correct --user and --password".to_owned()),
+                // The control connection, which still works, would notice a server that is down.
+                Err(error) => Some(format!("{error:#}")),
+            };
+            metrics::gauge!("sentinel_proxy_login_ok").set(u8::from(problem.is_none()));
+            if let (true, Some(problem)) = (std::mem::replace(&mut was_accepted, problem.is_none()), problem)
+            {
                 tracing::warn!(
-                    "{} rejects new logins of the proxy, which could not follow a failover: correct --user and --password, and restart the proxy",
-                    route.address
+                    "{address} rejects new logins of the proxy, which could not follow a failover: {problem}"
                 );
             }
         }

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use sentinel_proto::{HostPort, MasterName};
 use tokio_util::sync::CancellationToken;
 
@@ -12,10 +11,12 @@ use crate::file::{AuthClients, KeyPair, TlsConfig};
 use crate::net::outgoing::Outgoing;
 use crate::tls::{self, Tls};
 
-use super::upstream::Upstream;
+use super::upstream::{Password, Upstream};
 
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("uses_tls").multiple(true)))]
+#[command(group(clap::ArgGroup::new("server_secret").multiple(true).args(["password", "password_file"])))]
+#[command(group(clap::ArgGroup::new("sentinel_secret").multiple(true).args(["sentinel_password", "sentinel_password_file"])))]
 pub(crate) struct ProxyArgs {
     /// Name of the master
     #[arg(value_parser = |name: &str| MasterName::new(name))]
@@ -45,13 +46,16 @@ pub(crate) struct ProxyArgs {
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) max_connections: u32,
     /// Redis user for barriers, and for moving blocked clients and scripts; clients authenticate themselves
-    #[arg(long, requires = "password")]
+    #[arg(long, requires = "server_secret")]
     user: Option<String>,
     /// That user's password
     #[arg(long, env = "SENTINEL_PROXY_PASSWORD", hide_env_values = true)]
     password: Option<String>,
+    /// Read that password from a file at each login, so that it can change without a restart
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
     /// User on the sentinels
-    #[arg(long, value_name = "USER", requires = "sentinel_password")]
+    #[arg(long, value_name = "USER", requires = "sentinel_secret")]
     sentinel_user: Option<String>,
     /// Password on the sentinels
     #[arg(
@@ -61,6 +65,9 @@ pub(crate) struct ProxyArgs {
         hide_env_values = true
     )]
     sentinel_password: Option<String>,
+    /// Read that password from a file at each login
+    #[arg(long, value_name = "FILE")]
+    sentinel_password_file: Option<PathBuf>,
     /// Require TLS from clients
     #[arg(long, group = "uses_tls", requires = "tls_cert_file")]
     tls_clients: bool,
@@ -120,22 +127,26 @@ impl ProxyArgs {
         let own = Tls::load(&settings, &clock)?;
         let outgoing = match (&own, &self.tls_ca_cert_file) {
             (Some(own), _) => own.watch(stop).map(|()| own.client())?,
-            (None, Some(ca)) => Some(Arc::new(ArcSwap::new(tls::asking(ca)?))),
+            (None, Some(ca)) => Some(tls::watch_ca(ca, stop)?),
             (None, None) => None,
         };
-        let upstream = |uses_tls: bool, user: &Option<String>, password: &Option<String>| Upstream {
+        let upstream = |uses_tls: bool, user: &Option<String>, password| Upstream {
             outgoing: Outgoing::new(None, outgoing.clone().filter(|_| uses_tls)),
-            credentials: user
-                .iter()
-                .chain(password)
-                .filter(|word| !word.is_empty())
-                .cloned()
-                .collect(),
+            user: user.clone(),
+            password,
         };
         Ok((
             own.filter(|_| self.tls_clients),
-            upstream(self.tls_servers, &self.user, &self.password),
-            upstream(self.tls_sentinels, &self.sentinel_user, &self.sentinel_password),
+            upstream(
+                self.tls_servers,
+                &self.user,
+                Password::new(&self.password, &self.password_file)?,
+            ),
+            upstream(
+                self.tls_sentinels,
+                &self.sentinel_user,
+                Password::new(&self.sentinel_password, &self.sentinel_password_file)?,
+            ),
         ))
     }
 }

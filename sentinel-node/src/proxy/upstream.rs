@@ -1,6 +1,7 @@
 //! The proxy's connections to servers and sentinels.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -22,10 +23,42 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 pub(super) struct Rejected;
 
 #[derive(Clone)]
+pub(super) enum Password {
+    Fixed(String),
+    File(PathBuf),
+}
+
+impl Password {
+    /// The file takes precedence, and must be readable now.
+    pub(super) fn new(text: &Option<String>, file: &Option<PathBuf>) -> Result<Self> {
+        match file {
+            Some(path) => read_password(path).map(|_| Self::File(path.clone())),
+            None => Ok(Self::Fixed(text.clone().unwrap_or_default())),
+        }
+    }
+
+    async fn get(&self) -> Result<String> {
+        match self.clone() {
+            Self::Fixed(text) => Ok(text),
+            Self::File(path) => tokio::task::spawn_blocking(move || read_password(&path)).await?,
+        }
+    }
+}
+
+fn read_password(path: &Path) -> Result<String> {
+    let failed = |why: &str| anyhow!("cannot read a password from {}: {why}", path.display());
+    let text = crate::file::read_text(path, 4 << 10).map_err(|why| failed(&why))?;
+    let password = text.lines().next().filter(|line| !line.is_empty());
+    password
+        .map(str::to_owned)
+        .ok_or_else(|| failed("its first line is empty"))
+}
+
+#[derive(Clone)]
 pub(super) struct Upstream {
     pub(super) outgoing: Outgoing,
-    /// The arguments of `AUTH`, if any.
-    pub(super) credentials: Vec<String>,
+    pub(super) user: Option<String>,
+    pub(super) password: Password,
 }
 
 /// Keepalives free the slot of a peer that has vanished. The connection works without these options too.
@@ -52,10 +85,10 @@ impl Upstream {
         let stream = self.connect(address).await?;
         let reached = stream.peer_addr().context("the connection was closed")?;
         let mut dialogue = Dialogue::new(stream);
-        if !self.credentials.is_empty() {
-            let words: Vec<&str> = std::iter::once("AUTH")
-                .chain(self.credentials.iter().map(String::as_str))
-                .collect();
+        let password = self.password.get().await?;
+        let words = ["AUTH", self.user.as_deref().unwrap_or_default(), &password];
+        let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
+        if words.len() > 1 {
             // Other errors mean that no password is needed. They are not logged, because they can quote it.
             if has_code(&ask(&mut dialogue, &words, STEP).await?, "WRONGPASS") {
                 bail!(Rejected);

@@ -85,6 +85,21 @@ pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
         == Some(sentinel_proto::info::ReportedRole::Master)
 }
 
+/// Whether a server lets these credentials run `INFO`; `None` if it cannot be asked.
+pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
+    let ask = async {
+        let (mut dialogue, _) = converse(settings, "check", CONNECT).await?;
+        dialogue.ask(&[settings.name("INFO"), "server"]).await
+    };
+    match tokio::time::timeout(STEP, ask).await.ok()? {
+        Ok(info) => Some(
+            !frame_error(&info)
+                .is_some_and(|error| error.starts_with("NOAUTH") || error.starts_with("NOPERM")),
+        ),
+        Err((failure, _)) => (failure == LinkFailure::Auth).then_some(false),
+    }
+}
+
 async fn ask(
     settings: &LinkSettings,
     dialogue: &mut Dialogue,

@@ -14,6 +14,7 @@
 //! - A new connection uses what was loaded last; those that exist stay as they are.
 //! - References: Redis `tls.c` (`tlsConfigure`, `createSSLContext`).
 
+mod expiry;
 mod files;
 mod sessions;
 mod verify;
@@ -37,8 +38,10 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig, server};
 
 use crate::clock::{SharedClock, SystemClock};
 use crate::file::{AuthClients, TlsConfig};
+pub use expiry::Expiry;
 use sessions::Sessions;
 use verify::{CheckClient, CheckServer, Trust};
+pub use watch::watch_ca;
 
 /// Why there can be no TLS: the directive to look at, and a text with the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +70,19 @@ pub struct Tls {
     server: Arc<ArcSwap<ServerConfig>>,
     admin: Arc<ArcSwap<ServerConfig>>,
     client: Arc<ArcSwap<ClientConfig>>,
+    /// As first loaded.
+    expiry: Expiry,
+}
+
+/// When the certificates in these files expire. It is empty if they cannot be loaded.
+#[must_use]
+pub fn expiry(settings: &TlsConfig) -> Expiry {
+    let clock: SharedClock = Arc::new(SystemClock::start());
+    Tls::load(settings, &clock)
+        .ok()
+        .flatten()
+        .map(|tls| tls.expiry)
+        .unwrap_or_default()
 }
 
 /// Whether the files can be read and fit each other; else the directive to look at, and what is wrong.
@@ -95,8 +111,9 @@ impl Tls {
         if !settings.is_used() {
             return Ok(None);
         }
-        let (server, admin, client) = build(settings, clock)?;
+        let (server, admin, client, expiry) = build(settings, clock)?;
         Ok(Some(Self {
+            expiry,
             settings: Arc::new(settings.clone()),
             clock: Arc::clone(clock),
             server: Arc::new(ArcSwap::from_pointee(server)),
@@ -127,12 +144,12 @@ impl Tls {
     ///
     /// # Errors
     /// As [`Tls::load`].
-    pub fn reload(&self) -> Result<(), TlsError> {
-        let (server, admin, client) = build(&self.settings, &self.clock)?;
+    pub fn reload(&self) -> Result<Expiry, TlsError> {
+        let (server, admin, client, expiry) = build(&self.settings, &self.clock)?;
         self.server.store(Arc::new(server));
         self.admin.store(Arc::new(admin));
         self.client.store(Arc::new(client));
-        Ok(())
+        Ok(expiry)
     }
 
     /// All files and folders that the lines name.
@@ -151,7 +168,7 @@ impl Tls {
 }
 
 /// For clients, for the admin port, and for connections that this node makes.
-type Rules = (ServerConfig, ServerConfig, ClientConfig);
+type Rules = (ServerConfig, ServerConfig, ClientConfig, Expiry);
 
 fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     let provider = Arc::new(settings.choice.provider());
@@ -179,7 +196,13 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     let trust = Arc::new(trust.unwrap_or_default());
     let own = trust.complete(own);
     let shown = files::own(&settings.client, files::CLIENT, &provider)?;
-    let shown = shown.map_or_else(|| Arc::clone(&own), |shown| trust.complete(shown));
+    let shown = shown.map(|shown| trust.complete(shown));
+    let chains: Vec<_> = [("server", &own)]
+        .into_iter()
+        .chain(shown.iter().map(|shown| ("client", shown)))
+        .collect();
+    let expiry = Expiry::of(&chains, &trust.certificates);
+    let shown = shown.unwrap_or_else(|| Arc::clone(&own));
     let server = server_config(settings, &provider, Arc::clone(&own), &trust, clock)?;
     // Tokens say who may do what there; no browser has a certificate of its own.
     let for_anybody = TlsConfig {
@@ -188,7 +211,7 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     };
     let admin = server_config(&for_anybody, &provider, own, &trust, clock)?;
     let client = client_config(settings, &provider, Some(shown), trust)?;
-    Ok((server, admin, client))
+    Ok((server, admin, client, expiry))
 }
 
 /// The versions and the suites must go together: checked here, since each line alone may be right.
@@ -233,10 +256,18 @@ fn server_config(
 /// # Errors
 /// What is wrong with the file.
 pub fn asking(ca_file: &Path) -> Result<Arc<ClientConfig>, TlsError> {
+    trusting(ca_file).map(|(config, _)| config)
+}
+
+fn trusting(ca_file: &Path) -> Result<(Arc<ClientConfig>, Expiry), TlsError> {
     let settings = TlsConfig::default();
     let trust = files::trust(Some(ca_file), None)?.unwrap_or_default();
     let provider = Arc::new(settings.choice.provider());
-    client_config(&settings, &provider, None, Arc::new(trust)).map(Arc::new)
+    let expiry = Expiry::of(&[], &trust.certificates);
+    Ok((
+        Arc::new(client_config(&settings, &provider, None, Arc::new(trust))?),
+        expiry,
+    ))
 }
 
 fn client_config(

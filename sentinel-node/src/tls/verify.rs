@@ -27,7 +27,7 @@ use super::version1::Version1;
 pub(super) struct Trust {
     anchors: Vec<TrustAnchor<'static>>,
     /// The same as they are in the files.
-    certificates: Vec<CertificateDer<'static>>,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 impl Trust {

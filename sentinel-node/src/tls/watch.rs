@@ -1,12 +1,15 @@
 //! Loads certificates again: at SIGHUP, and when the files have changed.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use arc_swap::ArcSwap;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_rustls::rustls::ClientConfig;
 use tokio_util::sync::CancellationToken;
 
-use super::{Tls, files};
+use super::{Expiry, Tls, TlsError, files, trusting};
 
 /// Between two looks at the files. A change counts when it is the same at two looks, so that a certificate and its key
 /// that are replaced one after the other are loaded together.
@@ -21,41 +24,67 @@ impl Tls {
     /// # Errors
     /// When the handler of SIGHUP cannot be installed.
     pub fn watch(&self, stop: &CancellationToken) -> std::io::Result<()> {
-        let mut hangup = signal(SignalKind::hangup())?;
-        let (tls, stop) = (self.clone(), stop.clone());
-        tokio::spawn(async move {
-            let mut loaded = look(tls.paths()).await;
-            let mut before = loaded.clone();
-            loop {
-                let asked = tokio::select! {
-                    () = stop.cancelled() => return,
-                    signal = hangup.recv() => signal.is_some(),
-                    () = tokio::time::sleep(LOOK_EVERY) => false,
-                };
-                let now = look(tls.paths()).await;
-                let changed = now != loaded && now == before;
-                before.clone_from(&now);
-                if asked || changed {
-                    // Also after a failure: the same wrong files are complained about once.
-                    loaded = now;
-                    load(tls.clone()).await;
-                }
-            }
-        });
-        Ok(())
+        let tls = self.clone();
+        watch(self.paths(), self.expiry.clone(), move || tls.reload(), stop)
     }
 }
 
-async fn load(tls: Tls) {
-    // Reading files and decrypting a key take their time.
-    let outcome = tokio::task::spawn_blocking(move || tls.reload()).await;
-    match outcome {
-        Ok(Ok(())) => tracing::info!("TLS certificates reloaded: new connections use them."),
-        Ok(Err(error)) => {
-            tracing::warn!("TLS certificates not reloaded; the previous ones stay in use: {error}")
+/// As [`super::asking`], and reloads the file until `stop`.
+///
+/// # Errors
+/// What is wrong with the file, or the handler of SIGHUP cannot be installed.
+pub fn watch_ca(ca_file: &Path, stop: &CancellationToken) -> anyhow::Result<Arc<ArcSwap<ClientConfig>>> {
+    let (config, expiry) = trusting(ca_file)?;
+    let current = Arc::new(ArcSwap::new(config));
+    let (path, target) = (ca_file.to_owned(), Arc::clone(&current));
+    let reload = move || {
+        let (config, expiry) = trusting(&path)?;
+        target.store(config);
+        Ok(expiry)
+    };
+    watch(vec![ca_file.to_owned()], expiry, reload, stop)?;
+    Ok(current)
+}
+
+fn watch(
+    paths: Vec<PathBuf>,
+    mut expiry: Expiry,
+    reload: impl Fn() -> Result<Expiry, TlsError> + Clone + Send + 'static,
+    stop: &CancellationToken,
+) -> std::io::Result<()> {
+    let (mut hangup, stop) = (signal(SignalKind::hangup())?, stop.clone());
+    tokio::spawn(async move {
+        let mut loaded = look(paths.clone()).await;
+        let mut before = loaded.clone();
+        loop {
+            // Repeated, because the recorder is installed after the first load.
+            expiry.publish();
+            let asked = tokio::select! {
+                () = stop.cancelled() => return,
+                signal = hangup.recv() => signal.is_some(),
+                () = tokio::time::sleep(LOOK_EVERY) => false,
+            };
+            let now = look(paths.clone()).await;
+            let changed = now != loaded && now == before;
+            before.clone_from(&now);
+            if !asked && !changed {
+                continue;
+            }
+            // Also after a failure, so that the same wrong files are reported once.
+            loaded = now;
+            match tokio::task::spawn_blocking(reload.clone()).await {
+                Ok(Ok(new)) => {
+                    expiry = new;
+                    tracing::info!("TLS certificates reloaded: new connections use them.");
+                }
+                Ok(Err(error)) => {
+                    tracing::warn!("TLS certificates not reloaded; the previous ones stay in use: {error}")
+                }
+                Err(_) => tracing::warn!("TLS certificates not reloaded; the previous ones stay in use."),
+            }
         }
-        Err(_) => tracing::warn!("TLS certificates not reloaded; the previous ones stay in use."),
-    }
+    });
+    Ok(())
 }
 
 async fn look(paths: Vec<PathBuf>) -> Look {

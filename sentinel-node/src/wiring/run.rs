@@ -40,6 +40,7 @@ use crate::service::signals::stop_on_signals;
 use crate::service::supervise::{Pulse, Systemd};
 use crate::tls::Tls;
 use crate::write::backing::Backing;
+use crate::write::credentials::CredentialStore;
 use crate::write::durability;
 use crate::write::proposals::{MembersPort, Proposals, propose_port};
 use crate::write::rewriter::{Requests, Rewriter};
@@ -69,7 +70,11 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
 }
 
 /// `runtimes`: those on which clients and the admin port are served.
-async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle)) -> anyhow::Result<ExitCode> {
+async fn serve(
+    config: Config,
+    mut settings: Settings,
+    runtimes: (&Handle, &Handle),
+) -> anyhow::Result<ExitCode> {
     let clock: SharedClock = Arc::new(SystemClock::start());
     let stop = CancellationToken::new();
     stop_on_signals(&stop)?;
@@ -80,13 +85,15 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     tracing::info!("Sentinel ID is {}", dir.myid());
 
     let (facts, rewrites) = (dir.facts(), rewrites(&config, &dir).await?);
+    settings.credentials =
+        CredentialStore::open(dir.facts(), &mut settings.acl, &mut settings.parameters).await?;
     let view = start_view(&config, &dir, &clock).await?;
     let hub = Hub::start(Arc::clone(&clock));
     let scripts = start_scripts(&config, &view, &hub, &clock)?;
     let outgoing = outgoing.with_names(view.names.clone());
     let (bridge, news) = PeerBridge::new();
     let members = Members::new();
-    let settings_of_peers = peer_settings(&config, &dir, outgoing.clone())?;
+    let settings_of_peers = peer_settings(&config, &settings, &dir, outgoing.clone())?;
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
     let base = lone_settings(&config, clock.wall());
@@ -326,9 +333,14 @@ pub(super) fn peer_secret(config: &Config) -> PeerSecret {
     )
 }
 
-fn peer_settings(config: &Config, dir: &DataDir, outgoing: Outgoing) -> anyhow::Result<PeerSettings> {
-    let sentinel = &config.sentinel;
-    let secret = peer_secret(config);
+fn peer_settings(
+    config: &Config,
+    settings: &Settings,
+    dir: &DataDir,
+    outgoing: Outgoing,
+) -> anyhow::Result<PeerSettings> {
+    let (sentinel, login) = (&config.sentinel, settings.parameters.clone());
+    let secret = peer_secret(config).with_sentinel(login.sentinel_user, login.sentinel_pass);
     Ok(PeerSettings {
         key: KeyPair::from_seed(dir.secret_key())?,
         // Not the counter of starts: a copied directory has that, too.
@@ -421,31 +433,24 @@ fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: Local
 
 /// The file's lines go to the log; from then on the log's go to the file, if it is to be written.
 async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clock: SharedClock) {
-    let by = |at| Signature {
+    let (myid, raft) = (lines.view.myid.clone(), lines.raft.clone());
+    let by = || Signature {
         author: Author {
             name: "sentinel.conf".to_owned(),
             request: "an edited line, at the start".to_owned(),
             ..Author::default()
         },
-        sentinel: lines.view.myid.clone(),
-        at,
+        sentinel: myid.clone(),
+        at: clock.wall(),
     };
-    seeding::run(
-        &lines.config,
-        &lines.facts,
-        &lines.raft,
-        (&lines.view.myid, &outgoing),
-        &clock,
-        by,
-    )
-    .await;
+    let via = (&myid, &outgoing);
+    let withheld = seeding::run(&lines.config, &lines.facts, &raft, via, &clock, by).await;
     lines
         .view
         .is_seeding
         .store(false, std::sync::atomic::Ordering::Release);
-    if let Some(requests) = requests {
-        lines.run(requests).await;
-    }
+    let rewriting = futures::future::OptionFuture::from(requests.map(|requests| lines.run(requests)));
+    tokio::join!(rewriting, seeding::apply_withheld(withheld, &raft, via, by));
 }
 
 /// A node whose disk failed neither votes nor acts any more, but goes on observing and answering: it says so.

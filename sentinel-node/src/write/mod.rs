@@ -7,8 +7,10 @@
 
 pub mod backing;
 pub mod control;
+pub mod credentials;
 pub mod durability;
 pub mod proposals;
 pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;
+pub mod server_login;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
 use sentinel_core::replicated::{Command, GroupOptions, Rejection, Signature, State};
-use sentinel_core::time::WallTime;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
 use crate::clock::SharedClock;
@@ -15,6 +14,7 @@ use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::is_master;
 use crate::write::control::signed;
+use crate::write::server_login::{Withheld, withhold};
 
 use crate::file::authorship::{Comparison, compare, nearer};
 
@@ -38,8 +38,8 @@ pub async fn run(
     raft: &RaftHandle,
     (myid, outgoing): (&SentinelId, &Outgoing),
     clock: &SharedClock,
-    by: impl Fn(WallTime) -> Signature,
-) {
+    by: impl Fn() -> Signature,
+) -> Vec<Withheld> {
     let (names, masters) = (outgoing.names(), &config.masters);
     let Comparison {
         before: remembered,
@@ -47,7 +47,8 @@ pub async fn run(
     } = recall(config, facts).await;
     masters.iter().for_each(|master| names.want(&master.address.host));
     let mut warned = Vec::new();
-    let masters = &readable_by_all(masters, raft).await;
+    let masters = &mut readable_by_all(masters, raft).await;
+    let mut withheld = Vec::new();
     loop {
         wait_for_majority(raft).await;
         // Compare with everything committed so far, not with what happened to be on this disk.
@@ -63,6 +64,7 @@ pub async fn run(
             continue;
         }
         let state = raft.state();
+        withheld.extend(withhold(masters, remembered.as_deref(), &state, (myid, outgoing)).await);
         let spelled = spelled(masters, remembered.as_deref(), &state, names);
         let mut seeding = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
         if seeding.disputed.is_empty() {
@@ -81,7 +83,7 @@ pub async fn run(
         seeding
             .commands
             .extend(futures::future::join_all(checks).await.into_iter().flatten());
-        if propose_all(seeding.commands, raft, || by(clock.wall())).await {
+        if propose_all(seeding.commands, raft, &by).await {
             break;
         }
         tokio::time::sleep(RETRY_AFTER).await;
@@ -92,6 +94,24 @@ pub async fn run(
     let differences = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
     warn(&differences.warnings, &mut warned);
     remember(facts, seed::to_lines(masters), operator).await;
+    withheld
+}
+
+/// Applies each edit once the servers accept it.
+pub async fn apply_withheld(
+    edits: Vec<Withheld>,
+    raft: &RaftHandle,
+    via: (&SentinelId, &Outgoing),
+    by: impl Fn() -> Signature,
+) {
+    let each = edits.iter().map(|edit| async {
+        while let Some(command) = edit.when_accepted(raft, via).await {
+            if propose_all(vec![command], raft, &by).await {
+                break;
+            }
+        }
+    });
+    futures::future::join_all(each).await;
 }
 
 /// The file of another node may have brought the same master under another spelling of its address: no difference. Only
@@ -126,9 +146,12 @@ async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<Mas
         "{}, then restart this sentinel",
         sentinel_core::requests::DURABILITY_NEEDS_UPGRADE
     );
-    masters
-        .iter_mut()
-        .for_each(|master| master.options.is_sync = false);
+    for master in &mut masters {
+        master.options.is_sync = false;
+        master
+            .given
+            .retain(|change| change.row().is_none_or(|row| row.name != "durability"));
+    }
     masters
 }
 

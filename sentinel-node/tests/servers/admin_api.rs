@@ -564,7 +564,7 @@ async fn operators_see_the_group() {
     );
     let (_, page, _) = binary(address, &["status"], None).await;
     for expected in [
-        "SETTLED",
+        "ENABLED",
         "m       ok      NO       127.0.0.1:6379",
         "  failover disabled: 1 voter(s): newcomers are being taken in\n",
     ] {
@@ -643,8 +643,8 @@ async fn status_prints_a_page_for_people() {
         "01010101  127.0.0.1:26379  this node",
         "127.0.0.1:6381  slave",
         "failover delayed: its replicas still receive from it",
-        "last failover 1 (odown): 127.0.0.1:6379 -> 127.0.0.1:6380, done, estimated loss 14 B",
-        "switched +18 ms",
+        "last failover in epoch 1 (the master was down): 127.0.0.1:6379 -> 127.0.0.1:6380, done, estimated loss 14 B",
+        "+18 ms: clients are told the new address",
     ] {
         assert!(page.contains(expected), "'{expected}' is missing in\n{page}");
     }

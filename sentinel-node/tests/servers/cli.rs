@@ -79,6 +79,77 @@ fn checked(bytes: &[u8]) -> (bool, String) {
 }
 
 #[test]
+fn check_config_refuses_files_past_a_limit_within_one_gigabyte() {
+    let numbered = |count: usize, line: fn(usize) -> String| (0..count).map(line).collect::<String>();
+    let monitor = "sentinel monitor m 127.0.0.1 6379 2\n";
+    for (content, cause) in [
+        (
+            numbered(20_000, |n| format!("sentinel monitor m{n} 127.0.0.1 6379 2\n")),
+            "more than 2000 masters",
+        ),
+        (
+            numbered(20_000, |n| format!("sentinel peer h{n} 1\n")),
+            "more than 256 peers",
+        ),
+        ("a\n".repeat(8_000_000), "1,000,000 words"),
+        ("a ".repeat(8_000_000), "1,000,000 words"),
+        ("a\n".repeat(1_000_000), "Bad directive"),
+        ("dir a\n".repeat(400_000), "too long"),
+        (
+            format!("{monitor}sentinel auth-pass m {}\n", "x".repeat(5_000)),
+            "would not be monitored",
+        ),
+        (format!("{monitor}port 0\n"), "not listen anywhere"),
+        (format!("{monitor}admin-port 26379\n"), "used twice"),
+        (
+            format!("{monitor}bind 192.0.2.1\n"),
+            "not an address of this host",
+        ),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, content).unwrap();
+        let mut limited = std::process::Command::new("sh");
+        limited.args([
+            "-c",
+            "ulimit -v 1000000; exec \"$0\" check-config \"$1\"",
+            env!("CARGO_BIN_EXE_sentinel-node"),
+        ]);
+        let output = limited.arg(file.path()).output().unwrap();
+        let said = text(&output.stderr);
+        assert!(
+            output.status.code() == Some(1) && said.contains(cause),
+            "{cause}: {said}"
+        );
+    }
+}
+
+#[test]
+fn check_config_warns_of_likely_mistakes() {
+    let monitor = "sentinel monitor m 127.0.0.1 6379 2\n";
+    let stale: String = (1..300)
+        .map(|port| format!("sentinel known-replica m 127.0.0.2 {port}\n"))
+        .collect();
+    for (content, warning) in [
+        (String::new(), "no master is monitored"),
+        ("port 6379\nsave 3600 1\n".to_owned(), "looks like a redis.conf"),
+        (format!("{monitor}dir /tmp\n"), "may not survive a reboot"),
+        (format!("{monitor}admin-bind 0.0.0.0\n"), "need a token"),
+        (
+            format!("{monitor}sentinel down-after-milliseconds m 5\n"),
+            "not seconds",
+        ),
+        (
+            format!("{monitor}protected-mode yes\nsentinel peer 10.0.0.2 26379\n"),
+            "requirepass",
+        ),
+        (format!("{monitor}{stale}"), "discovered again"),
+    ] {
+        let (is_valid, said) = checked(content.as_bytes());
+        assert!(is_valid && said.contains(warning), "{warning}: {said}");
+    }
+}
+
+#[test]
 fn files_from_any_editor_load() {
     let sample = include_str!("../../../deploy/sentinel.conf");
     let marked = format!("\u{feff}{}", sample.replace('\n', "\r\n"));
@@ -87,7 +158,7 @@ fn files_from_any_editor_load() {
         sample.as_bytes(),
         marked.as_bytes(),
         &utf16,
-        b"# caf\xe9\nrequirepass #secret\n",
+        b"# caf\xe9\nrequirepass #secret\nsentinel monitor m 127.0.0.1 6379 2\n",
     ] {
         assert_eq!(checked(bytes), (true, String::new()));
     }

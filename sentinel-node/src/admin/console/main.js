@@ -145,7 +145,7 @@ function show() {
   document.title = failed ? "? Sentinel" : `${{ good: "✓", warn: "!", bad: "✕" }[kind]} ${text} – Sentinel`;
   update(byId("here"), `as seen from ${here?.address ?? "this sentinel"}, version ${status.node.version}`);
   update(byId("verdict"), h("p", { class: kind }, text), remarks(status));
-  update(byId("master-list"), masters(all, { open, detail, sentinels: status.sentinels, mayAct: mayAct() }));
+  update(byId("master-list"), masters(all, { open, detail, sentinels: status.sentinels, notice: status.node.not_acting, mayAct: mayAct() }));
   update(byId("members"), members(seen.members, status.node));
   update(byId("changes"), changes(seen.audit));
 }

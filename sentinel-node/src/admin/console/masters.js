@@ -59,9 +59,10 @@ function orders({ master }) {
     isHeld ? order("resume", "Resume…") : order("pause", "Pause…"));
 }
 
-function words(why, state, isOpen) {
+function words(why, state, isOpen, notice) {
   if (!why) return null;
-  const remedy = why.obstacle?.remedy;
+  // The notice at the top of the page has this remedy.
+  const remedy = !(notice && why.obstacle?.reason === "no-majority") && why.obstacle?.remedy;
   return [
     h("p", { class: "summary" }, why.summary),
     remedy && h("p", { class: "remedy" }, h("strong", null, "What to do: "), remedy),
@@ -83,7 +84,7 @@ function parts(detail, sentinels, mayAct) {
 }
 
 /** `open` is the name of the master whose details are shown, `detail` what is known of it. */
-export function masters(all, { open, detail, sentinels, mayAct }) {
+export function masters(all, { open, detail, sentinels, notice, mayAct }) {
   return all.map((one) => {
     const { master, why, state } = one;
     const isOpen = master.name === open;
@@ -95,7 +96,7 @@ export function masters(all, { open, detail, sentinels, mayAct }) {
           h("span", { class: "name" }, master.name),
           h("span", { class: "address" }, master.address),
           h("span", { class: "followers" }, master.replicas === 0 ? "no replica" : `${master.replicas_attached} of ${count(master.replicas, "replica")}`))),
-      (isOpen || state.rank > 0) && words(why, state, isOpen),
+      (isOpen || state.rank > 0) && words(why, state, isOpen, notice),
       shown && isOpen && mayAct && orders(one),
       isOpen && h("div", { class: "parts" }, parts(shown, sentinels, mayAct)));
   });

@@ -30,8 +30,7 @@ export function members(group, node) {
     : ["good", `${count(voters, "voter")}, ${spare}${away ? " more" : ""} may fail`];
   return [
     h("p", { class: `tolerance ${said[0]}` }, said[1]),
-    group.reason && h("p", { class: "remedy" }, group.reason),
     h("ul", { class: "members" }, group.members.map(row)),
-    away && h("p", { class: "quiet" }, "Start the unreachable sentinels. To replace a lost one, start a new sentinel with the same file."),
+    away && node.has_majority && h("p", { class: "quiet" }, "Start the unreachable sentinels. To replace a lost one, start a new sentinel with the same file."),
   ];
 }

@@ -18,6 +18,13 @@ const STEPS = {
   "loss-counted": "the loss is recorded",
 };
 
+const OUTCOMES = {
+  "no-good-replica": "no replica could be promoted",
+  "replica-timeout": "the chosen replica was not promoted in time",
+  "revoke-timeout": "it did not pause, or no replica caught up, in time",
+  "master-returned": "the failover was cancelled",
+};
+
 /** These may come much later, and would leave no room for the others. */
 const AFTERWARDS = ["first-write", "loss-counted"];
 
@@ -40,7 +47,7 @@ function headline(plan) {
   const switched = plan.timeline.find((step) => step.step === "switched");
   const when = plan.started_at === null ? "" : `${moment(plan.started_at)}: `;
   if (plan.outcome === undefined) return `${when}${plan.from} is being replaced${plan.to ? ` by ${plan.to}` : ""}`;
-  if (!switched) return `${when}${plan.from} was not replaced (${plan.outcome})`;
+  if (!switched) return `${when}${plan.from} was not replaced: ${OUTCOMES[plan.outcome] ?? plan.outcome}`;
   return `${when}${plan.to} took the place of ${plan.from} in ${duration(switched.offset_ms)}`;
 }
 

@@ -56,7 +56,7 @@ impl Includes for FileIncludes {
     }
 
     fn enter(&mut self, dir: &str) {
-        self.dir = self.dir.join(dir);
+        self.dir.push(dir);
     }
 }
 

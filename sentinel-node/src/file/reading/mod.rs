@@ -1,5 +1,6 @@
 //! From a path, or a text, to what it says.
 
+pub(super) mod advice;
 mod data_dir;
 pub(super) mod journal;
 pub(super) mod load;

@@ -12,6 +12,9 @@ use crate::file::values::lines::{ConfigError, Includes, read_lines};
 use crate::file::values::tls;
 use crate::file::values::types::Config;
 
+/// Further warnings about single lines are left out.
+pub(super) const MAX_WARNINGS: usize = 100;
+
 /// Parses a configuration. `file` is only used in errors.
 ///
 /// # Errors
@@ -34,6 +37,8 @@ pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Conf
         config
             .warnings
             .extend(mistakes::lookalike(&line.raw).map(located));
+        config.warnings.truncate(MAX_WARNINGS);
+        config.misread_numbers.truncate(MAX_WARNINGS);
         if directive == "sentinel" {
             config
                 .misread_numbers

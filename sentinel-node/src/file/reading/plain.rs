@@ -30,7 +30,7 @@ pub(in crate::file) fn apply(config: &mut Config, line: &Line) -> Result<bool, C
         "unixsocketperm" => config.unixsocketperm = permissions(line)?,
         // As if by `chdir`: from where the line before went.
         "dir" if value(line)?.is_empty() => return Err(line.error("No such file or directory")),
-        "dir" => config.dir = config.dir.join(value(line)?),
+        "dir" => config.dir.push(value(line)?),
         "logfile" => {
             let path = value(line)?;
             config.logfile = (!path.is_empty()).then(|| PathBuf::from(path));

@@ -2,6 +2,9 @@
 //!
 //! References: sentinel.c `sentinelHandleConfiguration`, `queueSentinelConfig`, `loadSentinelConfigFromQueue`.
 
+use std::collections::BTreeMap;
+
+use sentinel_core::replicated::limits::MAX_GROUPS;
 use sentinel_core::replicated::options::{QUORUM, Takes, option_named};
 use sentinel_core::replicated::{GroupOptions, OptionChange};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
@@ -14,6 +17,11 @@ use crate::file::values::types::{Config, MasterConfig, StaleReads};
 const UNRECOGNIZED: &str = "Unrecognized sentinel configuration statement.";
 const NO_SUCH_MASTER: &str = "No such master with specified name.";
 
+const MAX_PEERS: usize = 256;
+
+/// The place of each master in [`Config::masters`].
+type Places = BTreeMap<MasterName, usize>;
+
 /// Applies all queued lines.
 pub(in crate::file) fn apply_all(
     config: &mut Config,
@@ -25,12 +33,13 @@ pub(in crate::file) fn apply_all(
         sub if is_global(sub) => 0,
         _ => 2,
     };
+    let mut places = Places::new();
     for wanted in 0..=2 {
         for line in queued.iter().filter(|line| round(line) == wanted) {
             match wanted {
                 0 => global(config, line)?,
-                1 => monitor(config, line)?,
-                _ => per_master(config, line, disk)?,
+                1 => monitor(config, &mut places, line)?,
+                _ => per_master(config, &places, line, disk)?,
             }
         }
     }
@@ -101,7 +110,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         "announce-ip" => config.sentinel.announce_ip = text(),
         "announce-port" => {
             let port = u16::try_from(lenient_number(value));
-            if port.is_err() {
+            if port.is_err() && config.warnings.len() < super::parse::MAX_WARNINGS {
                 config.warnings.push(format!(
                     "{}, line {}: {value} is not a port: announcing the listening port instead",
                     line.file, line.number
@@ -163,10 +172,15 @@ fn peer(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     if !config.sentinel.peers.contains(&peer) {
         config.sentinel.peers.push(peer);
     }
+    if config.sentinel.peers.len() > MAX_PEERS {
+        return Err(line.error(format!(
+            "there are more than {MAX_PEERS} peers; list only this cluster's sentinels"
+        )));
+    }
     Ok(())
 }
 
-fn monitor(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
+fn monitor(config: &mut Config, places: &mut Places, line: &Line) -> Result<(), ConfigError> {
     let [name, host, port, odown_quorum] = rest(line) else {
         return Err(line.error(UNRECOGNIZED));
     };
@@ -176,8 +190,13 @@ fn monitor(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     };
     let address = address(line, host, port, config.sentinel.resolve_hostnames)?;
     let name = MasterName::new(name.as_str()).map_err(|error| line.error(error.to_string()))?;
-    if config.masters.iter().any(|master| master.name == name) {
+    if places.insert(name.clone(), config.masters.len()).is_some() {
         return Err(line.error("Duplicate master name."));
+    }
+    if places.len() > MAX_GROUPS {
+        return Err(line.error(format!(
+            "there are more than {MAX_GROUPS} masters; divide them among several sentinel clusters"
+        )));
     }
     config.masters.push(MasterConfig {
         name,
@@ -189,7 +208,12 @@ fn monitor(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn per_master(config: &mut Config, line: &Line, disk: &dyn Includes) -> Result<(), ConfigError> {
+fn per_master(
+    config: &mut Config,
+    places: &Places,
+    line: &Line,
+    disk: &dyn Includes,
+) -> Result<(), ConfigError> {
     let sub = subcommand(line);
     let args = rest(line);
     let expected = match sub.as_str() {
@@ -206,7 +230,7 @@ fn per_master(config: &mut Config, line: &Line, disk: &dyn Includes) -> Result<(
     if sub == "known-sentinel" && args.len() == 3 {
         return Ok(());
     }
-    let Some(at) = config.masters.iter().position(|m| m.name.as_str() == name) else {
+    let Some(&at) = places.get(name.as_str()) else {
         return Err(line.error(NO_SUCH_MASTER));
     };
     match sub.as_str() {

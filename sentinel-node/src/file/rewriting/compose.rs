@@ -35,7 +35,7 @@ pub fn rewritten(config: &Config, present: &str, own: &Own<'_>, state: &State) -
     let name = config.path.display().to_string();
     // What cannot be read any more becomes a comment; an included file that is gone has nothing to say.
     let all = read_lines(&name, present, &mut FileIncludes::default()).unwrap_or_default();
-    let included = all.into_iter().filter(|line| line.file != name).map(words);
+    let included = all.into_iter().filter(|line| *line.file != *name).map(words);
     let elsewhere: Vec<Vec<String>> = included
         .chain(config.extra.lines().filter_map(words_of))
         .collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_core::replicated::{Command, Expected, State, apply};
+use sentinel_core::replicated::{Command, Expected, Outcome, State, apply};
 use sentinel_proto::{HostPort, SentinelId, WallTime};
 
 use super::seed::plan_seeding;
@@ -21,6 +21,24 @@ pub fn lone_settings(config: &Config, now: WallTime) -> State {
         let _ = apply(&mut state, index, command);
     }
     state
+}
+
+/// Finds a master that the log would refuse, so that a sentinel would start without it.
+///
+/// # Errors
+/// The master and the limit.
+pub fn check_limits(config: &Config, now: WallTime) -> Result<(), String> {
+    let mut state = State::default();
+    let commands = plan_seeding(&config.masters, None, &state, now).commands;
+    for ((index, command), master) in (1..).zip(&commands).zip(&config.masters) {
+        if let (Outcome::Rejected(why), _) = apply(&mut state, index, command) {
+            return Err(format!(
+                "the master {:.64} would not be monitored: {why}",
+                master.name.as_str()
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// `sentinel peer` lines count for all names of the file, `known-sentinel` lines for theirs.

@@ -58,7 +58,7 @@ pub(in crate::file) fn declare(config: &mut Config, lines: &[Line]) -> Result<()
     use sentinel_core::acl::SetError;
     let acl = &mut config.acl;
     let policy = policy(acl.all_channels);
-    let mut seen = Vec::new();
+    let mut seen = std::collections::BTreeSet::new();
     for line in lines {
         let [name, rules @ ..] = line.args() else {
             return Err(line.error("Bad directive or wrong number of arguments"));
@@ -66,11 +66,10 @@ pub(in crate::file) fn declare(config: &mut Config, lines: &[Line]) -> Result<()
         let wrong = |what: &str, why: &dyn std::fmt::Display| {
             line.error(format!("Error in user declaration '{what}': {why}"))
         };
-        if seen.contains(&name) {
+        if !seen.insert(name) {
             let why = "Duplicate user found. A user can only be defined once in config files";
             return Err(wrong(name, &why));
         }
-        seen.push(name);
         acl.declares_users = true;
         acl.declares_default |= name == "default";
         acl.users

@@ -3,6 +3,7 @@
 //! References: sentinel.c `sentinelHandleConfiguration` (`config-epoch`, `leader-epoch`, `known-replica`,
 //! `known-sentinel`), `sentinelCheckCreateInstanceErrors`.
 
+use sentinel_core::replicated::limits::MAX_REPLICAS;
 use sentinel_proto::HostPort;
 
 use super::lines::{ConfigError, Line, lenient_number};
@@ -66,6 +67,8 @@ impl Learned {
             // sentinel.c `sentinelHandleConfiguration`: both only ever rise.
             "config-epoch" => self.config_epoch = self.config_epoch.max(parse_epoch(arg(1))),
             "leader-epoch" => self.leader_epoch = self.leader_epoch.max(parse_epoch(arg(1))),
+            "known-sentinel" if self.sentinels.len() > MAX_REPLICAS => {}
+            "known-replica" | "known-slave" if self.replicas.len() > MAX_REPLICAS => {}
             "known-sentinel" => {
                 let address = address(line, arg(1), arg(2), hostnames)?;
                 let id = arg(3).to_owned();
@@ -94,6 +97,14 @@ pub(in crate::file) fn conclude(config: &mut Config) {
         .fold(config.sentinel.current_epoch, u64::max);
     for master in &mut config.masters {
         master.learned.current_epoch = highest;
+        // Redis Sentinel never forgets an address, and the log would refuse the whole master.
+        if master.learned.replicas.len() > MAX_REPLICAS {
+            master.learned.replicas.clear();
+            config.warnings.push(format!(
+                "{} has more than {MAX_REPLICAS} known-replica lines, so they are ignored and its replicas are discovered again",
+                master.name
+            ));
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! From text to located words, with `include`.
 
 use std::path::Path;
+use std::rc::Rc;
 
 use sentinel_proto::conf::tokenize;
 
@@ -11,6 +12,9 @@ use super::known;
 
 /// Files can include files; a cycle would never end. Redis has no limit and overflows its stack.
 const MAX_INCLUDE_DEPTH: usize = 16;
+
+/// Of a file with its includes, which bounds the memory for reading it. 2,000 masters need about a fifth.
+const MAX_WORDS: usize = 1_000_000;
 
 /// A line that stops the start, reported as Redis does.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +62,7 @@ impl Includes for NoIncludes {
 /// One directive with its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::file) struct Line {
-    pub(in crate::file) file: String,
+    pub(in crate::file) file: Rc<str>,
     pub(in crate::file) number: usize,
     pub(in crate::file) raw: String,
     /// The first one in lower case; never empty.
@@ -68,7 +72,7 @@ pub(in crate::file) struct Line {
 impl Line {
     pub(in crate::file) fn error(&self, reason: impl Into<String>) -> ConfigError {
         ConfigError {
-            file: self.file.clone(),
+            file: self.file.to_string(),
             line: self.number,
             raw: self.raw.clone(),
             reason: reason.into(),
@@ -109,18 +113,39 @@ pub(in crate::file) fn read_lines(
     includes: &mut dyn Includes,
 ) -> Result<Vec<Line>, ConfigError> {
     let mut lines = Vec::new();
-    collect(file, text, includes, 0, &mut lines)?;
+    collect(file, text, includes, (0, &mut 0), &mut lines)?;
     Ok(lines)
+}
+
+/// Adds the words of `text` to `words`, without storing them.
+fn count_words(file: &str, text: &str, words: &mut usize) -> Result<(), ConfigError> {
+    for (line, raw) in (1..)
+        .zip(text.split('\n'))
+        .filter(|(_, raw)| !raw.trim_start().starts_with('#'))
+    {
+        *words = words.saturating_add(raw.split_whitespace().count());
+        if *words > MAX_WORDS {
+            return Err(ConfigError {
+                file: file.to_owned(),
+                line,
+                raw: raw.chars().take(100).collect(),
+                reason: "the configuration exceeds the limit of 1,000,000 words; check the path, or shorten the file".to_owned(),
+            });
+        }
+    }
+    Ok(())
 }
 
 fn collect(
     file: &str,
     text: &str,
     includes: &mut dyn Includes,
-    depth: usize,
+    (depth, words): (usize, &mut usize),
     lines: &mut Vec<Line>,
 ) -> Result<(), ConfigError> {
-    let tokenized = tokenize(uncommented(text)).map_err(|error| ConfigError {
+    let (text, name) = (uncommented(text), Rc::from(file));
+    count_words(file, &text, words)?;
+    let tokenized = tokenize(text).map_err(|error| ConfigError {
         file: file.to_owned(),
         line: error.number,
         raw: error.raw.clone(),
@@ -128,7 +153,7 @@ fn collect(
     })?;
     for line in tokenized {
         let line = Line {
-            file: file.to_owned(),
+            file: Rc::clone(&name),
             number: line.number,
             raw: line.raw,
             words: line.words,
@@ -149,7 +174,7 @@ fn collect(
             return Err(line.error("files include each other too deeply"));
         }
         for (name, text) in includes.read(pattern).map_err(|reason| line.error(reason))? {
-            collect(&name, &text, includes, depth.saturating_add(1), lines)?;
+            collect(&name, &text, includes, (depth.saturating_add(1), words), lines)?;
         }
     }
     Ok(())

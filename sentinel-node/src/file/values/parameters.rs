@@ -1,5 +1,5 @@
-//! `SENTINEL CONFIG GET` and `SET`: seven parameters of this node that change while it runs. They are not kept: the
-//! file says them again at the next start.
+//! `SENTINEL CONFIG GET` and `SET`: seven parameters of this node that change while it runs. Only the login
+//! survives a restart, unless the file is rewritten.
 
 use sentinel_proto::command::CONFIG_PARAMETERS;
 use sentinel_proto::reply::ErrorReply;

@@ -1,0 +1,67 @@
+# Run with: promtool test rules alerts-test.yml
+rule_files: [alerts.yml]
+tests:
+  - name: a downtime in one cluster does not hide the same master name in another
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_master_status{namespace="shop", job="db", instance="a", master="mymaster"}', values: 2x10 }
+      - { series: 'sentinel_master_downtime{namespace="shop", job="db", instance="a", master="mymaster"}', values: 0x10 }
+      - { series: 'sentinel_master_status{namespace="shop", job="cache", instance="b", master="mymaster"}', values: 2x10 }
+      - { series: 'sentinel_master_downtime{namespace="shop", job="cache", instance="b", master="mymaster"}', values: 1x10 }
+      - { series: 'sentinel_master_downtime{namespace="blog", job="db", instance="c", master="mymaster"}', values: 1x10 }
+    promql_expr_test:
+      - expr: ALERTS{alertname="RedisMasterDown"}
+        eval_time: 5m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="RedisMasterDown", alertstate="firing", severity="critical", namespace="shop", job="db", master="mymaster"}', value: 1 }
+
+  - name: a cluster that stops reporting is noticed beside one that reports
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_applied_index{job="db", instance="a"}', values: 1 1 stale }
+      - { series: 'sentinel_applied_index{job="cache", instance="b"}', values: 1x10 }
+      - { series: 'sentinel_applied_index{job="cache", instance="c"}', values: 1 1 stale }
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 5m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="SentinelsAbsent", alertstate="firing", severity="critical", job="db"}', value: 1 }
+
+  - name: no sentinel has ever reported
+    interval: 1m
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 5m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="SentinelsAbsent", alertstate="firing", severity="critical"}', value: 1 }
+
+  - name: a durability alert names only its own cluster's problems
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_durability_state{job="db", master="m", state="void"}', values: 1x10 }
+      - { series: 'sentinel_durability_problem{job="db", master="m", server="a:1", cause="own", remedy="fix it"}', values: 1x10 }
+      - { series: 'sentinel_durability_problem{job="cache", master="m", server="b:1", cause="other", remedy="no"}', values: 1x10 }
+    alert_rule_test:
+      - alertname: RedisDurabilityVoid
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: db, master: m }
+            exp_annotations:
+              summary: m may lose confirmed writes
+              description: "An assumption of durability sync is broken. See 'sentinel-node why m'.  a:1: own (fix it)."
+
+  - name: proxies and certificates
+    interval: 1m
+    input_series:
+      - { series: 'sentinel_applied_index{job="db"}', values: 1x20 }
+      - { series: 'sentinel_proxy_ready{job="db", instance="p"}', values: 0x20 }
+      - { series: 'sentinel_proxy_login_ok{job="db", instance="q"}', values: 0x20 }
+      - { series: 'sentinel_certificate_expiry_timestamp_seconds{job="db", instance="p", certificate="ca"}', values: 1000000x20 }
+      - { series: 'sentinel_certificate_expiry_timestamp_seconds{job="db", instance="p", certificate="server"}', values: 2000000x20 }
+    promql_expr_test:
+      - expr: count by (alertname, instance, certificate) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="SentinelProxyNotReady", instance="p"}', value: 1 }
+          - { labels: '{alertname="SentinelProxyLoginRejected", instance="q"}', value: 1 }
+          - { labels: '{alertname="SentinelCertificateExpiring", instance="p", certificate="ca"}', value: 1 }

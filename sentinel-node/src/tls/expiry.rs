@@ -1,0 +1,58 @@
+//! When the loaded certificates expire.
+
+use std::sync::Arc;
+
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::sign::CertifiedKey;
+use x509_cert::Certificate;
+use x509_cert::der::Decode as _;
+
+const METRIC: &str = "sentinel_certificate_expiry_timestamp_seconds";
+
+/// Seconds since 1970, for the `server`, `client` and `ca` certificates that exist.
+#[derive(Debug, Clone, Default)]
+pub struct Expiry(pub Vec<(&'static str, u64)>);
+
+fn parsed(certificates: &[CertificateDer<'_>]) -> Vec<Certificate> {
+    certificates
+        .iter()
+        .filter_map(|der| Certificate::from_der(der).ok())
+        .collect()
+}
+
+fn end(certificate: &Certificate) -> u64 {
+    certificate
+        .tbs_certificate()
+        .validity()
+        .not_after
+        .to_unix_duration()
+        .as_secs()
+}
+
+impl Expiry {
+    /// A chain ends with its first certificate to expire. Of the trusted CAs, the one that issued a chain counts, or else the newest.
+    pub(super) fn of(own: &[(&'static str, &Arc<CertifiedKey>)], trusted: &[CertificateDer<'_>]) -> Self {
+        let trusted = parsed(trusted);
+        let (mut ends, mut issuers) = (Vec::new(), Vec::new());
+        for (name, key) in own {
+            let chain = parsed(&key.cert);
+            ends.extend(chain.iter().map(end).min().map(|end| (*name, end)));
+            let issuer = chain.last().map(|last| last.tbs_certificate().issuer());
+            let renewals = trusted
+                .iter()
+                .filter(|ca| Some(ca.tbs_certificate().subject()) == issuer);
+            issuers.extend(renewals.map(end).max());
+        }
+        let ca = issuers.into_iter().min().or(trusted.iter().map(end).max());
+        ends.extend(ca.map(|end| ("ca", end)));
+        Self(ends)
+    }
+
+    pub(super) fn publish(&self) {
+        metrics::describe_gauge!(METRIC, "When a loaded certificate expires.");
+        for (name, end) in &self.0 {
+            metrics::gauge!(METRIC, "certificate" => *name)
+                .set(std::time::Duration::from_secs(*end).as_secs_f64());
+        }
+    }
+}
