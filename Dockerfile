@@ -2,7 +2,8 @@ ARG BUILDER=rust:1-bookworm
 ARG BASE=debian:bookworm-slim
 
 FROM ${BUILDER} AS build
-ARG SENTINEL_COMMIT=unknown
+# By default, the commit is read from .git.
+ARG SENTINEL_COMMIT
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package sentinel-node \
@@ -15,10 +16,11 @@ RUN groupadd --gid 999 redis && useradd --system --uid 999 --gid redis redis \
     && apt-get update && apt-get install -y --no-install-recommends redis-tools && rm -rf /var/lib/apt/lists/* \
     && for name in sentinelctl redis-sentinel valkey-sentinel; do ln -s sentinel-node /usr/local/bin/$name; done
 COPY --from=build /usr/local/bin/sentinel-node /usr/local/bin/
-COPY deploy/container/redis-server /usr/local/bin/
+COPY deploy/container/ /usr/local/bin/
 COPY deploy/sentinel.conf /etc/sentinel/
 USER 999:999
 WORKDIR /data
 VOLUME /data
 EXPOSE 26379 27379
+ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["sentinel-node", "/etc/sentinel/sentinel.conf"]

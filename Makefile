@@ -12,11 +12,11 @@ export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
-SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-python integration/time-test integration/bench-latency integration/install-servers integration/build-releases \
-	deploy/dist deploy/debian/p* deploy/container/* integration/install/*
+SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-python integration/time-test integration/bench-latency integration/install-servers integration/build-releases integration/release-check \
+	deploy/dist deploy/debian/p* deploy/container/* $(filter-out %.py,$(wildcard integration/install/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help dist dist-test container-test reference demo cluster test console-test parity chaos upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help dist dist-test container-test rotation-test release-check reference demo cluster test console-test parity chaos upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -46,18 +46,28 @@ dist: ## Build a tarball and a Debian package in target/dist
 	@deploy/dist
 
 dist-test: deps dist ## Install the package, the tarball and the git checkout, and fail over with each (needs root)
-	@deploy/install-deps.sh network
+	@deploy/install-deps.sh network sentinel
 	integration/install/packages
 	root=$$(mktemp -d) && trap 'rm -rf "$$root"' EXIT && cd "$$root" && \
 		$(CARGO) install --locked --git "file://$(CURDIR)" --root . sentinel-node && "$(CURDIR)/integration/install/quickstart" "$$root/bin"
 
 container-test: deps ## Validate the chart and the Compose file, and run their commands as processes (needs root)
-	@deploy/install-deps.sh network openssl
+	@deploy/install-deps.sh network openssl python tools
+	@integration/build-releases
+	@integration/install-servers
 	@integration/install-servers kubernetes
 	$(CARGO) build --release --locked -p sentinel-node
 	for test in chart compose; do \
 		PATH="$$PATH:$(CURDIR)/target/servers/kubernetes/bin" integration/install/$$test "$(abspath $(TARGET))/release/sentinel-node" || exit; \
 	done
+
+rotation-test: deps ## Follow each procedure of docs/ROTATION.md under a writing client (needs root)
+	@deploy/install-deps.sh network openssl
+	$(CARGO) build --release --locked -p sentinel-node
+	integration/install/rotation "$(abspath $(TARGET))/release/sentinel-node"
+
+release-check: ## Everything that CI leaves out, with one table of results (PARTS="upgrade packages containers rotation parity chaos simulator fuzz")
+	@integration/release-check $(PARTS)
 
 reference: ## Regenerate the option, command and route references in docs/reference
 	UPDATE_REFERENCE=1 $(CARGO) test --workspace --test admin manual::the_references
@@ -135,6 +145,7 @@ fuzz: ## Fuzz every parser, and the property tests with new inputs (TIME=600 sec
 check: ## Formatting, lints, documentation, architecture: changes nothing
 	@deploy/install-deps.sh build lint python
 	shellcheck $(SCRIPTS)
+	shellcheck --shell=sh --exclude=SC2153,SC3028 deploy/chart/files/*.sh
 	integration/lint-python
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings

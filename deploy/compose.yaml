@@ -5,10 +5,16 @@ x-environment: &environment
   REDISCLI_AUTH: ${REDIS_PASSWORD:?set REDIS_PASSWORD}
   SENTINEL_ADMIN_TOKEN: ${SENTINEL_ADMIN_TOKEN:?set SENTINEL_ADMIN_TOKEN}
 
+x-image: &image
+  image: ${SENTINEL_IMAGE:-sentinel-node:0.4.0}
+  # It is in no public registry. Build or pull it first.
+  pull_policy: never
+
 x-sentinel: &sentinel
-  build: ..
+  <<: *image
   restart: unless-stopped
   environment: *environment
+  depends_on: &after-tools { tools: { condition: service_completed_successfully } }
   networks: { default: { aliases: [sentinel] } }
   healthcheck: { test: [CMD-SHELL, "redis-cli -p 26379 SENTINEL CKQUORUM mymaster | grep -q ^OK"], interval: 5s }
   command:
@@ -33,11 +39,14 @@ x-sentinel: &sentinel
       END
 
 x-redis: &redis
-  image: redis:8
+  image: ${REDIS_IMAGE:-redis:8.8.0}
   user: "999:999"
   restart: unless-stopped
   environment: *environment
-  depends_on: { tools: { condition: service_completed_successfully } }
+  # This also stops the servers before the sentinels, which they need in order to drain.
+  depends_on: { <<: *after-tools, sentinel-1: &started { condition: service_started }, sentinel-2: *started, sentinel-3: *started }
+  # For the drain and the final save.
+  stop_grace_period: 2m
   healthcheck: { test: [CMD-SHELL, "redis-cli INFO replication | grep -qE '^(role:master|master_link_status:up)'"], interval: 5s }
   command:
     - sh
@@ -46,11 +55,19 @@ x-redis: &redis
       umask 077
       role=$$(/tools/sentinel-node boot-role "$$HOSTNAME:6379" --master mymaster --wait --dir /data --admin sentinel:27379)
       printf 'requirepass %s\nmasterauth %s\n' "$$REDISCLI_AUTH" "$$REDISCLI_AUTH" >/tmp/redis.conf
-      exec redis-server /tmp/redis.conf --dir /data --replica-announce-ip "$$HOSTNAME" --$$role
+      # The entrypoint loads the image's modules.
+      docker-entrypoint.sh redis-server /tmp/redis.conf --dir /data --replica-announce-ip "$$HOSTNAME" --$$role &
+      trap '/tools/sentinel-node drain "$$HOSTNAME:6379" --timeout 10 --admin sentinel:27379 || true; kill $$!; wait $$!; exit' TERM
+      wait $$!
 
 services:
-  # Gives the Redis containers the boot-role command.
-  tools: { build: .., user: "0", command: [install, /usr/local/bin/sentinel-node, /tools/], volumes: ["tools:/tools"] }
+  # Gives the Redis containers the boot-role and drain commands.
+  tools:
+    <<: *image
+    build: ..
+    user: "0"
+    command: [install, /usr/local/bin/sentinel-node, /tools/]
+    volumes: ["tools:/tools"]
   redis-1: { <<: *redis, hostname: redis-1, volumes: ["redis-1:/data", "tools:/tools:ro"] }
   redis-2: { <<: *redis, hostname: redis-2, volumes: ["redis-2:/data", "tools:/tools:ro"] }
   redis-3: { <<: *redis, hostname: redis-3, volumes: ["redis-3:/data", "tools:/tools:ro"] }
@@ -58,7 +75,8 @@ services:
   sentinel-2: { <<: *sentinel, hostname: sentinel-2, volumes: ["sentinel-2:/data"] }
   sentinel-3: { <<: *sentinel, hostname: sentinel-3, volumes: ["sentinel-3:/data"] }
   proxy:
-    build: ..
+    <<: *image
+    depends_on: *after-tools
     restart: unless-stopped
     environment:
       REDISCLI_AUTH: ${REDIS_PASSWORD}

@@ -18,7 +18,7 @@ data:
     sentinel announce-hostnames yes
     sentinel monitor mymaster redis-0.redis 6379 2
     sentinel down-after-milliseconds mymaster 2000
-    # The data servers wait for the sentinels, so these cannot meet on them.
+    # The servers wait for the sentinels, so the sentinels cannot discover each other through them.
     sentinel peer sentinel-0.sentinel 26379
     sentinel peer sentinel-1.sentinel 26379
     sentinel peer sentinel-2.sentinel 26379
@@ -38,7 +38,7 @@ metadata: { name: sentinel }
 spec:
   serviceName: sentinel
   replicas: 3
-  # The first one may have to wait for the others.
+  # The first pod may have to wait for the others.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: sentinel } }
   volumeClaimTemplates:
@@ -81,7 +81,7 @@ metadata: { name: redis }
 spec:
   serviceName: redis
   replicas: 3
-  # The first one may have to wait for the others.
+  # The first pod may have to wait for the others.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: redis } }
   volumeClaimTemplates:
@@ -107,9 +107,9 @@ spec:
           volumeMounts: [{ name: data, mountPath: /data }, { name: role, mountPath: /role }]
       containers:
         - name: redis
-          image: redis:7
-          # A container that restarts has no init container before it. So the answer counts once: after that the server
-          # starts parked, which keeps its data until the sentinels have compared it with the others.
+          image: redis:7.4.2
+          # Init containers do not run again when a container restarts, so the role is used only once. After a restart the
+          # server starts parked, and keeps its data until the sentinels have compared it with the others.
           command:
             - sh
             - -c
@@ -117,8 +117,8 @@ spec:
               role=`cat /role/line`
               echo "replicaof 127.0.0.1 0" > /role/line
               touch /role/redis.conf
-              exec redis-server /role/redis.conf --dir /data --protected-mode no --replica-announce-ip "$HOSTNAME.redis" --$role
-          # An update goes on to the next server once this one is the master, or has its copy.
+              exec docker-entrypoint.sh redis-server /role/redis.conf --dir /data --protected-mode no --replica-announce-ip "$HOSTNAME.redis" --$role
+          # A rolling update continues once this server is the master or has synchronised.
           readinessProbe:
             exec: { command: [sh, -c, 'redis-cli INFO replication | grep -qE "^(role:master|master_link_status:up)"'] }
           volumeMounts: [{ name: data, mountPath: /data }, { name: role, mountPath: /role }]

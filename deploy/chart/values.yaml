@@ -1,26 +1,72 @@
 # The image built from the project's Dockerfile.
-image: sentinel-node:0.1.0
+image: sentinel-node:0.4.0
+imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
 # The name by which clients ask the sentinels for the master.
 masterName: mymaster
 clusterDomain: cluster.local
+# How long DNS may answer with a pod's previous IP. Updates and evictions wait for longer after each pod.
+dnsCacheSeconds: 30
 
 # async or sync. With sync, no write acknowledged through the proxy is lost in a failover. Read docs/DURABILITY.md first.
 durability: async
 
-# Require a separate node for each pod of a kind. Turn it off for a single-node cluster.
-spreadAcrossNodes: true
-nodeSelector: {}
-tolerations: []
-
 auth:
-  # A Secret with the keys redis-password, sentinel-password, admin-token and operator-token.
-  # If empty, the chart generates one and keeps it across upgrades. Set this if you deploy with `helm template`.
+  # A Secret with the keys redis-password, sentinel-password, admin-token, operator-token and, for the ServiceMonitor, reader-token.
+  # If empty, the chart creates one.
   existingSecret: ""
-  # Passwords for the generated Secret; random if empty.
+  # An empty value keeps the stored one. A new password is random, and a new token is derived from sentinelPassword if that is set.
+  # Argo CD and `helm template` cannot read stored values: set both passwords, or existingSecret.
   redisPassword: ""
   sentinelPassword: ""
+  adminToken: ""
+  operatorToken: ""
+  readerToken: ""
+  # Values that are accepted too, during a rotation: see docs/KUBERNETES.md. The keys are the five above.
+  alternate: {}
+  # Change this to restart all pods, after you have changed existingSecret.
+  revision: ""
+
+tls:
+  enabled: false
+  # A Secret with tls.crt, tls.key and ca.crt. The certificate must be valid for servers and clients.
+  existingSecret: ""
+  # Require a certificate from clients.
+  authClients: false
+
+# Require a separate node for each pod of a kind. Turn it off for a single-node cluster.
+spreadAcrossNodes: true
+# Prefer a separate zone for each pod of a kind.
+spreadAcrossZones: true
+
+# Settings for all pods. Each can also be set under sentinel, redis, proxy and backup, where it replaces this value.
+nodeSelector: {}
+tolerations: []
+# These two replace the spreading above.
+affinity: {}
+topologySpreadConstraints: []
+priorityClassName: ""
+serviceAccountName: ""
+podLabels: {}
+podAnnotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+sidecars: []
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+containerSecurityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
 
 sentinel:
   replicas: 3
@@ -33,9 +79,11 @@ sentinel:
   resources: { requests: { cpu: 50m, memory: 64Mi } }
 
 redis:
-  # A Debian-based Redis or Valkey image: the sentinel-node program runs inside it.
-  image: redis:8
+  # A Debian-based Redis or Valkey image: the sentinel-node program runs inside it. An older version may not load a newer one's data.
+  image: redis:8.8.0
   replicas: 3
+  # Keep an append-only file. Without it, a crash of all pods loses the writes since the last snapshot, which can be an hour old.
+  appendonly: true
   # More lines for redis.conf.
   config: ""
   # How long a stopping pod waits until another server can take over.
@@ -49,4 +97,34 @@ proxy:
   # 0 omits the proxy and its Service.
   replicas: 2
   maxConnections: 10000
+  service: { type: ClusterIP, annotations: {} }
   resources: { requests: { cpu: 100m, memory: 64Mi } }
+
+networkPolicy:
+  enabled: false
+  # NetworkPolicy peers that may reach the client ports. Empty means every pod in this namespace.
+  clients: []
+  # The same for the admin and metrics ports.
+  monitoring: []
+
+monitoring:
+  # These two need the Prometheus Operator.
+  serviceMonitor: { enabled: false, interval: 15s, labels: {} }
+  rules: { enabled: false, labels: {} }
+  # A redis_exporter beside each server.
+  exporter:
+    enabled: false
+    image: oliver006/redis_exporter:v1.67.0
+    resources: { requests: { cpu: 10m, memory: 32Mi } }
+
+backup:
+  enabled: false
+  schedule: "0 3 * * *"
+  # The number of snapshots to keep.
+  keep: 7
+  # The snapshot that a restore loads. Empty means the newest.
+  restoreFile: ""
+  # If empty, the chart creates a claim, which outlives the release.
+  existingClaim: ""
+  storage: 20Gi
+  storageClass: ""

@@ -41,13 +41,13 @@ attach_volume() {
 
 # enter HOST QUOTED_COMMAND: replaces this shell. The file HOST.env holds quoted NAME=value words.
 enter() {
-    eval "exec nsenter --net=/run/netns/$1 chroot --userspec=999:999 roots/$1 env -i PATH=/usr/local/bin:/usr/bin HOSTNAME=$1 $(cat "$1.env") $2"
+    eval "exec ${detach:-} nsenter --net=/run/netns/$1 chroot --userspec=999:999 roots/$1 env -i PATH=/usr/local/bin:/usr/bin HOSTNAME=$1 $(cat "$1.env") $2"
 }
 
 inside() { (enter "$@"); }
 
 launch() {
-    enter "$@" >>"$1.log" 2>&1 &
+    detach=setsid enter "$@" >>"$1.log" 2>&1 &
     pids[$1]=$!
 }
 
@@ -56,6 +56,7 @@ remove_host() {
     local others
     kill -s "$2" "${pids[$1]}"
     wait "${pids[$1]}" || true
+    kill -KILL -- "-${pids[$1]}" 2>/dev/null || true
     others=$(grep -v " $1 " hosts)
     echo "$others" >hosts
     umount --lazy "roots/$1"

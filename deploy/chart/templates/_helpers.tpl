@@ -1,4 +1,7 @@
-{{/* Helpers that take a list expect (root context, component). */}}
+{{/*
+Helpers that take a list expect (root context, component). Every value may be absent,
+because `helm upgrade --reuse-values` does not add the defaults of a newer chart.
+*/}}
 
 {{- define "sentinel.name" -}}
 {{ (first .).Release.Name | trunc 43 | trimSuffix "-" }}-{{ last . }}
@@ -8,48 +11,58 @@
 {{ include "sentinel.name" . }}.{{ (first .).Release.Namespace }}.svc.{{ (first .).Values.clusterDomain }}
 {{- end }}
 
+{{- define "sentinel.pods" -}}
+{{ range $index := until (int (index (first .).Values (last .)).replicas) }}{{ include "sentinel.name" $ }}-{{ $index }} {{ end }}
+{{- end }}
+
+{{- define "sentinel.releaseLabels" -}}
+{{ dict "app.kubernetes.io/name" .Chart.Name "app.kubernetes.io/instance" .Release.Name | toJson }}
+{{- end }}
+
 {{- define "sentinel.labels" -}}
-{{ dict "app.kubernetes.io/name" (first .).Chart.Name "app.kubernetes.io/instance" (first .).Release.Name "app.kubernetes.io/component" (last .) | toJson }}
+{{ set (include "sentinel.releaseLabels" (first .) | fromJson) "app.kubernetes.io/component" (last .) | toJson }}
 {{- end }}
 
 {{- define "sentinel.secretName" -}}
 {{ .Values.auth.existingSecret | default (include "sentinel.name" (list . "auth")) }}
 {{- end }}
 
-{{- define "sentinel.secret" -}}
-{ secretKeyRef: { name: {{ include "sentinel.secretName" (first .) }}, key: {{ last . }} } }
+{{- define "sentinel.adminAddress" -}}
+{{ if (.Values.tls).enabled }}https://{{ end }}{{ include "sentinel.domain" (list . "sentinel") }}:27379
 {{- end }}
 
-{{/* A shell function that quotes any password for a Redis configuration file. */}}
-{{- define "sentinel.quote" -}}
-quote() { printf '"%s"' "$(printf %s "$1" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')"; }
+{{/* A shell script: the common functions, then a file of files/. Takes (root context, file). */}}
+{{- define "sentinel.script" -}}
+{{- $root := first . -}}
+MASTER={{ $root.Values.masterName }}
+SERVERS={{ include "sentinel.domain" (list $root "redis") }}
+SENTINELS={{ include "sentinel.domain" (list $root "sentinel") }}
+ADMIN={{ include "sentinel.adminAddress" $root }}
+{{ $root.Files.Get "files/common.sh" }}
+{{ $root.Files.Get (printf "files/%s" (last .)) }}
 {{- end }}
 
-{{- define "sentinel.containerSecurity" -}}
-{ allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
+{{/* Takes (root context, port). */}}
+{{- define "sentinel.tlsLines" -}}
+port 0
+tls-port {{ last . }}
+tls-replication yes
+tls-cert-file /tls/tls.crt
+tls-key-file /tls/tls.key
+tls-ca-cert-file /tls/ca.crt
+tls-auth-clients {{ (first .).Values.tls.authClients | default false | ternary "yes" "no" }}
 {{- end }}
 
-{{- define "sentinel.pod" -}}
-{{- $values := (first .).Values -}}
-automountServiceAccountToken: false
-enableServiceLinks: false
-imagePullSecrets: {{ toJson $values.imagePullSecrets }}
-nodeSelector: {{ toJson $values.nodeSelector }}
-tolerations: {{ toJson $values.tolerations }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 999
-  runAsGroup: 999
-  fsGroup: 999
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: { type: RuntimeDefault }
-{{- if $values.spreadAcrossNodes }}
-affinity:
-  podAntiAffinity:
-    requiredDuringSchedulingIgnoredDuringExecution:
-      - topologyKey: kubernetes.io/hostname
-        labelSelector: { matchLabels: {{ include "sentinel.labels" . }} }
+{{- define "sentinel.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: { requests: { storage: {{ .storage | default "20Gi" }} } }
+{{- with .storageClass }}
+storageClassName: {{ quote . }}
 {{- end }}
+{{- end }}
+
+{{- define "sentinel.dnsCacheSeconds" -}}
+{{ hasKey .Values "dnsCacheSeconds" | ternary .Values.dnsCacheSeconds 30 | int }}
 {{- end }}
 
 {{- define "sentinel.statefulSet" -}}
@@ -58,13 +71,11 @@ serviceName: {{ include "sentinel.name" . }}
 replicas: {{ $own.replicas }}
 # The first pod may have to wait for the others.
 podManagementPolicy: Parallel
+# The readiness probe waits for the DNS cache too, because evictions and older controllers ignore this field.
+minReadySeconds: {{ add (include "sentinel.dnsCacheSeconds" (first .)) 5 }}
 selector: { matchLabels: {{ include "sentinel.labels" . }} }
 volumeClaimTemplates:
   - metadata: { name: data }
     spec:
-      accessModes: [ReadWriteOnce]
-      resources: { requests: { storage: {{ $own.storage }} } }
-      {{- with $own.storageClass }}
-      storageClassName: {{ quote . }}
-      {{- end }}
+      {{- include "sentinel.claim" $own | nindent 6 }}
 {{- end }}

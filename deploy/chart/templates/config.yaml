@@ -4,8 +4,15 @@
 {{- if and (eq .Values.durability "sync") (lt (int .Values.redis.replicas) 3) }}
 {{- fail "durability sync needs three servers: raise redis.replicas" }}
 {{- end }}
+{{- if and (.Values.tls).enabled (not .Values.tls.existingSecret) }}
+{{- fail "tls.enabled needs a certificate: set tls.existingSecret to a Secret with tls.crt, tls.key and ca.crt" }}
+{{- end }}
 {{- $sentinel := list . "sentinel" }}
 {{- $redis := list . "redis" }}
+{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "sentinel.name" $sentinel)) }}
+{{- if lt (mul .Values.sentinel.replicas 2) (int $running) }}
+{{- fail "removing most sentinels at once would lose the majority: lower sentinel.replicas by 2 at a time" }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: {{ include "sentinel.name" (list . "config") }} }
@@ -13,16 +20,30 @@ data:
   sentinel.conf: |
     dir /data
     admin-bind 0.0.0.0
+    {{- if (.Values.tls).enabled }}
+    admin-tls yes
+    {{- include "sentinel.tlsLines" (list . 26379) | nindent 4 }}
+    {{- end }}
     sentinel resolve-hostnames yes
     sentinel announce-hostnames yes
     sentinel monitor {{ .Values.masterName }} {{ include "sentinel.name" $redis }}-0.{{ include "sentinel.domain" $redis }} 6379 {{ .Values.sentinel.quorum }}
     sentinel down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.downAfterMilliseconds }}
     sentinel durability {{ .Values.masterName }} {{ .Values.durability }}
     # The servers wait for the sentinels, so the sentinels cannot discover each other through them.
-    {{- range until (int .Values.sentinel.replicas) }}
-    sentinel peer {{ include "sentinel.name" $sentinel }}-{{ . }}.{{ include "sentinel.domain" $sentinel }} 26379
+    {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}
+    sentinel peer {{ . }}.{{ include "sentinel.domain" $sentinel }} 26379
     {{- end }}
-    {{- .Values.sentinel.config | nindent 4 }}
+    {{- .Values.sentinel.config | default "" | nindent 4 }}
   redis.conf: |
     dir /data
-    {{- .Values.redis.config | nindent 4 }}
+    {{- if .Values.redis.appendonly }}
+    appendonly yes
+    {{- end }}
+    {{- if (.Values.tls).enabled }}
+    {{- include "sentinel.tlsLines" (list . 6379) | nindent 4 }}
+    # The probe and the exporter connect here, so they work while a certificate is being replaced.
+    unixsocket /tools/redis.sock
+    {{- end }}
+    {{- .Values.redis.config | default "" | nindent 4 }}
+  pods: |
+    {{- print (include "sentinel.pods" $sentinel) (include "sentinel.pods" $redis) | trim | replace " " "\n" | nindent 4 }}

@@ -3,8 +3,12 @@
 {{- $sentinel := list . "sentinel" }}
 apiVersion: v1
 kind: Service
-metadata: { name: {{ include "sentinel.name" (list . "master") }}, labels: {{ include "sentinel.labels" $this }} }
+metadata:
+  name: {{ include "sentinel.name" (list . "master") }}
+  labels: {{ include "sentinel.labels" $this }}
+  annotations: {{ (.Values.proxy.service).annotations | default dict | toJson }}
 spec:
+  type: {{ (.Values.proxy.service).type | default "ClusterIP" }}
   selector: {{ include "sentinel.labels" $this }}
   ports: [{ name: redis, port: 6379 }]
 ---
@@ -18,9 +22,9 @@ spec:
   strategy: { rollingUpdate: { maxUnavailable: {{ min 1 (sub .Values.proxy.replicas 1) }} } }
   template:
     metadata:
-      labels: {{ include "sentinel.labels" $this }}
+      {{- include "sentinel.podMetadata" (append $this "") | nindent 6 }}
     spec:
-      {{- include "sentinel.pod" $this | nindent 6 }}
+      {{- include "sentinel.pod" (append $this list) | nindent 6 }}
       containers:
         - name: proxy
           image: {{ quote .Values.image }}
@@ -31,21 +35,29 @@ spec:
             - 0.0.0.0:6379
             - --http=0.0.0.0:7379
             - --max-connections={{ int .Values.proxy.maxConnections }}
-            {{- range until (int .Values.sentinel.replicas) }}
-            - --sentinel={{ include "sentinel.name" $sentinel }}-{{ . }}.{{ include "sentinel.domain" $sentinel }}:26379
+            {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}
+            - --sentinel={{ . }}.{{ include "sentinel.domain" $sentinel }}:26379
             {{- end }}
             {{- if eq .Values.durability "sync" }}
             - --require-sync
             {{- end }}
-          env:
-            - { name: SENTINEL_PROXY_PASSWORD, valueFrom: {{ include "sentinel.secret" (list . "redis-password") }} }
-            - { name: SENTINEL_PROXY_SENTINEL_PASSWORD, valueFrom: {{ include "sentinel.secret" (list . "sentinel-password") }} }
+            {{- if (.Values.tls).enabled }}
+            - --tls-clients
+            - --tls-servers
+            - --tls-sentinels
+            - --tls-cert-file=/tls/tls.crt
+            - --tls-key-file=/tls/tls.key
+            - --tls-ca-cert-file=/tls/ca.crt
+            {{- if .Values.tls.authClients }}
+            - --tls-auth-clients
+            {{- end }}
+            {{- end }}
           ports: [{ name: redis, containerPort: 6379 }, { name: http, containerPort: 7379 }]
           # New connections arrive until every node has removed this pod from the Service.
           lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }
           livenessProbe: { httpGet: { path: /healthz, port: 7379 }, timeoutSeconds: 5 }
           # /readyz fails on all proxies during a failover. They must stay in the Service to hold new connections.
           readinessProbe: { httpGet: { path: /readyz, port: 7379 }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 30 }
-          resources: {{ toJson .Values.proxy.resources }}
-          securityContext: {{ include "sentinel.containerSecurity" . }}
+        {{- $env := dict "SENTINEL_PROXY_PASSWORD" "redis-password" "SENTINEL_PROXY_SENTINEL_PASSWORD" "sentinel-password" }}
+        {{- include "sentinel.container" (list . "proxy" list $env) | nindent 8 }}
 {{- end }}

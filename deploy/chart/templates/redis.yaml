@@ -1,6 +1,5 @@
 {{- $this := list . "redis" }}
-{{- $host := printf "$HOSTNAME.%s" (include "sentinel.domain" $this) }}
-{{- $admin := printf "%s:27379" (include "sentinel.domain" (list . "sentinel")) }}
+{{- $isTls := (.Values.tls).enabled }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: {{ include "sentinel.name" $this }} }
@@ -8,18 +7,12 @@ spec:
   {{- include "sentinel.statefulSet" $this | nindent 2 }}
   template:
     metadata:
-      labels: {{ include "sentinel.labels" $this }}
-      annotations: { checksum/config: {{ sha256sum .Values.redis.config | quote }} }
+      {{- include "sentinel.podMetadata" (append $this (pick .Values.redis "config" "appendonly")) | nindent 6 }}
     spec:
-      {{- include "sentinel.pod" $this | nindent 6 }}
+      {{- $config := dict "name" "config" "configMap" (dict "name" (include "sentinel.name" (list . "config"))) }}
+      {{- include "sentinel.pod" (append $this (list $config (dict "name" "tools" "emptyDir" dict))) | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.redis.drainSeconds 60 }}
-      initContainers:
-        - name: tools
-          image: {{ quote .Values.image }}
-          command: [install, /usr/local/bin/sentinel-node, /tools/]
-          resources: {{ toJson .Values.sentinel.resources }}
-          securityContext: {{ include "sentinel.containerSecurity" . }}
-          volumeMounts: [{ name: tools, mountPath: /tools }]
+      {{- include "sentinel.tools" . | nindent 6 }}
       containers:
         - name: redis
           image: {{ quote .Values.redis.image }}
@@ -28,18 +21,7 @@ spec:
             - sh
             - -ec
             - |
-              {{ include "sentinel.quote" . }}
-              role=$(/tools/sentinel-node boot-role "{{ $host }}:6379" --master {{ .Values.masterName }} --wait --dir /data --admin {{ $admin }})
-              cat /config/redis.conf - >/tools/redis.conf <<END
-
-              requirepass $(quote "$REDISCLI_AUTH")
-              masterauth $(quote "$REDISCLI_AUTH")
-              replica-announce-ip {{ $host }}
-              END
-              exec redis-server /tools/redis.conf --$role
-          env:
-            - { name: REDISCLI_AUTH, valueFrom: {{ include "sentinel.secret" (list . "redis-password") }} }
-            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: {{ include "sentinel.secret" (list . "operator-token") }} }
+              {{- include "sentinel.script" (list . "redis.sh") | nindent 14 }}
           ports: [{ name: redis, containerPort: 6379 }]
           lifecycle:
             preStop:
@@ -50,19 +32,41 @@ spec:
                   - |
                     # Status 1 is retried: an upgrade restarts the sentinels at the same time.
                     for attempt in $(seq 10); do
-                      /tools/sentinel-node drain "{{ $host }}:6379" --timeout {{ int .Values.redis.drainSeconds }} --admin {{ $admin }}
+                      /tools/sentinel-node drain "$HOSTNAME.{{ include "sentinel.domain" $this }}:6379" --timeout {{ int .Values.redis.drainSeconds }} --admin {{ include "sentinel.adminAddress" . }}
                       case $? in 0 | 3) exit 0 ;; 2) break ;; esac
                       sleep 1
                     done
                     exit 1
           # There is no liveness probe: the sentinels replace a hung master, and killing it could lose data.
           readinessProbe:
-            exec: { command: [sh, -c, 'redis-cli INFO replication | grep -qE "^(role:master|master_link_status:up)"'] }
+            exec:
+              command:
+                - sh
+                - -c
+                - |
+                  {{- if $isTls }}
+                  # Redis does not reload a renewed certificate by itself.
+                  files=$(cat /tls/tls.crt /tls/tls.key /tls/ca.crt | cksum)
+                  if [ "$files" != "$(cat /tools/loaded 2>/dev/null)" ]; then
+                    redis-cli -e -s /tools/redis.sock CONFIG SET tls-cert-file /tls/tls.crt && echo "$files" >/tools/loaded
+                  fi
+                  {{- end }}
+                  redis-cli{{ if $isTls }} -s /tools/redis.sock{{ end }} INFO replication | grep -qE "^(role:master|master_link_status:up)"
+            initialDelaySeconds: {{ include "sentinel.dnsCacheSeconds" . }}
             periodSeconds: 2
             timeoutSeconds: 2
-          resources: {{ toJson .Values.redis.resources }}
-          securityContext: {{ include "sentinel.containerSecurity" . }}
-          volumeMounts: [{ name: data, mountPath: /data }, { name: config, mountPath: /config }, { name: tools, mountPath: /tools }]
-      volumes:
-        - { name: config, configMap: { name: {{ include "sentinel.name" (list . "config") }} } }
-        - { name: tools, emptyDir: {} }
+        {{- $env := dict "REDISCLI_AUTH" "redis-password" "REDIS_PASSWORD_ALTERNATE" "redis-password-alternate?" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
+        {{- include "sentinel.container" (list . "redis" (list "data" "config" "tools") $env) | nindent 8 }}
+        {{- with (.Values.monitoring).exporter }}
+        {{- if .enabled }}
+        - name: exporter
+          image: {{ required "set monitoring.exporter.image" .image | quote }}
+          ports: [{ name: metrics, containerPort: 9121 }]
+          env:
+            - { name: REDIS_ADDR, value: "{{ if $isTls }}unix:///tools/redis.sock{{ else }}redis://127.0.0.1:6379{{ end }}" }
+            - { name: REDIS_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $ }}, key: redis-password } } }
+          resources: {{ toJson .resources }}
+          volumeMounts: [{ name: tools, mountPath: /tools }]
+          {{- include "sentinel.anyContainer" $ | nindent 10 }}
+        {{- end }}
+        {{- end }}

@@ -1,6 +1,12 @@
+{{- define "sentinel.derivedToken" -}}
+{{ with last . }}{{ printf "%s:%s" (first $) . | sha256sum }}{{ end }}
+{{- end }}
+
 {{- if not .Values.auth.existingSecret }}
 {{- $name := include "sentinel.secretName" . }}
-{{- $stored := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+{{- $stored := dict }}
+{{- range $key, $value := (lookup "v1" "Secret" .Release.Namespace $name).data }}{{ $_ := set $stored $key (b64dec $value) }}{{ end }}
+{{- $alternates := .Values.auth.alternate | default dict }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -8,7 +14,23 @@ metadata:
   # The volumes outlive the release, so their passwords must too.
   annotations: { helm.sh/resource-policy: keep }
 data:
-  {{- range $key, $given := dict "redis-password" .Values.auth.redisPassword "sentinel-password" .Values.auth.sentinelPassword "admin-token" "" "operator-token" "" }}
-  {{ $key }}: {{ $given | default "" | toString | b64enc | default (get $stored $key) | default (randAlphaNum 32 | b64enc) | quote }}
+  {{- range $key, $setting := dict "redis-password" "redisPassword" "sentinel-password" "sentinelPassword" "admin-token" "adminToken" "operator-token" "operatorToken" "reader-token" "readerToken" }}
+  {{- $old := get $stored $key }}
+  {{- $new := get $.Values.auth $setting }}
+  {{- $alternate := get $alternates $setting }}
+  {{- /* A derived token changes with the sentinel password, which grants as much. */}}
+  {{- if and (hasSuffix "token" $key) (not $new) (has $old (list "" (include "sentinel.derivedToken" (list $key (get $stored "sentinel-password"))))) }}
+  {{- $new = include "sentinel.derivedToken" (list $key $.Values.auth.sentinelPassword) }}
+  {{- $alternate = $alternate | default (include "sentinel.derivedToken" (list $key $alternates.sentinelPassword)) }}
+  {{- end }}
+  {{- $new = $new | default $old | default (randAlphaNum 32) }}
+  {{- $isRotated := and (eq $new (get $stored (print $key "-alternate"))) (eq $old $alternate) }}
+  {{- if and $.Release.IsUpgrade $old (ne $new $old) (not $isRotated) (or (get $.Values.auth $setting) (hasSuffix "password" $key)) }}
+  {{- fail (printf "changing %s in one step would lock out the running pods. First upgrade with the new value in auth.alternate.%s, then swap it with auth.%s. See docs/KUBERNETES.md" $key $setting $setting) }}
+  {{- end }}
+  {{ $key }}: {{ b64enc $new | quote }}
+  {{- with $alternate }}
+  {{ $key }}-alternate: {{ b64enc . | quote }}
+  {{- end }}
   {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- $this := list . "sentinel" }}
+{{- $scheme := (.Values.tls).enabled | default false | ternary "HTTPS" "HTTP" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: {{ include "sentinel.name" $this }} }
@@ -6,10 +7,11 @@ spec:
   {{- include "sentinel.statefulSet" $this | nindent 2 }}
   template:
     metadata:
-      labels: {{ include "sentinel.labels" $this }}
-      annotations: { checksum/config: {{ list .Values.sentinel .Values.durability | toJson | sha256sum | quote }} }
+      {{- /* Scaling in must not restart the remaining sentinels, which are only just a majority. */}}
+      {{- include "sentinel.podMetadata" (append $this (list (omit .Values.sentinel "replicas") .Values.durability)) | nindent 6 }}
     spec:
-      {{- include "sentinel.pod" $this | nindent 6 }}
+      {{- $config := dict "name" "config" "configMap" (dict "name" (include "sentinel.name" (list . "config"))) }}
+      {{- include "sentinel.pod" (append $this (list $config)) | nindent 6 }}
       containers:
         - name: sentinel
           image: {{ quote .Values.image }}
@@ -17,24 +19,18 @@ spec:
             - sh
             - -ec
             - |
-              {{ include "sentinel.quote" . }}
-              exec sentinel-node /config/sentinel.conf - <<END
-              sentinel announce-ip $HOSTNAME.{{ include "sentinel.domain" $this }}
-              sentinel auth-pass {{ .Values.masterName }} $(quote "$REDIS_PASSWORD")
-              requirepass $(quote "$REDISCLI_AUTH")
-              admin-token $(quote "$SENTINEL_ADMIN_TOKEN")
-              admin-access operator redis-pods $(printf %s "$OPERATOR_TOKEN" | sha256sum | cut -c1-64)
-              END
-          env:
-            - { name: REDIS_PASSWORD, valueFrom: {{ include "sentinel.secret" (list . "redis-password") }} }
-            - { name: REDISCLI_AUTH, valueFrom: {{ include "sentinel.secret" (list . "sentinel-password") }} }
-            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: {{ include "sentinel.secret" (list . "admin-token") }} }
-            - { name: OPERATOR_TOKEN, valueFrom: {{ include "sentinel.secret" (list . "operator-token") }} }
+              {{- include "sentinel.script" (list . "sentinel.sh") | nindent 14 }}
           ports: [{ name: sentinel, containerPort: 26379 }, { name: admin, containerPort: 27379 }]
-          livenessProbe: { httpGet: { path: /healthz, port: 27379 }, timeoutSeconds: 5 }
-          readinessProbe: { httpGet: { path: /readyz, port: 27379 }, periodSeconds: 2, timeoutSeconds: 2 }
-          resources: {{ toJson .Values.sentinel.resources }}
-          securityContext: {{ include "sentinel.containerSecurity" . }}
-          volumeMounts: [{ name: data, mountPath: /data }, { name: config, mountPath: /config }]
-      volumes:
-        - { name: config, configMap: { name: {{ include "sentinel.name" (list . "config") }} } }
+          livenessProbe: { httpGet: { path: /healthz, port: 27379, scheme: {{ $scheme }} }, timeoutSeconds: 5 }
+          readinessProbe:
+            httpGet: { path: /readyz, port: 27379, scheme: {{ $scheme }} }
+            initialDelaySeconds: {{ include "sentinel.dnsCacheSeconds" . }}
+            periodSeconds: 2
+            timeoutSeconds: 2
+        {{- $env := dict
+          "REDIS_PASSWORD" "redis-password"
+          "REDISCLI_AUTH" "sentinel-password" "SENTINEL_PASSWORD_ALTERNATE" "sentinel-password-alternate?"
+          "SENTINEL_ADMIN_TOKEN" "admin-token" "ADMIN_TOKEN_ALTERNATE" "admin-token-alternate?"
+          "OPERATOR_TOKEN" "operator-token" "OPERATOR_TOKEN_ALTERNATE" "operator-token-alternate?"
+          "READER_TOKEN" "reader-token?" "READER_TOKEN_ALTERNATE" "reader-token-alternate?" }}
+        {{- include "sentinel.container" (list . "sentinel" (list "data" "config") $env) | nindent 8 }}

@@ -1,4 +1,7 @@
-{{- range $component, $ports := dict "sentinel" (dict "sentinel" 26379 "admin" 27379) "redis" (dict "redis" 6379) }}
+{{- $services := dict "sentinel" (dict "sentinel" 26379 "admin" 27379) "redis" (dict "redis" 6379) }}
+{{- if ((.Values.monitoring).exporter).enabled }}{{ $_ := set $services.redis "metrics" 9121 }}{{ end }}
+{{- if .Values.proxy.replicas }}{{ $_ := set $services "proxy" (dict "http" 7379) }}{{ end }}
+{{- range $component, $ports := $services }}
 {{- $this := list $ $component }}
 ---
 apiVersion: v1

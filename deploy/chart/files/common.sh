@@ -1,0 +1,21 @@
+# Quotes any text for a Redis configuration file.
+quote() { printf '"%s"' "$(printf %s "$1" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')"; }
+
+# password_lines PASSWORD ALTERNATE
+password_lines() {
+    printf 'requirepass %s\n' "$(quote "$1")"
+    [ -z "$2" ] || printf 'user default on %s %s ~* &* +@all\n' "$(quote ">$1")" "$(quote ">$2")"
+}
+
+cli() {
+    [ -z "${SENTINEL_ADMIN_CACERT:-}" ] || set -- --tls --cacert /tls/ca.crt --cert /tls/tls.crt --key /tls/tls.key "$@"
+    redis-cli "$@"
+}
+
+# Runs redis-server through the image's entrypoint, which loads the image's modules, unless the file loads its own.
+exec_redis() {
+    if command -v docker-entrypoint.sh >/dev/null && ! grep -qi '^[[:space:]]*loadmodule' "$1"; then
+        exec docker-entrypoint.sh redis-server "$@"
+    fi
+    exec redis-server "$@"
+}

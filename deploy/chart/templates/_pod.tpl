@@ -1,0 +1,112 @@
+{{/* The parts that all pods share. These take (root context, component), followed by what each one names. */}}
+
+{{/* The pod settings of a component, as JSON. */}}
+{{- define "sentinel.settings" -}}
+{{- $settings := dict }}
+{{- range $source := list (first .).Values (index (first .).Values (index . 1)) }}
+{{- range $key, $value := $source }}{{ $_ := set $settings $key $value }}{{ end }}
+{{- end }}
+{{- omit $settings "auth" | toJson }}
+{{- end }}
+
+{{/* Also takes the values whose change restarts the pod. */}}
+{{- define "sentinel.podMetadata" -}}
+{{- $values := (first .).Values }}
+{{- $own := include "sentinel.settings" . | fromJson }}
+{{- $checksum := list (last .) $values.auth $values.tls | toJson | sha256sum -}}
+labels: {{ merge (include "sentinel.labels" (initial .) | fromJson) ($own.podLabels | default dict) | toJson }}
+annotations: {{ merge (dict "checksum/config" $checksum) ($own.podAnnotations | default dict) | toJson }}
+{{- end }}
+
+{{/* Also takes the pod's volumes. */}}
+{{- define "sentinel.pod" -}}
+{{- $root := first . }}
+{{- $own := include "sentinel.settings" . | fromJson }}
+{{- $selector := dict "matchLabels" (include "sentinel.labels" (initial .) | fromJson) }}
+{{- $volumes := concat (last .) ($own.extraVolumes | default list) }}
+{{- if ($root.Values.tls).enabled }}
+{{- $volumes = append $volumes (dict "name" "tls" "secret" (dict "secretName" $root.Values.tls.existingSecret)) }}
+{{- end -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "serviceAccountName" }}
+{{- with get $own $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- if and $own.spreadAcrossNodes (not $own.affinity) }}
+affinity:
+  podAntiAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      - { topologyKey: kubernetes.io/hostname, labelSelector: {{ toJson $selector }} }
+{{- end }}
+{{- if and $own.spreadAcrossZones (not $own.topologySpreadConstraints) }}
+topologySpreadConstraints:
+  - { maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $selector }} }
+{{- end }}
+{{- if hasKey $own "podSecurityContext" }}
+securityContext: {{ toJson $own.podSecurityContext }}
+{{- else }}
+securityContext: { runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, fsGroup: 999, fsGroupChangePolicy: OnRootMismatch, seccompProfile: { type: RuntimeDefault } }
+{{- end }}
+volumes: {{ toJson $volumes }}
+{{- end }}
+
+{{/* Takes the root context. */}}
+{{- define "sentinel.anyContainer" -}}
+{{- with .Values.imagePullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- if hasKey .Values "containerSecurityContext" }}
+securityContext: {{ toJson .Values.containerSecurityContext }}
+{{- else }}
+securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
+{{- end }}
+{{- end }}
+
+{{/*
+The end of a pod's main container, and its sidecars. Also takes the volumes to mount at /NAME,
+and the environment as a dict from names to keys of the Secret. A key that ends with ? may be absent.
+*/}}
+{{- define "sentinel.container" -}}
+{{- $root := first . }}
+{{- $own := include "sentinel.settings" . | fromJson }}
+{{- $isTls := ($root.Values.tls).enabled }}
+  {{- include "sentinel.anyContainer" $root | nindent 2 }}
+  resources: {{ $own.resources | default $root.Values.redis.resources | toJson }}
+  env:
+    {{- range $name, $key := last . }}
+    - { name: {{ $name }}, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $root }}, key: {{ trimSuffix "?" $key }}, optional: {{ hasSuffix "?" $key }} } } }
+    {{- end }}
+    {{- if eq (index . 1) "backup" }}
+    - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+    {{- end }}
+    {{- if $isTls }}
+    - { name: SENTINEL_ADMIN_CACERT, value: /tls/ca.crt }
+    - { name: SENTINEL_ADMIN_ADDRESS, value: "https://127.0.0.1:27379" }
+    {{- end }}
+    {{- range $own.extraEnv }}
+    - {{ toJson . }}
+    {{- end }}
+  volumeMounts:
+    {{- range concat (index . 2) ($isTls | default false | ternary (list "tls") list) }}
+    - { name: {{ . }}, mountPath: /{{ . }} }
+    {{- end }}
+    {{- range $own.extraVolumeMounts }}
+    - {{ toJson . }}
+    {{- end }}
+{{- range $own.sidecars }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* Copies sentinel-node into the volume "tools", for the Redis image. Takes the root context. */}}
+{{- define "sentinel.tools" -}}
+initContainers:
+  - name: tools
+    image: {{ quote .Values.image }}
+    command: [install, /usr/local/bin/sentinel-node, /tools/]
+    resources: {{ toJson .Values.sentinel.resources }}
+    volumeMounts: [{ name: tools, mountPath: /tools }]
+    {{- include "sentinel.anyContainer" . | nindent 4 }}
+{{- end }}

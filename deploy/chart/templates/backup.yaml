@@ -1,0 +1,56 @@
+{{- if (.Values.backup).enabled }}
+{{- $this := list . "backup" }}
+{{- $claim := .Values.backup.existingClaim | default (include "sentinel.name" $this) }}
+{{- if not .Values.backup.existingClaim }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: {{ $claim }}, annotations: { helm.sh/resource-policy: keep } }
+spec:
+  {{- include "sentinel.claim" .Values.backup | nindent 2 }}
+{{- end }}
+{{- $volumes := list
+  (dict "name" "backup" "persistentVolumeClaim" (dict "claimName" $claim))
+  (dict "name" "config" "configMap" (dict "name" (include "sentinel.name" (list . "config"))))
+  (dict "name" "data" "emptyDir" dict)
+  (dict "name" "tools" "emptyDir" dict) }}
+{{- range $task := list "backup" "restore" }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: { name: {{ include "sentinel.name" (list $ $task) }} }
+spec:
+  {{- if eq $task "backup" }}
+  schedule: {{ $.Values.backup.schedule | default "0 3 * * *" | quote }}
+  {{- else }}
+  # Only a template for `kubectl create job --from`. The date never comes.
+  suspend: true
+  schedule: "0 0 31 2 *"
+  {{- end }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: {{ eq $task "backup" | ternary 3 0 }}
+      template:
+        metadata:
+          {{- include "sentinel.podMetadata" (append $this "") | nindent 10 }}
+        spec:
+          restartPolicy: Never
+          {{- include "sentinel.pod" (append $this $volumes) | nindent 10 }}
+          {{- include "sentinel.tools" $ | nindent 10 }}
+          containers:
+            - name: {{ $task }}
+              image: {{ quote $.Values.redis.image }}
+              command:
+                - sh
+                - -ec
+                - |
+                  KEEP={{ $.Values.backup.keep | default 7 | int }}
+                  FILE={{ $.Values.backup.restoreFile }}
+                  DURABILITY={{ $.Values.durability }}
+                  PODS={{ include "sentinel.pods" (list $ "redis") | quote }}
+                  {{- include "sentinel.script" (list $ "jobs.sh") | nindent 18 }}
+                  {{ $task }}
+            {{- $env := dict "REDISCLI_AUTH" "redis-password" "REDIS_PASSWORD_ALTERNATE" "redis-password-alternate?" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
+            {{- include "sentinel.container" (list $ "backup" (list "backup" "config" "data" "tools") $env) | nindent 12 }}
+{{- end }}
+{{- end }}
