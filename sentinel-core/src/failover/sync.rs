@@ -102,7 +102,7 @@ impl SyncFailover {
             (_, Input::Look, None) => {}
             (_, Input::Look, Some(ledger)) => {
                 cx.wake_in(LOOK_AGAIN_MS);
-                match self.act(cx, plan, ledger) {
+                match self.act(cx, plan, &ledger::upgraded(cx, ledger)) {
                     // The pause is ended first, because commands for a closed plan are not sent.
                     Err(Stop::Abort(_)) if self.owes_resume => self.pause.end(cx),
                     Err(Stop::Abort(outcome)) => cx.close(plan, outcome),

@@ -49,6 +49,16 @@ fn slow_links_and_disks_break_no_invariant() {
     }
 }
 
+/// In this history, commits are so slow that an override comes before the ledger's upgrade. A script cannot order that.
+#[test]
+fn an_override_remembers_strays_before_the_ledger_is_upgraded() {
+    let options = Options {
+        durability: Durability::Sync,
+        ..Options::default()
+    };
+    assert_eq!(run_many(51_939..51_940, 1, &options).failures, []);
+}
+
 #[test]
 fn rules_out_of_force_are_noticed() {
     let mut unnoticed = Vec::new();

@@ -124,15 +124,22 @@ pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     }
 }
 
+/// The ledger as its next change must see it. Strays are remembered as soon as every sentinel understands them, even if a failover
+/// begins before the log says so.
+pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
+    let mut ledger = ledger.clone();
+    if cx.node.state.understood >= STRAYS_SINCE {
+        ledger.strays.get_or_insert_default();
+    }
+    ledger
+}
+
 pub(crate) fn maintain(cx: &mut Context<'_>) {
     let Some(ledger) = cx.group.ledger.as_deref() else {
         return;
     };
     let (view, master) = (cx.view(), &cx.group.address);
-    let mut next = ledger.clone();
-    if cx.node.state.understood >= STRAYS_SINCE {
-        next.strays.get_or_insert_default();
-    }
+    let mut next = upgraded(cx, ledger);
     // A second address of an enrolled process breaks no assumption.
     next.alarm.take_if(|server| sync::is_alias(&view, server));
     next.alarm = next.alarm.or_else(|| sync::unparked(&view).cloned());
