@@ -128,6 +128,47 @@ fn planted_faults_are_found() {
     });
 }
 
+#[test]
+fn the_manuals_user_is_denied_nothing_that_it_is_not_warned_of() {
+    scenario("the_manuals_user_is_denied_nothing", options(), |cluster| {
+        cluster.require_ours();
+        let manual = include_str!("../../../docs/SECURITY.md");
+        let user = manual
+            .lines()
+            .find_map(|line| line.trim().strip_prefix("user sentinel "))
+            .unwrap();
+        let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
+        let on_all = |cluster: &Cluster, command: &str| {
+            ports.iter().try_for_each(|port| order(cluster, *port, command))
+        };
+        on_all(cluster, "CONFIG SET appendonly yes")?;
+        on_all(cluster, &format!("ACL SETUSER sentinel {user}"))?;
+        sentinel(
+            cluster,
+            &[
+                "SENTINEL",
+                "SET",
+                GROUP,
+                "auth-user",
+                "sentinel",
+                "auth-pass",
+                "SECRET",
+            ],
+        )?;
+        expect(cluster, &["not-looked-at"; 3])?;
+        let told = cli(cluster, 0, &["check"], "")?;
+        ensure!(told.status == 3, "{told:?}");
+        on_all(cluster, "ACL SETUSER sentinel +config|get")?;
+        on_all(cluster, "ACL LOG RESET")?;
+        expect(cluster, &[])?;
+        for server in &cluster.servers {
+            let denied = server.command(&["ACL", "LOG"])?;
+            ensure!(denied.array()?.is_empty(), "{denied}");
+        }
+        Ok(())
+    });
+}
+
 /// Those of a failover, and those of the check itself.
 fn rights_are_missed(cluster: &Cluster, port: u16) -> Result<()> {
     for (right, code) in [

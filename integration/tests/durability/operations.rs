@@ -39,6 +39,7 @@ fn a_missing_replica_is_reported() {
             wait("the remedy is shown", || {
                 let (status, text) = group.cli(command)?;
                 ensure!(status != 0, "{command} reports no problem: {text}");
+                ensure!(!text.contains("RESET"), "{text}");
                 contains(text, "declare-destroyed")
             })?;
         }

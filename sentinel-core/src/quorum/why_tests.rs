@@ -52,7 +52,7 @@ fn who_would_take_over_is_who_does() {
         world
             .explain()
             .summary()
-            .contains("does not answer 1 of the sentinels; 2 must agree")
+            .contains("is down according to 1 of the 2 sentinels that must agree")
     );
     world.hear(2, |_| {});
     let chosen = world.proposals().into_iter().find_map(|command| match command {

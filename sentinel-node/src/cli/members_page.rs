@@ -248,8 +248,8 @@ mod tests {
         let page = page(&members);
         assert!(!acts(&members));
         for expected in [
-            "\nn       no       NO ",
-            "\ns       yes      suspended for 00000000000000aa ",
+            "\nn       NOT ENABLED ",
+            "\ns       suspended for 00000000000000aa ",
         ] {
             assert!(page.contains(expected), "'{expected}' is missing in\n{page}");
         }
@@ -285,7 +285,7 @@ mod tests {
         assert!(!acts(&members));
         assert!(page.starts_with("this sentinel has not joined"), "{page}");
         assert!(
-            page.contains("\n-  ") && page.contains("  expected  away  "),
+            page.contains("\n-  ") && page.contains("  expected  down  "),
             "{page}"
         );
         assert!(

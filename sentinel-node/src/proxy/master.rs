@@ -129,7 +129,7 @@ impl Keeper {
             let login = async {
                 let (mut dialogue, _) = self.servers.log_in(&address).await?;
                 // Under TLS 1.3, a server rejects a client's certificate only after the handshake.
-                let reply = ask(&mut dialogue, &["PING"], STEP).await?;
+                let reply = ask(&mut dialogue, &["ROLE"], STEP).await?;
                 ensure!(route.mode == Mode::Async || !has_code(&reply, "NOAUTH"), Rejected);
                 Ok(())
             };

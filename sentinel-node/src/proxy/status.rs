@@ -47,6 +47,7 @@ fn declare_metrics() {
     );
     gauge!("sentinel_proxy_login_ok").set(1);
     gauge!("sentinel_proxy_ready").set(0);
+    gauge!("sentinel_proxy_connections").set(0);
     // `increase()` misses a counter that first appears at 1.
     counter!("sentinel_proxy_connections_total").increment(0);
     counter!("sentinel_proxy_moved_total").increment(0);

@@ -70,11 +70,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
 }
 
 /// `runtimes`: those on which clients and the admin port are served.
-async fn serve(
-    config: Config,
-    mut settings: Settings,
-    runtimes: (&Handle, &Handle),
-) -> anyhow::Result<ExitCode> {
+async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle)) -> anyhow::Result<ExitCode> {
     let clock: SharedClock = Arc::new(SystemClock::start());
     let stop = CancellationToken::new();
     stop_on_signals(&stop)?;
@@ -85,14 +81,12 @@ async fn serve(
     tracing::info!("Sentinel ID is {}", dir.myid());
 
     let (facts, rewrites) = (dir.facts(), rewrites(&config, &dir).await?);
-    settings.credentials =
-        CredentialStore::open(dir.facts(), &mut settings.acl, &mut settings.parameters).await?;
+    let settings = with_stored_credentials(settings, &dir).await?;
     let view = start_view(&config, &dir, &clock).await?;
     let hub = Hub::start(Arc::clone(&clock));
     let scripts = start_scripts(&config, &view, &hub, &clock)?;
     let outgoing = outgoing.with_names(view.names.clone());
-    let (bridge, news) = PeerBridge::new();
-    let members = Members::new();
+    let ((bridge, news), members) = (PeerBridge::new(), Members::new());
     let settings_of_peers = peer_settings(&config, &settings, &dir, outgoing.clone())?;
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
@@ -145,6 +139,12 @@ async fn serve(
     let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
     end(&tasks, actors, &peers, (&raft, &view), pidfile).await;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn with_stored_credentials(mut settings: Settings, dir: &DataDir) -> anyhow::Result<Settings> {
+    settings.credentials =
+        CredentialStore::open(dir.facts(), &mut settings.acl, &mut settings.parameters).await?;
+    Ok(settings)
 }
 
 async fn rewrites(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
