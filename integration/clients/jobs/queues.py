@@ -40,6 +40,11 @@ def rq():
     return worker.work, lambda number: queue.enqueue("queues.job", number)
 
 
+def backlog():
+    accepted, ran = (Path(f"{FRAMEWORK}.{file}") for file in ("accepted", "ran"))
+    return sum(sign * file.read_text().count("\n") for sign, file in ((1, accepted), (-1, ran)) if file.exists())
+
+
 def produce(enqueue):
     for number in itertools.count(os.getpid() * 1_000_000):
         try:
@@ -49,7 +54,9 @@ def produce(enqueue):
             print(repr(error), flush=True)
         if ROLE == "one-job":
             return
-        time.sleep(float(os.environ.get("JOB_EVERY", "0.1")))
+        time.sleep(0.1)
+        while backlog() >= float(os.environ.get("JOB_BACKLOG", "inf")):
+            time.sleep(0.1)
 
 
 if __name__ == "__main__":

@@ -48,7 +48,7 @@ impl Delay {
     fn holds(&self, host: usize, bytes: &[u8]) -> bool {
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         let armed = self.kind.load(SeqCst);
-        let is_pause = has(b"\nPAUSE\r");
+        let is_pause = armed != 0 && has(b"\nPAUSE\r");
         if armed == 0 || !is_pause && (!has(b"SLAVEOF") || !has(&encode(&["EXEC"])) || has(b"DISCARD")) {
             return false;
         }

@@ -101,15 +101,15 @@ fn start_drivers(proxies: &[Proxy; 2], tls: &World) -> Result<Vec<Driver>> {
 }
 
 /// Workers first, then producers.
-fn start_queues(proxy: &Proxy, folder: &Path, is_slow: bool) -> Result<Vec<Process>> {
+fn start_queues(proxy: &Proxy, folder: &Path) -> Result<Vec<Process>> {
     let mut processes = Vec::new();
     for (role, framework) in ["worker", "producer"]
         .into_iter()
         .flat_map(|role| [(role, "rq"), (role, "bullmq")])
     {
         let mut args = job_runtime(framework)?;
-        // RQ needs many round trips for a job, and would fall behind.
-        args.insert(0, format!("JOB_EVERY={}", if is_slow { 8.0 } else { 0.1 }));
+        // RQ forks and needs many round trips for each job, so it falls behind on a slow link or a busy machine.
+        args.insert(0, "JOB_BACKLOG=3".to_owned());
         args.extend([
             role.to_owned(),
             format!("redis://app:app-secret@127.0.0.1:{}", proxy.port()),
@@ -256,7 +256,7 @@ fn notice_nothing(
         .try_for_each(|proxy| proxy.await_holds_of(&world.nodes[0], 2))?;
     let (mut drivers, mut queues) = (
         start_drivers(&proxies, tls)?,
-        start_queues(&proxies[0], tls.path(), is_slow)?,
+        start_queues(&proxies[0], tls.path())?,
     );
     let is_over = AtomicBool::new(false);
     let sent = std::thread::scope(|scope| {

@@ -84,6 +84,8 @@ fn stateful_commands_pass_with_barriers() {
 #[test]
 fn a_large_value_is_never_whole_in_the_proxy() {
     with_async(|group| {
+        // Redis itself stalls while it copies such a value.
+        group.ask("SET", "down-after-milliseconds 30000")?.text()?;
         let proxy = Proxy::start(&group.sentinels, "")?;
         let (mut client, value) = (proxy.session()?, "x".repeat(100 << 20));
         let peak_kib = || {
