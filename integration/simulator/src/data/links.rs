@@ -1,11 +1,10 @@
-//! The links of nodes to servers, as the shell keeps them: one that probes, and one that carries INFO and operations, one request
-//! after the other. Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
+//! The links of nodes to servers, as the shell keeps them: one that probes, and one that carries operations, one after the other.
+//! Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
 
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer};
 use sentinel_core::operation::{Guard, Operation, OperationResult};
 use sentinel_core::standstill::standstill;
-use sentinel_proto::info::InstanceReport;
 
 use super::instances::{SECOND, server_of};
 use super::log::LEASE_MS;
@@ -15,7 +14,6 @@ use super::orders::{Came, Sending};
 use super::replies::Asked;
 use super::world::{Event, World};
 
-const INFO_LIMIT_MS: u64 = 1_000;
 const AUTHORITY_LIMIT_MS: u64 = 500;
 const CONNECT_LIMIT_MS: u64 = 500;
 
@@ -24,27 +22,16 @@ const CONNECT_LIMIT_MS: u64 = 500;
 pub(crate) struct Sent {
     pub(crate) number: u64,
     pub(crate) at: u64,
-    pub(crate) body: Body,
+    what: Operation,
+    guard: Guard,
     pub(crate) again: bool,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) enum Body {
-    Info { full: bool },
-    Operate { what: Operation, guard: Guard },
-}
-
-/// What comes back.
-#[derive(Debug)]
-pub(crate) enum Answer {
-    Info { full: bool, text: Option<String> },
-    Operated(OperationResult),
 }
 
 impl World {
     pub(crate) fn link_event(&mut self, event: Event) {
         let (Event::Connected { node, boot, .. }
         | Event::Probe { node, boot, .. }
+        | Event::Info { node, boot, .. }
         | Event::Permit { node, boot, .. }
         | Event::Arrives { node, boot, .. }
         | Event::Answer { node, boot, .. }
@@ -80,6 +67,12 @@ impl World {
                 with_role,
                 ..
             } => self.probed(node, instance, generation, with_role),
+            Event::Info {
+                instance,
+                request,
+                reply,
+                ..
+            } => drop(self.carry_info(node, instance, request, reply)),
             Event::Permit { instance, number, .. } => self.permitted(node, instance, number),
             Event::Answer {
                 instance,
@@ -253,16 +246,6 @@ impl World {
         self.inbox.push_back((node, Inbound::Monitor(instance, input)));
     }
 
-    pub(crate) fn ask_info(&mut self, node: usize, instance: usize, full: bool) {
-        let Some(watch) = self.watch_mut(node, instance) else {
-            return;
-        };
-        if std::mem::replace(&mut watch.commands.info_pending, true) {
-            return;
-        }
-        self.command(node, instance, Request::Info { full });
-    }
-
     pub(crate) fn kill_script(&mut self, node: usize, instance: usize) {
         let allowed = self.authority(node) && standstill(self.log.last(), &self.master).is_none();
         if allowed {
@@ -270,10 +253,8 @@ impl World {
             let sending = Box::new(Sent {
                 number: 0,
                 at: self.now,
-                body: Body::Operate {
-                    what: Operation::KillScript,
-                    guard,
-                },
+                what: Operation::KillScript,
+                guard,
                 again: false,
             });
             let boot = self.nodes[node].boot;
@@ -330,8 +311,7 @@ impl World {
         let Some(request) = watch.commands.waiting.pop_front() else {
             return;
         };
-        let is_info = matches!(request, Request::Info { .. });
-        let is_read = matches!(&request, Request::Operate { what, .. } if what.is_read());
+        let is_read = request.what.is_read();
         watch.commands.current = Some(Current {
             number,
             request,
@@ -351,34 +331,29 @@ impl World {
             // A new connection is made in vain; an old one seems to work.
             return self.at(self.now + CONNECT_LIMIT_MS, timeout);
         }
-        if is_info {
-            self.send(node, instance, number);
-            self.at(self.now + INFO_LIMIT_MS, timeout);
-        } else {
-            let (mut wait, steady) = (self.rng.range(0, 4), self.net.steady());
-            if steady.round_trip > 0 {
-                // Some connections are new, and a change waits for a majority.
-                wait += if self.rng.chance(1_000) {
-                    steady.connecting()
-                } else {
-                    0
-                };
-                wait += if is_read {
-                    0
-                } else {
-                    self.rng.range(steady.round_trip, 3 * steady.round_trip)
-                };
-            }
-            self.at(
-                self.now + wait,
-                Event::Permit {
-                    node,
-                    boot,
-                    instance,
-                    number,
-                },
-            );
+        let (mut wait, steady) = (self.rng.range(0, 4), self.net.steady());
+        if steady.round_trip > 0 {
+            // Some connections are new, and a change waits for a majority.
+            wait += if self.rng.chance(1_000) {
+                steady.connecting()
+            } else {
+                0
+            };
+            wait += if is_read {
+                0
+            } else {
+                self.rng.range(steady.round_trip, 3 * steady.round_trip)
+            };
         }
+        self.at(
+            self.now + wait,
+            Event::Permit {
+                node,
+                boot,
+                instance,
+                number,
+            },
+        );
     }
 
     /// A majority stands behind this node, and it has applied what that has committed.
@@ -413,9 +388,7 @@ impl World {
         else {
             return;
         };
-        let Request::Operate { what, guard, .. } = &current.request else {
-            return;
-        };
+        let Request { what, guard, .. } = &current.request;
         if current.number != number {
             return;
         }
@@ -432,7 +405,7 @@ impl World {
             let result = OperationResult::Denied(why.to_owned());
             let wait = if authority { 0 } else { AUTHORITY_LIMIT_MS };
             self.coverage.note("operation denied");
-            let answer = Box::new(Answer::Operated(result));
+            let answer = Box::new(result);
             return self.at(
                 self.now + wait,
                 Event::Answer {
@@ -478,18 +451,12 @@ impl World {
             return;
         };
         current.sent = true;
-        let body = match &current.request {
-            Request::Info { full } => Body::Info { full: *full },
-            Request::Operate { what, guard, .. } => Body::Operate {
-                what: what.clone(),
-                guard: Guard::clone(guard),
-            },
-        };
         if there {
             let sending = Box::new(Sent {
                 number,
                 at: now,
-                body,
+                what: current.request.what.clone(),
+                guard: Guard::clone(&current.request.guard),
                 again: false,
             });
             self.at(
@@ -526,47 +493,34 @@ impl World {
                 },
             );
         }
-        let number = sending.number;
-        let answer = match &sending.body {
-            Body::Info { full } => {
-                let text = match self.servers.error_to(server_of(instance), Asked::Info) {
-                    Some(_) => None,
-                    None => self.servers.info(server_of(instance), *full),
-                };
-                Answer::Info { full: *full, text }
+        match self.execute(node, server_of(instance), &sending) {
+            Some(result) => self.reply(node, boot, instance, sending.number, result),
+            None => {
+                let sending = Box::new(Sent {
+                    again: true,
+                    ..*sending
+                });
+                self.at(
+                    now + 2,
+                    Event::Arrives {
+                        node,
+                        boot,
+                        instance,
+                        sending,
+                    },
+                );
             }
-            Body::Operate { what, guard } => {
-                match self.execute(node, server_of(instance), what, guard, &sending) {
-                    Some(result) => Answer::Operated(result),
-                    None => {
-                        let sending = Box::new(Sent {
-                            again: true,
-                            ..*sending
-                        });
-                        return self.at(
-                            now + 2,
-                            Event::Arrives {
-                                node,
-                                boot,
-                                instance,
-                                sending,
-                            },
-                        );
-                    }
-                }
-            }
-        };
-        self.reply(node, boot, instance, number, answer);
+        }
     }
 
     /// The answer leaves the server; some are delivered twice.
-    fn reply(&mut self, node: usize, boot: u64, instance: usize, number: u64, answer: Answer) {
+    fn reply(&mut self, node: usize, boot: u64, instance: usize, number: u64, answer: OperationResult) {
         if !self.net.back(node, server_of(instance)) {
             return;
         }
         let at = self.now + self.net.delay(&mut self.rng);
-        if let (Answer::Operated(result), true) = (&answer, self.rng.chance(self.net.travel().twice)) {
-            let answer = Box::new(Answer::Operated(result.clone()));
+        if self.rng.chance(self.net.travel().twice) {
+            let answer = Box::new(answer.clone());
             self.at(
                 at + 20,
                 Event::Answer {
@@ -591,14 +545,8 @@ impl World {
     }
 
     /// An operation reaches its server. `None` = it is sent once more.
-    fn execute(
-        &mut self,
-        node: usize,
-        server: usize,
-        what: &Operation,
-        guard: &Guard,
-        sent: &Sent,
-    ) -> Option<OperationResult> {
+    fn execute(&mut self, node: usize, server: usize, sent: &Sent) -> Option<OperationResult> {
+        let Sent { what, guard, .. } = sent;
         let number = self.next_number();
         let sending = Sending {
             number,
@@ -638,7 +586,7 @@ impl World {
         }
     }
 
-    pub(crate) fn answered(&mut self, node: usize, instance: usize, number: u64, answer: Answer) {
+    pub(crate) fn answered(&mut self, node: usize, instance: usize, number: u64, answer: OperationResult) {
         let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
@@ -654,31 +602,7 @@ impl World {
         let Some(current) = watch.commands.current.take() else {
             return;
         };
-        match (answer, current.request) {
-            (Answer::Info { full, text }, _) => {
-                watch.commands.info_pending = false;
-                if let Some(text) = text {
-                    let report = Box::new(InstanceReport::parse(&text));
-                    let input = if full {
-                        MonitorInput::FullInfo(report)
-                    } else {
-                        MonitorInput::Info(report)
-                    };
-                    self.inbox.push_back((node, Inbound::Monitor(instance, input)));
-                }
-            }
-            (
-                Answer::Operated(result),
-                Request::Operate {
-                    operation,
-                    guard,
-                    what,
-                },
-            ) => {
-                self.operated(node, instance, (operation, *guard, &what), result);
-            }
-            (Answer::Operated(_), Request::Info { .. }) => {}
-        }
+        self.operated(node, instance, current.request, answer);
         self.next_command(node, instance);
     }
 
@@ -686,7 +610,11 @@ impl World {
         &mut self,
         node: usize,
         instance: usize,
-        (operation, guard, what): (u64, Guard, &Operation),
+        Request {
+            operation,
+            what,
+            guard,
+        }: Request,
         result: OperationResult,
     ) {
         // What it was before it stepped down is no news, and what it is now nobody knows it for yet.
@@ -701,7 +629,7 @@ impl World {
                 self.inbox.push_back((node, Inbound::Monitor(instance, input)));
             }
         }
-        let result = self.as_answered(what, result);
+        let result = self.as_answered(&what, result);
         self.coverage.result(&result);
         let twice = self.rng.chance(self.net.travel().twice);
         let address = self.servers.address_of(instance);
@@ -709,7 +637,7 @@ impl World {
             Inbound::Groups(GroupsInput::Operated {
                 operation,
                 instance: address.clone(),
-                guard: guard.clone(),
+                guard: Guard::clone(&guard),
                 result,
             })
         };
@@ -729,19 +657,7 @@ impl World {
         let Some(current) = watch.commands.current.take() else {
             return;
         };
-        match current.request {
-            Request::Info { .. } => watch.commands.info_pending = false,
-            Request::Operate {
-                operation,
-                guard,
-                what,
-            } => self.operated(
-                node,
-                instance,
-                (operation, *guard, &what),
-                unanswered(current.sent),
-            ),
-        }
+        self.operated(node, instance, current.request, unanswered(current.sent));
         self.next_command(node, instance);
     }
 }

@@ -14,6 +14,7 @@ mod client;
 mod coverage;
 mod explain;
 mod history;
+mod info;
 mod instances;
 mod invariants;
 mod links;

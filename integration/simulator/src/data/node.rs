@@ -27,15 +27,10 @@ pub(crate) enum Inbound {
 
 /// What waits for the command connection to a server.
 #[derive(Debug)]
-pub(crate) enum Request {
-    Info {
-        full: bool,
-    },
-    Operate {
-        operation: u64,
-        what: Operation,
-        guard: Box<Guard>,
-    },
+pub(crate) struct Request {
+    pub(crate) operation: u64,
+    pub(crate) what: Operation,
+    pub(crate) guard: Box<Guard>,
 }
 
 /// The request under way.
@@ -52,7 +47,6 @@ pub(crate) struct Current {
 pub(crate) struct Commands {
     pub(crate) waiting: VecDeque<Request>,
     pub(crate) current: Option<Current>,
-    pub(crate) info_pending: bool,
 }
 
 /// One monitored server, at a node.
@@ -62,6 +56,8 @@ pub(crate) struct Watch {
     pub(crate) assignment: Assignment,
     /// Generation of the probe link, while it is up or being made, and the process at its other end.
     pub(crate) link: Option<(u64, Option<u64>)>,
+    /// The `INFO` that is awaited on that link.
+    pub(crate) info: Option<super::info::InfoRequest>,
     pub(crate) commands: Commands,
     pub(crate) wake: Option<u64>,
 }

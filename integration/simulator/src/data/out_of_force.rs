@@ -8,7 +8,6 @@ use sentinel_core::replicated::{Command, GroupOptions};
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 
-use super::links::Answer;
 use super::mutants::DataMutant;
 use super::node::{Current, Request};
 use super::orders::{Came, Sending};
@@ -154,8 +153,8 @@ impl World {
     }
 
     /// What becomes of an answer that nobody waits for any more.
-    pub(crate) fn unawaited_answer(&mut self, node: usize, answer: Answer) {
-        if !self.is_out(DataMutant::LateAnswerCounts) || !matches!(answer, Answer::Operated(_)) {
+    pub(crate) fn unawaited_answer(&mut self, node: usize, answer: OperationResult) {
+        if !self.is_out(DataMutant::LateAnswerCounts) {
             return;
         }
         let mut watches = self.nodes[node].memory.iter().flat_map(|memory| &memory.watches);
@@ -163,7 +162,7 @@ impl World {
             Current {
                 number,
                 request:
-                    Request::Operate {
+                    Request {
                         what: Operation::Promote { .. },
                         ..
                     },

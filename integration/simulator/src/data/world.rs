@@ -69,6 +69,14 @@ pub(crate) enum Event {
         generation: u64,
         with_role: bool,
     },
+    Info {
+        node: usize,
+        boot: u64,
+        instance: usize,
+        request: super::info::InfoRequest,
+        /// Set on the way back.
+        reply: Option<String>,
+    },
     Permit {
         node: usize,
         boot: u64,
@@ -86,7 +94,7 @@ pub(crate) enum Event {
         boot: u64,
         instance: usize,
         number: u64,
-        answer: Box<super::links::Answer>,
+        answer: Box<sentinel_core::operation::OperationResult>,
     },
     Timeout {
         node: usize,
@@ -295,6 +303,7 @@ impl World {
             }
             Event::Connected { .. }
             | Event::Probe { .. }
+            | Event::Info { .. }
             | Event::Permit { .. }
             | Event::Arrives { .. }
             | Event::Answer { .. }
@@ -578,7 +587,7 @@ impl World {
                 if matches!(what, Operation::Follow { .. }) {
                     self.say(|| format!("n{node} decides on order {operation}, {}", self.explain(node)));
                 }
-                let request = Request::Operate {
+                let request = Request {
                     operation,
                     what,
                     guard: Box::new(guard),
@@ -651,6 +660,7 @@ impl World {
                         core: MonitorCore::new(address.clone(), assignment.clone(), now),
                         assignment,
                         link: None,
+                        info: None,
                         commands: Commands::default(),
                         wake: None,
                     };
