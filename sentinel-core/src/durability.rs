@@ -391,8 +391,14 @@ impl Ledger {
         }
     }
 
+    /// Whether this process is chosen, and would still be at the floor afterwards. A promotion erases its previous ID, so after an
+    /// interrupted one it must be chosen again, which adds its present ID to the floor.
+    pub(crate) fn may_promote(&self, failover_epoch: u64, server: &HostPort, parked: &Receipt) -> bool {
+        self.is_chosen(failover_epoch, server, parked) && self.index_of(&parked.position).is_some()
+    }
+
     /// Whether this failover has committed its choice of this process.
-    pub(crate) fn may_promote(&self, failover_epoch: u64, server: &HostPort, receipt: &Receipt) -> bool {
+    pub(crate) fn is_chosen(&self, failover_epoch: u64, server: &HostPort, receipt: &Receipt) -> bool {
         self.chosen == Some((failover_epoch, server.clone()))
             && (self.replicas.is_empty() || self.master == receipt.run_id)
             && self.knows(&receipt.run_id)

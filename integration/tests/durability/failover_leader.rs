@@ -5,25 +5,31 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::harness::wait::holds_for;
 
-use crate::group::with_sync;
+use crate::group::{Group, with_sync};
 use crate::network::RoleChange;
 use crate::{PATIENCE, wait};
 
+/// Kills the master, and waits until the failover leader has crashed at this step. Returns that sentinel.
+fn crash_at(group: &mut Group, master: usize, step: &str) -> Result<usize> {
+    let node = wait("there is a Raft leader", || {
+        let mut roles = group
+            .world
+            .nodes
+            .iter()
+            .map(|node| node.command(&["SENTINEL", "RAFT", "STATUS"])?.pairs());
+        roles
+            .position(|status| status.is_ok_and(|status| status["role"] == "leader"))
+            .context("none")
+    })?;
+    group.world.nodes[node].do_it(&["SENTINEL", "SIMULATE-FAILURE", step])?;
+    group.kill(master)?;
+    ensure!(group.world.nodes[node].process()?.wait_exit(PATIENCE)?.code() == Some(99));
+    Ok(node)
+}
+
 fn crashes(step: &str) {
     with_sync(|group, [master, ..]| {
-        let node = wait("there is a Raft leader", || {
-            let mut roles = group
-                .world
-                .nodes
-                .iter()
-                .map(|node| node.command(&["SENTINEL", "RAFT", "STATUS"])?.pairs());
-            roles
-                .position(|status| status.is_ok_and(|status| status["role"] == "leader"))
-                .context("none")
-        })?;
-        group.world.nodes[node].do_it(&["SENTINEL", "SIMULATE-FAILURE", step])?;
-        group.kill(master)?;
-        ensure!(group.world.nodes[node].process()?.wait_exit(PATIENCE)?.code() == Some(99));
+        let node = crash_at(group, master, step)?;
         group.await_failover(master)?;
         group.world.nodes[node].start()?;
         group.start_parked(master)
@@ -74,6 +80,18 @@ fn a_crash_after_the_choice_loses_nothing() {
 #[test]
 fn a_crash_after_the_promotion_loses_nothing() {
     crashes("crash-after-promotion");
+}
+
+#[test]
+fn an_interrupted_promotion_of_the_only_current_replica_is_finished() {
+    with_sync(|group, [master, current, behind]| {
+        group.cut(master, behind);
+        group.await_writes()?;
+        let node = crash_at(group, master, "crash-after-promotion")?;
+        ensure!(group.await_failover(master)? == current);
+        group.world.nodes[node].start()?;
+        group.start_parked(master)
+    });
 }
 
 #[test]

@@ -105,3 +105,24 @@ fn the_ledger_survives_a_restart_of_all_sentinels() {
         group.start_parked(master)
     });
 }
+
+#[test]
+fn replicas_do_not_wait_for_an_old_master_that_cannot_synchronise() {
+    crate::group::with_async(|group| {
+        group.await_calm()?;
+        group.tell(0, "CONFIG SET masterauth wrong")?;
+        group.ask("SET", "failover-timeout 180000")?.text()?;
+        group.switch_to(1)?;
+        group.world.wait_attached(1, 1)?;
+        let has_timed_out = group
+            .world
+            .nodes
+            .iter()
+            .any(|node| node.logged("-slave-reconf-sent-timeout") > 0);
+        ensure!(
+            !has_timed_out,
+            "the replica was attached only after the old master's turn had expired"
+        );
+        Ok(())
+    });
+}

@@ -223,6 +223,32 @@ fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
 }
 
 #[test]
+fn an_old_master_that_returns_empty_is_replaced_while_its_last_command_is_unanswered() {
+    crate::group::with_async(|group| {
+        group.ask("SET", "down-after-milliseconds 30000")?.text()?;
+        group.tell(0, "SET key kept")?;
+        group.await_calm()?;
+        group.delay.arm(RoleChange::Park);
+        group
+            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .text()?;
+        wait("the master is told to step down", || {
+            group.delay.sentinel().ok_or(anyhow::anyhow!("not yet"))
+        })?;
+        group.kill(0)?;
+        group.start(0, None, "")?;
+        group.await_master(|master| master == 1)?;
+        group.delay.deliver();
+        group.await_calm()?;
+        (0..3).try_for_each(|server| {
+            wait("the key is on every server", || {
+                crate::contains(group.tell(server, "GET key")?, "kept")
+            })
+        })
+    });
+}
+
+#[test]
 fn the_new_master_dies() {
     survives(Victim::NewMaster);
 }

@@ -329,7 +329,7 @@ impl SyncFailover {
 
 impl Promoted {
     fn commit(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) -> Flow {
-        if !ledger.may_promote(plan.failover_epoch, &self.server, &self.receipt) {
+        if !ledger.is_chosen(plan.failover_epoch, &self.server, &self.receipt) {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
         let old = receipts(cx)

@@ -64,6 +64,7 @@ impl World {
         self.store_sync();
         (0..self.nodes.len()).for_each(|node| self.survey(node));
         self.watch_health();
+        self.watch_choice();
         if self.schedule.overrides && !self.is_probing() {
             let leader = self.log.leader.filter(|_| self.now % OVERRIDE_EVERY_MS == 0);
             if let Some(node) = leader.filter(|node| self.is_unproven(*node)) {
@@ -72,6 +73,20 @@ impl World {
         } else if self.healed_at.is_some_and(|at| self.now > at + HELD_AFTER_MS) && self.is_held() {
             self.end_held();
         }
+    }
+
+    /// A process that a failover has chosen has every confirmed write for as long as it runs, however often its promotion is interrupted.
+    fn watch_choice(&mut self) -> Option<()> {
+        let ledger = self.log.last().groups.get(&self.master)?.ledger.as_ref()?;
+        let server = self.servers.number_of(&ledger.chosen.as_ref()?.1)?;
+        let is_calm = self.now > self.healed_at? + HELD_AFTER_MS && !self.is_probing();
+        if is_calm && self.servers.list[server].ends.is_empty() && self.is_unproven(self.log.leader?) {
+            self.invariants.fail(
+                Kind::NeverHeld,
+                format!("held, although the chosen R{server} has never restarted"),
+            );
+        }
+        Some(())
     }
 
     fn end_held(&mut self) {

@@ -105,7 +105,7 @@ impl Reconfiguration {
                 }
                 _ => *need,
             };
-            let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx) < parallel;
+            let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx, plan) < parallel;
             if is_due && cx.cancel_late_commands(plan, replica).is_ok() {
                 replicas::follow(cx, replica, need, is_paused);
             }
@@ -126,12 +126,14 @@ fn may_demote_at_once(cx: &Context<'_>, plan: &Plan) -> bool {
         && !is_manually_promoted(&view, old)
 }
 
-/// The number of replicas between `reconf_sent` and `reconf_done`.
-fn syncing(cx: &Context<'_>) -> usize {
-    let attempts = cx.work.repairs.attempts.values();
+/// The number of replicas between `reconf_sent` and `reconf_done`. As in Redis Sentinel, none waits for the old master.
+fn syncing(cx: &Context<'_>, plan: &Plan) -> usize {
+    let attempts = cx.work.repairs.attempts.iter();
     attempts
-        .filter(|attempt| {
-            attempt.is_syncing() && cx.now.ms_since(attempt.sent_at) < cx.node.times.reconf_timeout_ms
+        .filter(|(server, attempt)| {
+            **server != plan.old_address
+                && attempt.is_syncing()
+                && cx.now.ms_since(attempt.sent_at) < cx.node.times.reconf_timeout_ms
         })
         .count()
 }
