@@ -51,6 +51,7 @@ fn check(path: &Path, now: WallTime) -> Result<Vec<String>, String> {
             )
         })?;
     }
+    check_data_dir(&config.data_dir())?;
     file::settings::check_limits(&config, now)?;
     let listeners = check_listeners(&config)?;
     Ok([
@@ -63,6 +64,20 @@ fn check(path: &Path, now: WallTime) -> Result<Vec<String>, String> {
     .rev()
     .flatten()
     .collect())
+}
+
+/// Loading the file has checked that a missing directory can be created. An existing one may be left from a trial as root.
+fn check_data_dir(dir: &Path) -> Result<(), String> {
+    let problem = match dir.metadata() {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        Ok(found) if !found.is_dir() => Some("it is not a directory".to_owned()),
+        _ => file::check_writable(dir).err(),
+    };
+    problem.map_or(Ok(()), |why| {
+        Err(format!(
+            "the data directory {dir:?} cannot be written: {why}. Run this check as the sentinel's user, which must own that directory"
+        ))
+    })
 }
 
 fn expiring(config: &Config, now: WallTime) -> Vec<String> {

@@ -151,20 +151,24 @@ pub(crate) fn check_listeners(config: &crate::file::Config) -> Result<Vec<String
             "port {port} is used twice: give port, tls-port and admin-port different numbers"
         ));
     }
-    let folder = |path: &Option<std::path::PathBuf>| {
-        path.as_deref()?
-            .parent()
-            .filter(|folder| !folder.is_dir())
-            .map(Path::to_owned)
-    };
-    // A service manager may create it at the start.
-    let missing = folder(&config.unixsocket).map(|folder| {
-        format!(
+    config.unixsocket.as_deref().map_or(Ok(Vec::new()), check_socket)
+}
+
+fn check_socket(path: &Path) -> Result<Vec<String>, String> {
+    let refused = |why: String| format!("unixsocket {path:?} cannot be created: {why}. Choose another path");
+    std::os::unix::net::SocketAddr::from_pathname(path)
+        .map_err(|_| refused("the path is too long".to_owned()))?;
+    match path.parent() {
+        // A service manager may create it at the start.
+        Some(folder) if !folder.is_dir() => Ok(vec![format!(
             "the directory of unixsocket, {}, must exist at the start",
             folder.display()
-        )
-    });
-    Ok(missing.into_iter().collect())
+        )]),
+        Some(folder) if !path.is_dir() => crate::file::check_writable(folder)
+            .map(|()| Vec::new())
+            .map_err(refused),
+        _ => Err(refused("it is a directory".to_owned())),
+    }
 }
 
 /// A name stands for its first IPv4 address, as in Redis.

@@ -124,6 +124,22 @@ fn check_config_refuses_files_past_a_limit_within_one_gigabyte() {
 }
 
 #[test]
+fn check_config_refuses_paths_that_a_start_could_not_use() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("raft-26380"), "").unwrap();
+    let dir = folder.path().display();
+    for (line, cause) in [
+        ("port 26380".to_owned(), "not a directory"),
+        (format!("unixsocket {dir}/{}", "s".repeat(120)), "too long"),
+        (format!("unixsocket {dir}"), "it is a directory"),
+    ] {
+        let (is_valid, said) = checked(format!("dir {dir}\n{line}\n").as_bytes());
+        assert!(!is_valid && said.contains(cause), "{cause}: {said}");
+    }
+    assert!(checked(format!("dir {dir}\nunixsocket relative.sock\n").as_bytes()).0);
+}
+
+#[test]
 fn check_config_warns_of_likely_mistakes() {
     let monitor = "sentinel monitor m 127.0.0.1 6379 2\n";
     let stale: String = (1..300)
