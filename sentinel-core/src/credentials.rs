@@ -73,7 +73,7 @@ pub fn restore(
     restored
 }
 
-/// How one server answers two logins. `None` means that it could not be asked.
+/// How one server answers two logins. A stopped server accepts neither. `None` means that it may be running, but could not be asked.
 #[derive(Debug, Clone, Copy)]
 pub struct Logins {
     /// It accepts the cluster's credentials.
@@ -82,12 +82,27 @@ pub struct Logins {
     pub edited: Option<bool>,
 }
 
-/// Whether the edited credentials would lock the sentinels out of a server that they can use now.
+/// Whether the edited credentials may lock the sentinels out of a server that they can use now. A server that could not be asked
+/// at all is assumed to be like the others, if one of those accepts the edit.
 #[must_use]
 pub fn locks_out(servers: &[Logins]) -> bool {
     servers
         .iter()
-        .any(|server| server.committed == Some(true) && server.edited != Some(true))
+        .any(|server| match (server.committed, server.edited) {
+            (Some(false), _) | (_, Some(true)) => false,
+            (None, None) => !some_accept(servers),
+            _ => true,
+        })
+}
+
+/// Whether an edit that had to wait may be applied now. Stopping the server that rejected it is not enough.
+#[must_use]
+pub fn is_accepted(servers: &[Logins]) -> bool {
+    some_accept(servers) && !locks_out(servers)
+}
+
+fn some_accept(servers: &[Logins]) -> bool {
+    servers.iter().any(|server| server.edited == Some(true))
 }
 
 #[cfg(test)]
@@ -134,7 +149,11 @@ mod tests {
             server(Some(false), Some(false)),
             server(Some(true), Some(true)),
         ];
-        assert!(!locks_out(&harmless));
+        assert!(is_accepted(&harmless));
+        let [silent, stopped, _] = harmless;
+        assert!(!locks_out(&[stopped]) && !is_accepted(&[stopped]));
+        assert!(locks_out(&[silent, stopped]));
+        assert!(locks_out(&[server(None, Some(false))]));
         assert!(locks_out(&[
             server(Some(false), Some(true)),
             server(Some(true), Some(false))

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::cases::alone;
+use integration::harness::redis::Access;
 use integration::harness::resp::{Client, Credentials};
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
-use integration::harness::{Cluster, ClusterOptions, Daemon, scenario};
+use integration::harness::{Cluster, ClusterOptions, Daemon, Deployment, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(40);
 
@@ -96,7 +98,7 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
                 .servers
                 .iter_mut()
                 .for_each(|server| server.set_credentials(login("old")));
-            let changes = |cluster: &Cluster| anyhow::Ok(cluster.node(1)?.logged("auth-pass"));
+            let changes = |cluster: &Cluster| anyhow::Ok(cluster.node(1)?.logged(" auth-pass ***"));
             let before = wait_for("the first password is applied", PATIENCE, || {
                 ensure!(changes(cluster)? > 0);
                 changes(cluster)
@@ -127,4 +129,77 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
             fails_over(cluster)
         },
     );
+}
+
+/// One sentinel monitors one server under `count` names, and restarts with a password that the server does not know yet.
+fn withhold_edits(world: &mut Deployment, count: usize) -> Result<()> {
+    world.server(Access::Open, &format!("maxclients {}\n", count + 100))?;
+    world.servers[0].do_it(&["CONFIG", "SET", "requirepass", "old"])?;
+    world.servers[0].set_credentials(login("old"));
+    let mut operator = world.servers[0].client()?;
+    let (server, port) = (world.servers[0].port(), world.port()?);
+    let file = |password: &str| {
+        let master = |at| {
+            format!("sentinel monitor m{at} 127.0.0.1 {server} 1\nsentinel auth-pass m{at} {password}\n")
+        };
+        format!(
+            "port {port}\nlogfile process.log\nsentinel alone yes\n{}",
+            (0..count).map(master).collect::<String>()
+        )
+    };
+    world.node(port, |_| file("old"))?;
+    world.start_nodes(&[0])?;
+    wait_for("failover is enabled", PATIENCE, || {
+        world.acting(&[0], &format!("m{}", count - 1))
+    })?;
+    let node = &mut world.nodes[0];
+    node.stop()?;
+    node.write(&file("new"))?;
+    node.start()?;
+    await_lines(node, "rejects the file's edited", count)?;
+    ensure!(
+        node.logged(" auth-pass ***") == 0,
+        "a rejected password was applied"
+    );
+    ensure!(
+        operator
+            .command(&["ACL", "SETUSER", "default", ">new", ">newest"])?
+            .is_ok()
+    );
+    await_lines(node, " auth-pass ***", count)
+}
+
+fn await_lines(node: &Daemon, text: &str, count: usize) -> Result<()> {
+    wait_for(text, PATIENCE, || {
+        ensure!(
+            node.logged(text) == count,
+            "{} of {count} lines",
+            node.logged(text)
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn edited_passwords_of_many_masters_wait_although_connections_are_scarce() {
+    alone("edited_passwords_of_many_masters", &|world| {
+        withhold_edits(world, 100)
+    });
+}
+
+#[test]
+fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
+    alone("an_edit_that_had_to_wait", &|world| {
+        withhold_edits(world, 1)?;
+        let node = &mut world.nodes[0];
+        node.do_it(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
+        node.stop()?;
+        restart_with(node, "sentinel parallel-syncs m0 7")?;
+        await_lines(node, "parallel-syncs 7", 1)?;
+        ensure!(
+            node.logged(" auth-pass ***") == 2,
+            "the restart changed the password"
+        );
+        Ok(())
+    });
 }

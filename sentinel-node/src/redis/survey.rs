@@ -85,7 +85,7 @@ pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
         == Some(sentinel_proto::info::ReportedRole::Master)
 }
 
-/// Whether a server lets these credentials run `INFO`; `None` if it cannot be asked.
+/// Whether a server lets these credentials run `INFO`; `None` if it may be running, but cannot be asked.
 pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
     let ask = async {
         let (mut dialogue, _) = converse(settings, "check", CONNECT).await?;
@@ -96,7 +96,7 @@ pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
             !frame_error(&info)
                 .is_some_and(|error| error.starts_with("NOAUTH") || error.starts_with("NOPERM")),
         ),
-        Err((failure, _)) => (failure == LinkFailure::Auth).then_some(false),
+        Err((failure, _)) => matches!(failure, LinkFailure::Auth | LinkFailure::Refused).then_some(false),
     }
 }
 

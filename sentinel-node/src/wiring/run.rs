@@ -449,8 +449,12 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
         .view
         .is_seeding
         .store(false, std::sync::atomic::Ordering::Release);
+    let facts = requests.is_none().then(|| lines.facts.clone());
     let rewriting = futures::future::OptionFuture::from(requests.map(|requests| lines.run(requests)));
-    tokio::join!(rewriting, seeding::apply_withheld(withheld, &raft, via, by));
+    tokio::join!(
+        rewriting,
+        seeding::apply_withheld(withheld, facts, &raft, via, by)
+    );
 }
 
 /// A node whose disk failed neither votes nor acts any more, but goes on observing and answering: it says so.

@@ -14,7 +14,7 @@ use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::is_master;
 use crate::write::control::signed;
-use crate::write::server_login::{Withheld, withhold};
+use crate::write::server_login::{Withheld, few_at_once, withhold};
 
 use crate::file::authorship::{Comparison, compare, nearer};
 
@@ -28,6 +28,8 @@ const FIRST: &str = "config-lines-first";
 const OPERATOR: &str = "config-lines-operator";
 /// Pause after a round that did not go through.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Pause between two tests of a password that the servers reject.
+const LOGIN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// A new or upgraded cluster needs a moment to commit its version.
 const VERSION_TRIES: u32 = 20;
 
@@ -97,21 +99,45 @@ pub async fn run(
     withheld
 }
 
-/// Applies each edit once the servers accept it.
+/// Applies each edit once the servers accept it. `facts` is absent if the file is rewritten, because that records its lines too.
 pub async fn apply_withheld(
-    edits: Vec<Withheld>,
+    mut edits: Vec<Withheld>,
+    facts: Option<LocalFacts>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
     by: impl Fn() -> Signature,
 ) {
-    let each = edits.iter().map(|edit| async {
-        while let Some(command) = edit.when_accepted(raft, via).await {
-            if propose_all(vec![command], raft, &by).await {
-                break;
-            }
+    while !edits.is_empty() {
+        tokio::time::sleep(LOGIN_AGAIN_AFTER).await;
+        let each = edits.iter().map(|edit| async {
+            Some(propose_all(vec![edit.if_accepted(raft, via).await?], raft, &by).await)
+        });
+        few_at_once(each.collect()).await;
+        let state = raft.state();
+        let ended: Vec<_> = edits
+            .extract_if(.., |edit| edit.waits_for(&state).is_none())
+            .collect();
+        if let Some(facts) = facts.as_ref().filter(|_| !ended.is_empty()) {
+            remember_edits(facts, ended).await;
         }
-    });
-    futures::future::join_all(each).await;
+    }
+}
+
+/// Otherwise the next start would take these lines for new edits, and revert a later `SENTINEL SET`.
+async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> {
+    let source = facts.clone();
+    let lines = tokio::task::spawn_blocking(move || Remembered::new(&source).get(FACT))
+        .await
+        .ok()??;
+    let mut masters = seed::from_lines(&lines)?;
+    for edit in edits {
+        let at = masters
+            .iter()
+            .position(|master| master.name == edit.master.name)?;
+        *masters.get_mut(at)? = edit.master;
+    }
+    remember(facts, seed::to_lines(&masters), None).await;
+    Some(())
 }
 
 /// The file of another node may have brought the same master under another spelling of its address: no difference. Only

@@ -1,19 +1,19 @@
 //! An edited `auth-user` or `auth-pass` applies to the whole cluster, so it waits until the servers accept it.
 
-use std::time::Duration;
-
 use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use raft_store::RaftHandle;
-use sentinel_core::credentials::{Logins, locks_out};
+use sentinel_core::credentials::{Logins, is_accepted, locks_out};
 use sentinel_core::replicated::{Command, Group, GroupOptions, OptionChange, State};
-use sentinel_proto::{MasterName, SentinelId};
+use sentinel_proto::SentinelId;
 
 use crate::file::{MasterConfig, seed};
 use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::accepts_login;
 
-const RETRY_AFTER: Duration = Duration::from_secs(2);
+/// Each server gets two connections. Without a limit, a large file could exhaust the descriptors, or the servers' `maxclients`.
+const GROUPS_AT_ONCE: usize = 16;
 
 type Login = (Option<String>, Option<String>);
 
@@ -31,12 +31,17 @@ fn is_login(change: &OptionChange) -> bool {
 
 /// An edit that waits.
 pub struct Withheld {
-    master: MasterName,
+    /// As the file has it.
+    pub(super) master: MasterConfig,
     committed: Login,
     edited: Login,
 }
 
-async fn would_lock_out(group: &Group, edited: &Login, (myid, outgoing): (&SentinelId, &Outgoing)) -> bool {
+async fn try_logins(
+    group: &Group,
+    edited: &Login,
+    (myid, outgoing): (&SentinelId, &Outgoing),
+) -> Vec<Logins> {
     let mut options = group.options.clone();
     (options.auth_user, options.auth_pass) = edited.clone();
     let answers = group.servers().map(|server| async {
@@ -45,7 +50,7 @@ async fn would_lock_out(group: &Group, edited: &Login, (myid, outgoing): (&Senti
         let (committed, edited) = tokio::join!(accepts_login(&committed), accepts_login(&edited));
         Logins { committed, edited }
     });
-    locks_out(&join_all(answers).await)
+    join_all(answers).await
 }
 
 /// Takes the edits that must wait out of `masters`.
@@ -56,50 +61,63 @@ pub(super) async fn withhold(
     via: (&SentinelId, &Outgoing),
 ) -> Vec<Withheld> {
     let remembered = remembered.and_then(seed::from_lines).unwrap_or_default();
+    // This sentinel opens no failover until its file is applied, so silent servers must not delay that for long.
+    let deadline = tokio::time::sleep(crate::deadlines::TASK).deadline();
     let each = masters.iter_mut().map(|master| async {
         let before = remembered.iter().find(|before| before.name == master.name)?;
         let group = state.groups.get(&master.name)?;
         let (committed, was, now) = (login(&group.options), login(&before.options), login(&master.options));
         let pick = |was, now, committed: &Option<String>| if was == now { committed.clone() } else { now };
         let edited = (pick(was.0, now.0, &committed.0), pick(was.1, now.1, &committed.1));
-        if edited == committed || !would_lock_out(group, &edited, via).await {
+        if edited == committed {
+            return None;
+        }
+        let tried = tokio::time::timeout_at(deadline, try_logins(group, &edited, via)).await;
+        if tried.is_ok_and(|servers| !locks_out(&servers)) {
             return None;
         }
         tracing::warn!(
-            "A server of {} rejects the file's edited auth-user or auth-pass, so the previous ones stay in use until it accepts them. \
-             Add the password on every server, or correct the file",
+            "A server of {} rejects the file's edited auth-user or auth-pass, or cannot be asked. The previous ones stay in use until it \
+             accepts them. Add the password on every server, or correct the file",
             master.name
         );
+        let withheld = Withheld { master: master.clone(), committed, edited };
         (master.options.auth_user, master.options.auth_pass) = login(&before.options);
         master.given.retain(|change| !is_login(change));
         master.given.extend(before.given.iter().filter(|change| is_login(change)).cloned());
-        Some(Withheld { master: master.name.clone(), committed, edited })
+        Some(withheld)
     });
-    join_all(each).await.into_iter().flatten().collect()
+    few_at_once(each.collect()).await
+}
+
+/// Runs checks that connect to the servers of one group each, and returns what they find.
+pub(super) async fn few_at_once<T>(checks: Vec<impl Future<Output = Option<T>>>) -> Vec<T> {
+    stream::iter(checks)
+        .buffer_unordered(GROUPS_AT_ONCE)
+        .filter_map(std::future::ready)
+        .collect()
+        .await
 }
 
 impl Withheld {
-    /// Waits until the edit is safe, and returns it. `None` means that a later change has replaced it.
-    pub(super) async fn when_accepted(
+    /// The group, until this edit or a later change has replaced its credentials.
+    pub(super) fn waits_for<'a>(&self, state: &'a State) -> Option<&'a Group> {
+        let group = state.groups.get(&self.master.name)?;
+        (login(&group.options) == self.committed).then_some(group)
+    }
+
+    /// The edit, if it is safe now.
+    pub(super) async fn if_accepted(
         &self,
         raft: &RaftHandle,
         via: (&SentinelId, &Outgoing),
     ) -> Option<Command> {
-        loop {
-            tokio::time::sleep(RETRY_AFTER).await;
-            let state = raft.state();
-            let group = state
-                .groups
-                .get(&self.master)
-                .filter(|group| login(&group.options) == self.committed)?;
-            let master = LinkSettings::new(group.address.clone(), &group.options, via.0, via.1);
-            // Silence is no reason to apply a password that was rejected.
-            if accepts_login(&master).await.is_some() && !would_lock_out(group, &self.edited, via).await {
-                return Some(Command::SetOptions {
-                    master: self.master.clone(),
-                    changes: changes(self.edited.clone()),
-                });
-            }
-        }
+        let state = raft.state();
+        let group = self.waits_for(&state)?;
+        let is_safe = is_accepted(&try_logins(group, &self.edited, via).await);
+        (is_safe && self.waits_for(&raft.state()).is_some()).then(|| Command::SetOptions {
+            master: self.master.name.clone(),
+            changes: changes(self.edited.clone()),
+        })
     }
 }
