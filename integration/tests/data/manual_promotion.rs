@@ -85,9 +85,15 @@ fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
                 ensure!(keys(cluster, made)? == 2 * KEYS);
                 Ok(())
             })?;
-            // An operator gives them up.
+            // An operator gives them up. Unless they are paused, the sentinels fence it again before it has synced.
+            ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
             let mut client = cluster.server_at(made)?.client()?;
             client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
+            wait_for("it has the master's data", PATIENCE, || {
+                ensure!(keys(cluster, made)? == KEYS);
+                Ok(())
+            })?;
+            ensure!(cluster.node(0)?.command(&["SENTINEL", "RESUME", GROUP])?.is_ok());
             cluster.wait_ready()?;
             events.wait("-data-held", PATIENCE, |e| e.name == "-data-held")?;
             Ok(())
