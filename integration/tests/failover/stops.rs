@@ -94,3 +94,28 @@ fn stops_within_2_s_are_left_alone() {
 fn stops_beyond_2_s_are_failed_over() {
     stops("stops_beyond_2_s_are_failed_over", 2_000, &[beyond()]);
 }
+
+/// A request waits for two turns of the server's event loop, which take 70 % of down-after.
+#[test]
+fn a_master_that_runs_one_slow_command_after_another_is_not_down() {
+    let name = "a_master_that_runs_one_slow_command_after_another_is_not_down";
+    scenario(name, ClusterOptions::down_after(5_000), |cluster| {
+        cluster.wait_ready()?;
+        let (master, mut events) = (cluster.master_port()?, cluster.events()?);
+        let mut client = cluster.server_at(master)?.client()?;
+        client.set_read_timeout(Some(Duration::from_secs(30)))?;
+        let (slow, since) = (["DEBUG", "SLEEP", "1.75"], now());
+        client.send(&slow)?;
+        for _ in 0..7 {
+            // The next command arrives while this one runs.
+            pause_ms(500);
+            client.send(&slow)?;
+            ensure!(client.read()?.is_ok());
+        }
+        ensure!(client.read()?.is_ok());
+        let down = events.first(|event| event.name == "+sdown" && event.payload.starts_with("master"));
+        ensure!(down.is_none(), "{}", events.describe(since));
+        ensure!(cluster.master_port()? == master);
+        Ok(())
+    });
+}

@@ -40,6 +40,9 @@ pub struct MonitorCore {
     /// `-cmd-link-reconnection` was said since the link was last up.
     pub(super) said_failing: bool,
     pub(super) generation: u64,
+    /// The highest generation so far. An overdue link that answers takes its own generation back.
+    pub(super) newest_generation: u64,
+    pub(super) overdue: Option<links::Overdue>,
     /// Oldest probe without an acceptable answer; survives reconnects.
     pub(super) pending_since: Option<MonoTime>,
     pub(super) unanswered: Unanswered,
@@ -94,6 +97,8 @@ impl MonitorCore {
             kill_not_before: now,
             said_failing: false,
             generation: 0,
+            newest_generation: 0,
+            overdue: None,
             pending_since: None,
             unanswered: Unanswered::default(),
             answered_probe: None,
@@ -180,7 +185,7 @@ impl MonitorCore {
                 generation,
                 ping,
                 role,
-            } if generation == self.generation => {
+            } if self.is_open(generation) => {
                 self.probed(&ping, now);
                 self.take_role(role, may_be_news, now, effects);
             }
@@ -227,8 +232,8 @@ impl MonitorCore {
             Link::Connecting => None,
             // The next probe is due whether or not this one is answered by then: the answer moves no timer.
             Link::Up => match self.in_flight {
-                Some(sent) if self.schedule.next_probe <= now => Some(sent.plus(self.abandon_after_ms())),
-                Some(sent) => Some(sent.plus(self.abandon_after_ms()).min(self.schedule.next_probe)),
+                Some(sent) if self.schedule.next_probe <= now => Some(sent.plus(self.overdue_after_ms())),
+                Some(sent) => Some(sent.plus(self.overdue_after_ms()).min(self.schedule.next_probe)),
                 None => Some(self.schedule.next_probe),
             },
         };
@@ -324,6 +329,7 @@ impl MonitorCore {
             self.round_trip.measured(now.ms_since(sent));
             self.facts.round_trip_ms = crate::infrastructure::coarse_ms(self.round_trip.get());
         }
+        let sent = sent.or_else(|| self.keep_overdue_link());
         self.failures = 0;
         self.last_reply = now;
         let class = classify(ping);
@@ -364,30 +370,11 @@ impl MonitorCore {
         }
     }
 
-    /// Connects, probes, asks for INFO, abandons a link that does not answer: whatever is due.
+    /// Connects, probes, asks for INFO, doubts a link that does not answer: whatever is due.
     fn act(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        let stuck = self
-            .in_flight
-            .is_some_and(|sent| now >= sent.plus(self.abandon_after_ms()));
-        if self.link == Link::Up && stuck {
-            // It may be the connection that is dead, not the instance: try another one while the clock runs on.
-            self.observe(EvidenceClass::Hung, now);
-            self.facts.connected = false;
-            self.in_flight = None;
-            self.link = Link::Waiting { retry_at: now };
-            effects.push(MonitorEffect::Disconnect);
-        }
+        self.doubt_link(now);
         match self.link {
-            Link::Waiting { retry_at } if retry_at <= now => {
-                self.link = Link::Connecting;
-                self.unanswered.connecting(now);
-                self.generation = self.generation.saturating_add(1);
-                let timeout_ms = self.abandon_after_ms().clamp(100, 2_000);
-                effects.push(MonitorEffect::Connect {
-                    generation: self.generation,
-                    timeout_ms,
-                });
-            }
+            Link::Waiting { retry_at } if retry_at <= now => self.connect(now, effects),
             Link::Up => self.ask(now, effects),
             Link::Waiting { .. } | Link::Connecting => {}
         }
@@ -423,7 +410,7 @@ impl MonitorCore {
         usual_ms.clamp(50, self.assignment.down_after_ms.max(50))
     }
 
-    pub(super) fn abandon_after_ms(&self) -> u64 {
+    pub(super) fn overdue_after_ms(&self) -> u64 {
         (self.assignment.down_after_ms / 2)
             .max(20)
             .saturating_add(self.own_delay_ms())

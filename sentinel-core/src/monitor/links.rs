@@ -24,9 +24,59 @@ pub(super) fn refusal_period_ms(crash_down_after_ms: u64) -> u64 {
     }
 }
 
+/// A link whose probe is late. Either the link is dead or the server is slow, so it stays open while another is tried.
+/// A slow server answers here first: a new link needs several replies before its first PING.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Overdue {
+    generation: u64,
+    sent: MonoTime,
+}
+
 impl MonitorCore {
+    pub(super) fn doubt_link(&mut self, now: MonoTime) {
+        let (generation, limit_ms) = (self.generation, self.overdue_after_ms());
+        if let Some(sent) = self.in_flight.take_if(|sent| now >= sent.plus(limit_ms)) {
+            self.observe(EvidenceClass::Hung, now);
+            self.facts.connected = false;
+            self.overdue = Some(Overdue { generation, sent });
+            self.link = Link::Waiting { retry_at: now };
+        }
+    }
+
+    /// Whether an answer on this link still counts.
+    pub(super) fn is_open(&self, generation: u64) -> bool {
+        generation == self.overdue.map_or(self.generation, |link| link.generation)
+    }
+
+    /// The overdue link has answered. Returns when its probe was sent.
+    pub(super) fn keep_overdue_link(&mut self) -> Option<MonoTime> {
+        let Overdue { generation, sent } = self.overdue.take()?;
+        (self.link, self.generation, self.facts.connected) = (Link::Up, generation, true);
+        (self.blind_since, self.said_failing) = (None, false);
+        Some(sent)
+    }
+
+    pub(super) fn connect(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+        // After the verdict, an answer could be too old to say anything about the server.
+        let is_down = self.facts.sdown_since.is_some();
+        let down_after_ms = self.assignment.down_after_ms;
+        let is_too_old = |link: &mut Overdue| is_down && now.ms_since(link.sent) >= down_after_ms;
+        if self.overdue.take_if(is_too_old).is_some() {
+            effects.push(MonitorEffect::Disconnect);
+        }
+        self.link = Link::Connecting;
+        self.unanswered.connecting(now);
+        self.newest_generation = self.newest_generation.saturating_add(1);
+        self.generation = self.newest_generation;
+        effects.push(MonitorEffect::Connect {
+            generation: self.generation,
+            timeout_ms: self.overdue_after_ms().clamp(100, 2_000),
+        });
+    }
+
     pub(super) fn link_up(&mut self, now: MonoTime) {
         self.see_again(now);
+        self.overdue = None;
         self.link = Link::Up;
         self.unanswered.connected();
         self.facts.connected = true;

@@ -11,7 +11,30 @@ use sentinel_proto::types::HostPort;
 use super::core::MonitorCore;
 use super::types::{MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
 use crate::instance::{ReplicationLink, Report, Shown};
+use crate::operation::{Operation, OperationResult};
 use crate::time::MonoTime;
+
+impl MonitorInput {
+    /// What a monitor learns from the reply to an operation.
+    #[must_use]
+    pub fn from_reply(what: &Operation, result: &OperationResult) -> Vec<Self> {
+        let (role, mut report) = match (what, result) {
+            // Its reply describes the role that the server has just left.
+            (Operation::StepDown { .. }, _) => (None, None),
+            (_, OperationResult::Done { role, report }) => (role.clone(), report.clone()),
+            _ => (None, None),
+        };
+        // The process was checked on the connection that carried the operation.
+        if let Some(report) = report.as_mut().filter(|report| report.run_id.is_none()) {
+            report.run_id = what.recheck().and_then(|recheck| recheck.run_id.clone());
+        }
+        report
+            .map(Self::Info)
+            .into_iter()
+            .chain(role.map(Self::RoleSeen))
+            .collect()
+    }
+}
 
 impl MonitorCore {
     /// Whether an input may say more than that time passes, that somebody answers, and how far a stream has come.
@@ -261,7 +284,8 @@ impl MonitorCore {
         self.link_failed(super::LinkFailure::Closed, now);
     }
 
-    /// `INFO replication` has no `run_id` and may come over another connection, but a master's offset never falls.
+    /// An operation's reply comes over another connection, and may be from before or after a restart. `INFO replication`
+    /// has no `run_id`, but a master's offset never falls.
     pub(super) fn is_of_another_process(&self, info: &InstanceReport) -> bool {
         let offset = info
             .master_repl_offset
@@ -272,7 +296,9 @@ impl MonitorCore {
                 && offset < shown.offset
                 && info.replid.as_ref() != Some(&shown.id)
         };
-        info.role == Some(ReportedRole::Master) && offset.is_some() && shown.is_some_and(was_further)
+        let run_ids = info.run_id.as_ref().zip(shown);
+        run_ids.is_some_and(|(run_id, shown)| *run_id != shown.run_id)
+            || info.role == Some(ReportedRole::Master) && offset.is_some() && shown.is_some_and(was_further)
     }
 
     pub(super) fn ask_who_it_is(&mut self, now: MonoTime) {

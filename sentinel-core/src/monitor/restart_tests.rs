@@ -152,3 +152,30 @@ fn a_refused_connect_is_said_once_until_the_link_is_up_again() {
         2
     );
 }
+
+#[test]
+fn a_late_reply_from_the_previous_process_does_not_describe_the_new_one() {
+    use crate::operation::{Condition, Operation, OperationResult, Recheck};
+    let report = |text: &str| Box::new(InstanceReport::parse(text));
+    let recheck = Box::new(Recheck {
+        run_id: Some("old".into()),
+        condition: Condition::Strict,
+    });
+    for (what, text) in [
+        (Operation::ReadAll, "run_id:old\nrole:master\n"),
+        (Operation::Unpark { recheck }, "role:master\n"),
+    ] {
+        let mut world = World::new(assignment(30_000));
+        world.give(MonitorInput::FullInfo(report("run_id:new\nrole:slave\n")));
+        let result = OperationResult::Done {
+            role: None,
+            report: Some(report(text)),
+        };
+        for input in MonitorInput::from_reply(&what, &result) {
+            world.give(input);
+        }
+        let facts = world.core.facts();
+        assert_eq!(facts.run_id, "new");
+        assert_eq!(facts.shown.as_ref().unwrap().role, ReportedRole::Replica);
+    }
+}

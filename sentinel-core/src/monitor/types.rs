@@ -217,7 +217,7 @@ impl From<Vec<HostPort>> for Listing {
 /// What a monitor asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MonitorEffect {
-    /// Connect the probe link; answer with `LinkUp` or `LinkFailed`.
+    /// Connect the probe link; answer with `LinkUp` or `LinkFailed`. An existing link stays open until the new one is up.
     Connect {
         /// To be repeated in the answers.
         generation: u64,
@@ -226,7 +226,7 @@ pub enum MonitorEffect {
     },
     /// Close the probe link.
     Disconnect,
-    /// Send PING and, when `with_role`, ROLE.
+    /// Send PING and, when `with_role`, ROLE. This cancels any attempt to replace the link.
     SendProbe {
         /// Of the link.
         generation: u64,

@@ -304,16 +304,8 @@ async fn check(
 
 /// Tells the monitor what the server said of itself.
 async fn tell(what: &Operation, result: &OperationResult, deliver: &Deliver) {
-    // What it was before it stepped down is no news, and what it is now nobody knows it for yet.
-    let is_news = !matches!(what, Operation::StepDown { .. });
-    let OperationResult::Done { role, report } = result else {
-        return;
-    };
-    if let Some(report) = report.as_ref().filter(|_| is_news) {
-        deliver(MonitorInput::Info(report.clone())).await;
-    }
-    if let Some(role) = role.as_ref().filter(|_| is_news) {
-        deliver(MonitorInput::RoleSeen(role.clone())).await;
+    for input in MonitorInput::from_reply(what, result) {
+        deliver(input).await;
     }
 }
 

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! * A probe is judged by its replies alone. A push is never one.
-//! * No PING stands behind an INFO: it is sent when that is answered. The monitor counts from when it asked for it.
+//! * A PING does not wait for earlier replies, so a busy server answers it in its next turn.
 //! * HELLO 3 is tried on a connection that is known to work, so a server (or what stands before it) that closes the
 //!   connection for it, or falls silent, is not asked on the next one, and its probes are judged as without.
 
@@ -82,8 +82,6 @@ struct Present {
     unanswered: VecDeque<Asked>,
     /// The answer to PING, while that to ROLE is missing.
     ping: Option<PingAnswer>,
-    /// A probe that waits for the answer to INFO; whether with ROLE.
-    held: Option<bool>,
     /// Hellos were asked for on this connection.
     listens: bool,
     relayed: Option<Box<Relayed>>,
@@ -103,7 +101,7 @@ type Connecting = BoxFuture<'static, (u64, Arc<LinkSettings>, Result<Conversatio
 /// What the probe is asked for.
 #[derive(Debug)]
 pub enum ProbeRequest {
-    /// A connection. Answered with `LinkUp` or `LinkFailed`.
+    /// A connection. Answered with `LinkUp` or `LinkFailed`, unless the present one is probed again first.
     Connect {
         /// To be repeated in the answers.
         generation: u64,
@@ -236,7 +234,6 @@ impl Probe {
                 generation,
                 timeout_ms,
             } => {
-                self.close();
                 let settings = self.settings.load_full();
                 let limit = Duration::from_millis(timeout_ms);
                 self.connecting = Some(Box::pin(async move {
@@ -249,7 +246,10 @@ impl Probe {
                 generation,
                 with_role,
             } => match self.present.as_mut().filter(|p| p.generation == generation) {
-                Some(present) => present.probe(with_role),
+                Some(present) => {
+                    self.connecting = None;
+                    present.probe(with_role);
+                }
                 None => self.gone = Some(generation),
             },
             ProbeRequest::Info { full } => {
@@ -281,6 +281,7 @@ impl Probe {
     ) -> MonitorInput {
         match result {
             Ok((dialogue, refused)) => {
+                self.close();
                 if let Some(said) = self.complaint.of_login(refused) {
                     tracing::warn!("{} {said}", settings.address);
                 }
@@ -372,10 +373,6 @@ impl Probe {
     }
 
     fn informed(&mut self, full: bool, reply: &Frame) -> Option<MonitorInput> {
-        let present = self.present.as_mut()?;
-        if let Some(with_role) = present.held.take() {
-            present.probe(with_role);
-        }
         let text = reply.as_bytes().filter(|_| reply.as_error().is_none())?;
         Some(match full {
             true => {
@@ -461,7 +458,6 @@ impl Present {
             dialogue,
             unanswered: VecDeque::new(),
             ping: None,
-            held: None,
             listens: false,
             relayed: None,
         }
@@ -508,10 +504,6 @@ impl Present {
                 .outgoing
                 .names()
                 .watch(&self.settings.address.host, *probes < NEW_FOR_PROBES);
-        }
-        if self.awaits_info() {
-            self.held = Some(with_role);
-            return;
         }
         self.ask_word(Asked::Ping { with_role }, "PING", b"*1\r\n$4\r\nPING\r\n");
         if with_role {

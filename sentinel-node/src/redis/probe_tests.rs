@@ -154,24 +154,24 @@ impl World {
 }
 
 #[tokio::test]
-async fn a_probe_waits_for_the_answer_to_info_and_a_hello_goes_over_the_same_connection() {
+async fn info_a_probe_and_a_hello_are_pipelined_on_one_connection() {
     let mut world = World::new().await;
     let mut peer = world.listening().await;
     world.request(ProbeRequest::Info { full: true }).await;
     world.ask_probe(true).await;
     world.request(ProbeRequest::Publish(Arc::from("2,a"))).await;
     peer.expect(&["INFO"]).await;
+    peer.expect(&["PING"]).await;
+    peer.expect(&["ROLE"]).await;
     peer.expect(&["PUBLISH", HELLO_CHANNEL, "2,a"]).await;
     let info = format!("role:master\r\nx:{}\r\n", "y".repeat(100_000));
     peer.say(&format!("={}\r\ntxt:{info}\r\n", info.len() + 4)).await;
-    peer.expect(&["PING"]).await;
-    peer.expect(&["ROLE"]).await;
     match world.reports.input().await {
         MonitorInput::FullInfo(report) => assert_eq!(report.role, Some(ReportedRole::Master)),
         other => panic!("{other:?}"),
     }
-    peer.say("-NOPERM no channel\r\n").await;
     peer.say(&format!("+PONG\r\n{ROLE}")).await;
+    peer.say("-NOPERM no channel\r\n").await;
     assert_eq!(world.probed().await.0, Ok("PONG".into()));
     match world.reports.news().await {
         HelloNews::Published { result, .. } => {

@@ -15,7 +15,7 @@ const LOST_AFTER_MS: u64 = 1_000;
 pub(crate) struct InfoRequest {
     sent: u64,
     /// The link's generation, and the process at its other end.
-    link: Option<(u64, Option<u64>)>,
+    link: Option<(u64, u64)>,
     full: bool,
 }
 
@@ -61,7 +61,7 @@ impl World {
             self.inbox.push_back((node, Inbound::Monitor(instance, input)));
             return Some(());
         }
-        let (server, run) = (server_of(instance), request.link?.1?);
+        let (server, run) = (server_of(instance), request.link?.1);
         let process = self
             .servers
             .process(server)

@@ -88,7 +88,7 @@ impl World {
     pub(crate) fn connect(&mut self, node: usize, instance: usize, generation: u64, timeout_ms: u64) {
         let boot = self.nodes[node].boot;
         if let Some(watch) = self.watch_mut(node, instance) {
-            watch.link = Some((generation, None));
+            watch.connecting = Some(generation);
         }
         let hung_until = self.servers.process(server_of(instance)).map(|p| p.hung_until);
         let reached = self.net.reaches(node, server_of(instance));
@@ -122,17 +122,14 @@ impl World {
         let Some(watch) = self.watch_mut(node, instance) else {
             return;
         };
-        if watch.link != Some((generation, None)) {
+        if watch.connecting.take_if(|of| *of == generation).is_none() {
             return;
         }
         let failure = failure.or_else(|| run.is_none().then_some(LinkFailure::Closed));
         let input = match failure {
-            Some(failure) => {
-                watch.link = None;
-                MonitorInput::LinkFailed { generation, failure }
-            }
+            Some(failure) => MonitorInput::LinkFailed { generation, failure },
             None => {
-                watch.link = Some((generation, run));
+                watch.link = run.map(|run| (generation, run));
                 MonitorInput::LinkUp { generation }
             }
         };
@@ -159,7 +156,7 @@ impl World {
 
     fn close_link(&mut self, node: usize, instance: usize) {
         let watch = self.watch_mut(node, instance);
-        let Some((generation, _)) = watch.and_then(|w| w.link.take_if(|(_, run)| run.is_some())) else {
+        let Some((generation, _)) = watch.and_then(|w| w.link.take()) else {
             return;
         };
         let (failure, after) = (LinkFailure::Closed, self.rng.range(0, 3));
@@ -178,6 +175,9 @@ impl World {
     }
 
     pub(crate) fn probe(&mut self, node: usize, instance: usize, generation: u64, with_role: bool) {
+        if let Some(watch) = self.watch_mut(node, instance) {
+            watch.connecting = None;
+        }
         if !self.net.there(node, server_of(instance)) {
             return;
         }
@@ -202,7 +202,7 @@ impl World {
     fn probed(&mut self, node: usize, instance: usize, generation: u64, with_role: bool) {
         let run = self.servers.process(server_of(instance)).map(|p| p.run);
         let link = self.watch_mut(node, instance).and_then(|w| w.link);
-        if link.is_none_or(|(of, to)| of != generation || to != run)
+        if link.is_none_or(|(of, to)| of != generation || Some(to) != run)
             || !self.net.back(node, server_of(instance))
         {
             return;
@@ -617,17 +617,8 @@ impl World {
         }: Request,
         result: OperationResult,
     ) {
-        // What it was before it stepped down is no news, and what it is now nobody knows it for yet.
-        let is_news = !matches!(what, Operation::StepDown { .. });
-        if let (OperationResult::Done { role, report }, true) = (&result, is_news) {
-            if let Some(report) = report {
-                let input = MonitorInput::Info(report.clone());
-                self.inbox.push_back((node, Inbound::Monitor(instance, input)));
-            }
-            if let Some(role) = role {
-                let input = MonitorInput::RoleSeen(role.clone());
-                self.inbox.push_back((node, Inbound::Monitor(instance, input)));
-            }
+        for input in MonitorInput::from_reply(&what, &result) {
+            self.inbox.push_back((node, Inbound::Monitor(instance, input)));
         }
         let result = self.as_answered(&what, result);
         self.coverage.result(&result);

@@ -54,8 +54,10 @@ pub(crate) struct Commands {
 pub(crate) struct Watch {
     pub(crate) core: MonitorCore,
     pub(crate) assignment: Assignment,
-    /// Generation of the probe link, while it is up or being made, and the process at its other end.
-    pub(crate) link: Option<(u64, Option<u64>)>,
+    /// Generation of the probe link, and the process at its other end.
+    pub(crate) link: Option<(u64, u64)>,
+    /// Generation of the link that is being made.
+    pub(crate) connecting: Option<u64>,
     /// The `INFO` that is awaited on that link.
     pub(crate) info: Option<super::info::InfoRequest>,
     pub(crate) commands: Commands,

@@ -660,6 +660,7 @@ impl World {
                         core: MonitorCore::new(address.clone(), assignment.clone(), now),
                         assignment,
                         link: None,
+                        connecting: None,
                         info: None,
                         commands: Commands::default(),
                         wake: None,
