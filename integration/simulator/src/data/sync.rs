@@ -76,9 +76,11 @@ impl World {
     }
 
     /// A process that a failover has chosen has every confirmed write for as long as it runs, however often its promotion is interrupted.
+    /// Its replication IDs prove that until Redis discards them, after `repl-backlog-ttl` as a master without replicas.
     fn watch_choice(&mut self) -> Option<()> {
         let ledger = self.log.last().groups.get(&self.master)?.ledger.as_ref()?;
         let server = self.servers.number_of(&ledger.chosen.as_ref()?.1)?;
+        self.servers.process(server)?.backlog.as_ref()?;
         let is_calm = self.now > self.healed_at? + HELD_AFTER_MS && !self.is_probing();
         if is_calm && self.servers.list[server].ends.is_empty() && self.is_unproven(self.log.leader?) {
             self.invariants.fail(

@@ -126,6 +126,8 @@ pub(crate) struct Invariants {
     reach: BTreeMap<(usize, usize), u64>,
     /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
     revocable: BTreeSet<u64>,
+    /// When the last plan was opened.
+    plan_opened_at: u64,
     /// What was last counted as the loss of a failover, in bytes: the receipt of an order is on its way to the log.
     counts: BTreeMap<u64, u64>,
     /// The failover epoch of a plan against a healthy master, and how it was.

@@ -29,6 +29,9 @@ impl World {
             .groups
             .get(&self.master)
             .zip(after.groups.get(&self.master));
+        if groups.is_some_and(|(before, after)| before.plan.is_none() && after.plan.is_some()) {
+            self.invariants.plan_opened_at = self.now;
+        }
         let Some((before, after)) = groups.filter(|(before, after)| before.address != after.address) else {
             return;
         };
@@ -43,17 +46,35 @@ impl World {
                 plan.failover_epoch,
                 plan.cause == PlanCause::Named { accept_loss: true },
             );
+            let successor = self
+                .servers
+                .process(self.servers.number_of(&after.address)?)?
+                .data;
             Some(Deposed {
                 server,
                 run: self.servers.process(server)?.run,
                 epoch,
-                successor: self
-                    .servers
-                    .process(self.servers.number_of(&after.address)?)?
-                    .data,
-                was_to_be_revoked: self.invariants.revocable.contains(&epoch) && !accepts_loss,
+                successor,
+                was_to_be_revoked: self.invariants.revocable.contains(&epoch)
+                    && !accepts_loss
+                    && !self.has_lost_data_in_plan(server, successor),
             })
         });
+    }
+
+    /// Whether the master restarted during the plan, and lost writes that its successor has. No failover can keep both those and
+    /// the writes that it has accepted since.
+    fn has_lost_data_in_plan(&self, server: usize, successor: Point) -> bool {
+        let restarted = self
+            .servers
+            .process(server)
+            .filter(|process| process.started >= self.invariants.plan_opened_at);
+        restarted
+            .zip(self.servers.list[server].ends.last())
+            .is_some_and(|(process, end)| {
+                let lacks = |data| self.servers.history.excess(*end, data).0;
+                lacks(process.data) > lacks(successor)
+            })
     }
 
     /// Judges a full sync that replaced the data of a server.
