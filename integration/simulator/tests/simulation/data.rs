@@ -90,6 +90,7 @@ fn sync_keeps_the_confirmed_writes_that_async_loses() {
     assert_eq!(sync.failures, []);
     let control = run_many(1..101, threads(), &under(Durability::Control));
     assert!(control.broken.contains_key(&InvariantKind::Confirmed));
-    let without_strays = run_many(1..201, threads(), &under(Durability::WithoutStrays));
+    // The same histories as above. About one in 200 needs the strays.
+    let without_strays = run_many(1..501, threads(), &under(Durability::WithoutStrays));
     assert!(without_strays.broken.contains_key(&InvariantKind::Confirmed));
 }
