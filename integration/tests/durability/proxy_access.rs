@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::{ClusterOptions, ports::Port, redis::Access, scenario};
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::certs::Ca;
 use crate::tls_world::World;
@@ -28,7 +29,6 @@ fn the_proxy_and_its_clients_authenticate_separately() {
             ] {
                 cluster
                     .master_server()?
-                    .client()?
                     .command(&words(&format!("ACL SETUSER {user}")))?
                     .text()?;
             }
@@ -120,4 +120,39 @@ fn tls_works_on_all_links_across_a_failover() -> Result<()> {
 
     master.kill()?;
     wait("the new master answers", || contains(ask("GET key")?, "kept"))
+}
+
+#[test]
+fn thousands_of_handshakes_do_not_make_the_master_look_dead() -> Result<()> {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.current.map(|current| current.max(12_000));
+    setrlimit(Resource::Nofile, files)?;
+    let world = World::new();
+    let master = world.redis("master", Port::reserve()?, None)?;
+    let lines = format!(
+        "bind 127.0.0.1\nsentinel monitor {GROUP} 127.0.0.1 {} 1\nsentinel down-after-milliseconds {GROUP} 1000\n",
+        master.port()
+    );
+    let sentinel = world.sentinel(
+        "sentinel",
+        Port::reserve()?,
+        &lines,
+        &Program::from_environment()?,
+    )?;
+    let options = format!(
+        "--tls-servers --tls-sentinels --tls-cert-file {} --tls-key-file {} --tls-ca-cert-file {}",
+        world.shown.cert.display(),
+        world.shown.key.display(),
+        world.ca.file.display()
+    );
+    let proxy = Proxy::start(&addresses(&[sentinel.port()]), &options)?;
+    proxy.session()?;
+
+    let mut clients = (0..4_000).map(|_| proxy.connect()).collect::<Result<Vec<_>>>()?;
+    for client in &mut clients {
+        contains(client.command(&["PING"])?, "PONG")?;
+    }
+    ensure!(!sentinel.log().contains("+sdown"), "{}", sentinel.log());
+    ensure!(!proxy.log().contains("no answer in time"), "{}", proxy.log());
+    Ok(())
 }

@@ -10,10 +10,12 @@ mod blocking;
 mod commands;
 mod connection;
 mod memory;
+mod pace;
 mod settings;
 
 pub use connection::Connection;
 pub use memory::Memory;
+pub use pace::Pace;
 
 /// Why a connection is closed rather than moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

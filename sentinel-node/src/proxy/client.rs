@@ -8,14 +8,16 @@ use sentinel_core::proxy::{Connection, Memory, Reason};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::clock::SystemClock;
+use crate::clock::{Moment, SystemClock};
 use crate::deadlines::STEP;
 use crate::net::stream::Stream;
 use crate::tls::Tls;
 
+use super::handshakes::Handshakes;
 use super::hold::Gate;
 use super::master::{Offer, Session};
 use super::relay::{Client, End};
@@ -31,6 +33,8 @@ const IDLE_MOVE_MS: u64 = 1_000;
 pub(super) struct Front {
     pub(super) tls: Option<Tls>,
     pub(super) servers: Upstream,
+    /// `None` if the servers do not use TLS.
+    pub(super) handshakes: Option<Rc<Handshakes>>,
     pub(super) sessions: watch::Receiver<Offer>,
     /// How long a client waits for a master.
     pub(super) hold: Duration,
@@ -151,8 +155,8 @@ impl Front {
                         .await
                         .map_err(Reason::name)?;
                 }
-                let connect = self.servers.connect(&session.address);
-                if let Some(Ok(server)) = session.ended.run_until_cancelled(connect).await {
+                let connect = self.connect(client, &session);
+                if let Some(Some(server)) = session.ended.run_until_cancelled(connect).await {
                     return Ok((server, session));
                 }
             }
@@ -161,6 +165,22 @@ impl Front {
                 return Err("no-master");
             }
         }
+    }
+
+    async fn connect(&self, client: &Client, session: &Session) -> Option<Stream> {
+        let Some(handshakes) = &self.handshakes else {
+            return self.servers.connect(&session.address).await.ok();
+        };
+        let arrived = Moment::now();
+        let turn = handshakes.turn(session.route.down_after_ms).await;
+        // Handshakes for clients that have timed out would make their next attempts time out too.
+        if arrived.elapsed() >= RETRY && client.has_hung_up() {
+            return None;
+        }
+        let session = self.same_master(session)?;
+        let server = self.servers.connect(&session.address).await.ok();
+        spawn_local(turn.finish(server.is_some(), session));
+        server
     }
 
     async fn may_move(

@@ -8,6 +8,7 @@
 mod client;
 mod control;
 mod discovery;
+mod handshakes;
 mod hold;
 mod master;
 mod options;
@@ -76,6 +77,7 @@ async fn serve(args: &ProxyArgs) -> anyhow::Result<()> {
     let front = Rc::new(Front {
         tls,
         servers: servers.clone(),
+        handshakes: args.tls_servers.then(Rc::default),
         sessions,
         hold: Duration::from_secs(args.hold.into()),
         closes_on_switch: args.close_on_switch,

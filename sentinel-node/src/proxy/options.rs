@@ -76,7 +76,7 @@ pub(crate) struct ProxyArgs {
     tls_auth_clients: bool,
     /// Connect to Redis with TLS
     #[arg(long, group = "uses_tls", requires = "tls_ca_cert_file")]
-    tls_servers: bool,
+    pub(super) tls_servers: bool,
     /// Connect to the sentinels with TLS
     #[arg(long, group = "uses_tls", requires = "tls_ca_cert_file")]
     tls_sentinels: bool,
