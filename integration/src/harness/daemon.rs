@@ -337,14 +337,25 @@ impl Daemon {
 
     /// One command on a connection of its own.
     pub fn command(&self, words: &[&str]) -> Result<Value> {
-        self.client()?.command(words)
+        self.talk(|client| client.command(words))
+    }
+
+    /// Sentinels disconnect a data server's clients whenever they reconfigure it, so that gets a second attempt.
+    /// A sentinel has no such excuse.
+    fn talk<T>(&self, question: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
+        let is_server = self.program.to_string_lossy().ends_with("-server");
+        match is_server && !self.args.iter().any(|arg| arg == "--sentinel") {
+            true => ask(|| self.client(), question),
+            false => question(&mut self.client()?),
+        }
     }
 
     /// The same with the reply as text, and an error with its `-`.
     pub fn ask(&self, words: &[&str]) -> Result<String> {
-        let mut client = self.client()?;
-        client.set_read_timeout(Some(Duration::from_secs(5)))?;
-        let reply = client.command(words)?;
+        let reply = self.talk(|client| {
+            client.set_read_timeout(Some(Duration::from_secs(5)))?;
+            client.command(words)
+        })?;
         Ok(reply.text().unwrap_or_else(|_| reply.to_string()))
     }
 

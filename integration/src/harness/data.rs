@@ -9,7 +9,6 @@ use super::cluster::Cluster;
 use super::http::get_json;
 use super::ports::Port;
 use super::process::Process;
-use super::redis::info_fields;
 use super::resp::{Client, Value, ask};
 use super::sentinel::GROUP;
 use super::wait::wait_for;
@@ -31,8 +30,7 @@ pub fn write(cluster: &Cluster, port: u16, prefix: &str, count: i64) -> Result<(
 
 /// Gives a server a command that may be repeated; an error reply is an error.
 pub fn tell(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
-    let server = cluster.server_at(port)?;
-    let reply = ask(|| server.client(), |client| client.command(words))?;
+    let reply = cluster.server_at(port)?.command(words)?;
     ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
     Ok(())
 }
@@ -181,9 +179,9 @@ impl Cluster {
     pub fn recorded(&mut self) -> Result<()> {
         let mut wanted = Vec::new();
         for server in &self.servers {
-            let Ok(mut client) = server.client() else { continue };
-            let mut fields = info_fields(&mut client, "server")?;
-            wanted.push(fields.remove("run_id").context("no run_id")?);
+            if server.client().is_ok() {
+                wanted.push(server.info("server")?.remove("run_id").context("no run_id")?);
+            }
         }
         let path = format!("/v1/masters/{GROUP}");
         for index in self.running() {

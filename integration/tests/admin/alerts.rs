@@ -210,9 +210,9 @@ fn durability_alerts_follow_the_state() {
             let (port, master) = (monitoring.port(), cluster.master_port()?);
             let replica = cluster.ports_but(master)[0];
             let set_read_only = |cluster: &Cluster, value: &str| {
-                let mut client = cluster.server_at(replica)?.client()?;
+                let server = cluster.server_at(replica)?;
                 ensure!(
-                    client
+                    server
                         .command(&["CONFIG", "SET", "replica-read-only", value])?
                         .is_ok()
                 );
@@ -350,7 +350,6 @@ fn a_master_by_hand_is_noticed(cluster: &mut Cluster, port: u16) -> Result<()> {
     ensure!(
         cluster
             .server_at(replica)?
-            .client()?
             .command(&["REPLICAOF", "NO", "ONE"])?
             .is_ok()
     );

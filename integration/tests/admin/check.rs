@@ -50,7 +50,7 @@ fn expect_remedy(cluster: &Cluster, code: &str, words: &str) -> Result<()> {
 
 fn order(cluster: &Cluster, port: u16, words: &str) -> Result<()> {
     let words: Vec<&str> = words.split(' ').map(|word| word.trim_matches('"')).collect();
-    let reply = cluster.server_at(port)?.client()?.command(&words)?;
+    let reply = cluster.server_at(port)?.command(&words)?;
     ensure!(reply.is_ok(), "{words:?}: {reply}");
     Ok(())
 }

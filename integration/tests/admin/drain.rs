@@ -77,7 +77,7 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
 /// Of each server. One whose writes were left paused needs one when its master changes the next time.
 fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
     let count = |port| {
-        let info = cluster.server_at(port)?.client()?.command(&["INFO", "stats"])?;
+        let info = cluster.server_at(port)?.command(&["INFO", "stats"])?;
         let info = info.text()?;
         let line = info.lines().find(|line| line.starts_with("sync_full:"));
         Ok(line.context("no sync_full")?.to_owned())

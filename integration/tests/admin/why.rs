@@ -81,9 +81,8 @@ fn what_is_foretold_is_what_happens() {
     scenario("what_is_foretold_is_what_happens", options(), |cluster| {
         cluster.require_ours();
         for (server, priority) in cluster.servers.iter().zip(["10", "20", "30"]) {
-            let mut client = server.client()?;
-            client.command(&["CONFIG", "SET", "replica-priority", priority])?;
-            client.command(&["CONFIG", "REWRITE"])?;
+            server.command(&["CONFIG", "SET", "replica-priority", priority])?;
+            server.command(&["CONFIG", "REWRITE"])?;
         }
         // Of a replica whose master is well its priority is asked for every 10 s.
         let first = format!("127.0.0.1:{}", cluster.servers[1].port());
@@ -116,10 +115,7 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     // Who has just come back is none to rely on before the log knows it.
     cluster.recorded()?;
     let old = cluster.master_port()?;
-    cluster
-        .server_at(old)?
-        .client()?
-        .command(&["DEL", "acknowledged"])?;
+    cluster.server_at(old)?.command(&["DEL", "acknowledged"])?;
     let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
     writer.wait_more(200, PATIENCE)?;
     // Redis does not stream to a replica before it has acknowledged its copy, which takes up to a second: it may be up, and behind.
@@ -189,8 +185,8 @@ fn reasons_are_the_causes() {
             .map(|server| server.port())
             .collect();
         for port in &replicas {
-            let mut client = cluster.server_at_mut(*port)?.client()?;
-            client.command(&["CONFIG", "SET", "replica-priority", "0"])?;
+            let server = cluster.server_at(*port)?;
+            server.command(&["CONFIG", "SET", "replica-priority", "0"])?;
         }
         // Priorities are in INFO, which is asked for every 10 s.
         expect_reason(cluster, Some("no-good-replica"))?;

@@ -79,7 +79,7 @@ fn set(cluster: &Cluster, option: &str, value: &str) -> Result<()> {
 }
 
 fn order(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
-    let reply = cluster.server_at(port)?.client()?.command(words)?;
+    let reply = cluster.server_at(port)?.command(words)?;
     ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
     Ok(())
 }

@@ -164,7 +164,7 @@ fn wait_moved(cluster: &Cluster, clients: &mut [Client], port: u16, since: Insta
         .iter()
         .map(|client| client.driver.written().last().copied().unwrap_or(0))
         .collect();
-    let mut server = cluster.server_at(port)?.client()?;
+    let server = cluster.server_at(port)?;
     wait_all(clients, "it writes to the new master", |client, index| {
         let mark = marks.get(index).copied().unwrap_or(0);
         let Some(last) = client.driver.written().last().copied() else {

@@ -25,13 +25,13 @@ fn move_on(cluster: &Cluster) -> Result<[u16; 3]> {
         anyhow::bail!("not three servers");
     };
     let ports = [old.port(), new.port(), other.port()];
-    ensure!(new.client()?.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+    ensure!(new.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
     let follow = ["REPLICAOF", "127.0.0.1", &ports[1].to_string()];
-    ensure!(other.client()?.command(&follow)?.is_ok());
-    ensure!(new.client()?.command(&["SET", "true", "master"])?.is_ok());
-    ensure!(old.client()?.command(&["SET", "former", "master"])?.is_ok());
+    ensure!(other.command(&follow)?.is_ok());
+    ensure!(new.command(&["SET", "true", "master"])?.is_ok());
+    ensure!(old.command(&["SET", "former", "master"])?.is_ok());
     wait_for("the third server follows the second", PATIENCE, || {
-        let size = other.client()?.command(&["EXISTS", "true"])?;
+        let size = other.command(&["EXISTS", "true"])?;
         ensure!(matches!(size, Value::Int(1)), "{size:?}");
         Ok(())
     })?;
@@ -47,7 +47,7 @@ fn append(cluster: &Cluster, index: usize, text: &str) -> Result<()> {
 fn holds_the_truth(cluster: &Cluster, port: u16) -> Result<()> {
     let server = cluster.server_at(port)?;
     ensure!(server.role()? == "master", "the true master was demoted");
-    let size = server.client()?.command(&["EXISTS", "true"])?;
+    let size = server.command(&["EXISTS", "true"])?;
     ensure!(matches!(size, Value::Int(1)), "its data are gone");
     Ok(())
 }

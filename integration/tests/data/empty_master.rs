@@ -43,7 +43,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
     client.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "5"])?;
     client.command(&["CONFIG", "REWRITE"])?;
     for port in cluster.ports_but(old) {
-        let mut replica = cluster.server_at(port)?.client()?;
+        let replica = cluster.server_at(port)?;
         wait_for("each replica has the data", PATIENCE, || {
             let size = replica.command(&["DBSIZE"])?;
             ensure!(matches!(size, Value::Int(KEYS)), "{size:?}");
@@ -58,7 +58,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
     }
     cluster.server_at_mut(old)?.restart()?;
     let new = cluster.wait_new_master(old, PATIENCE)?;
-    let size = cluster.server_at(new)?.client()?.command(&["DBSIZE"])?;
+    let size = cluster.server_at(new)?.command(&["DBSIZE"])?;
     ensure!(
         matches!(size, Value::Int(keys) if keys == KEYS),
         "the new master has {size:?} keys, not {KEYS}"

@@ -186,7 +186,7 @@ fn a_foreign_server_in_the_masters_place_is_not_adopted() {
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let mut foreign = foreign_server(&data, old)?;
             let new = cluster.wait_new_master(old, PATIENCE)?;
-            let size = cluster.server_at(new)?.client()?.command(&["EXISTS", "ours:7"])?;
+            let size = cluster.server_at(new)?.command(&["EXISTS", "ours:7"])?;
             ensure!(
                 matches!(size, Value::Int(1)),
                 "the data of the group is gone: {size:?}"
@@ -194,8 +194,8 @@ fn a_foreign_server_in_the_masters_place_is_not_adopted() {
             holds_for("the foreign server is untouched", Duration::from_secs(3), || {
                 untouched(old)
             })?;
-            let mut client = cluster.server_at(new)?.client()?;
-            let strange = client.command(&["EXISTS", "foreign:7"])?;
+            let server = cluster.server_at(new)?;
+            let strange = server.command(&["EXISTS", "foreign:7"])?;
             ensure!(
                 matches!(strange, Value::Int(0)),
                 "foreign data came in: {strange:?}"
@@ -262,9 +262,9 @@ fn a_replica_that_a_stranger_promoted_is_attached_again() {
             let master = cluster.master_port()?;
             let replica = *cluster.ports_but(master).first().context("no replica")?;
             let mut events = cluster.events()?;
-            let mut client = cluster.server_at(replica)?.client()?;
+            let server = cluster.server_at(replica)?;
             // Nothing is written to it: that would be kept (data_by_hand.rs).
-            ensure!(client.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+            ensure!(server.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
             cluster.wait_ready()?;
             let seen = events.first(|e| e.name == "+foreign-instance");
             ensure!(seen.is_none(), "{seen:?}");

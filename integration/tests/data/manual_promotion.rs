@@ -13,8 +13,8 @@ const PATIENCE: Duration = Duration::from_secs(40);
 const KEYS: i64 = 300;
 
 fn make_master(cluster: &Cluster, port: u16) -> Result<()> {
-    let mut client = cluster.server_at(port)?.client()?;
-    ensure!(client.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+    let server = cluster.server_at(port)?;
+    ensure!(server.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
     Ok(())
 }
 
@@ -74,10 +74,7 @@ fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
             // The protection outlasts a restart, also as a master.
             integration::harness::data::save(cluster, made)?;
             make_master(cluster, made)?;
-            cluster
-                .server_at(made)?
-                .client()?
-                .command(&["CONFIG", "REWRITE"])?;
+            cluster.server_at(made)?.command(&["CONFIG", "REWRITE"])?;
             cluster.server_at_mut(made)?.process()?.kill9()?;
             cluster.server_at_mut(made)?.restart()?;
             protected(cluster, made)?;
@@ -87,8 +84,8 @@ fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
             })?;
             // An operator gives them up. Unless they are paused, the sentinels fence it again before it has synced.
             ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
-            let mut client = cluster.server_at(made)?.client()?;
-            client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
+            let server = cluster.server_at(made)?;
+            server.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
             wait_for("it has the master's data", PATIENCE, || {
                 ensure!(keys(cluster, made)? == KEYS);
                 Ok(())
@@ -120,8 +117,8 @@ fn a_slow_switchover_by_hand_loses_nothing() {
                 ensure!(cluster.server_at(made)?.role()? == "master");
                 Ok(())
             })?;
-            let mut client = cluster.server_at(old)?.client()?;
-            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            let server = cluster.server_at(old)?;
+            server.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
             wait_for("the sentinels name the one made by hand", PATIENCE, || {
                 ensure!(cluster.node(0)?.master_port()? == made);
                 ensure!(
@@ -320,8 +317,8 @@ fn a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date() {
             let (master, made, mut events) = held(cluster)?;
             let others = cluster.ports_but(master);
             let named = *others.iter().find(|port| **port != made).context("no replica")?;
-            let mut client = cluster.server_at(named)?.client()?;
-            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            let server = cluster.server_at(named)?;
+            server.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
             holds(cluster, named, 2 * KEYS)?;
             write(cluster, master, "later", 1)?;
             let words = [
@@ -366,8 +363,8 @@ fn the_replica_of_a_master_by_hand_keeps_its_copy() {
             events.wait("+data-held", PATIENCE, |e| {
                 e.name == "+data-held" && e.payload.contains(&is_held(made))
             })?;
-            let mut client = cluster.server_at(copy)?.client()?;
-            client.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
+            let server = cluster.server_at(copy)?;
+            server.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
             holds(cluster, copy, 2 * KEYS)?;
             cluster.server_at_mut(made)?.process()?.kill9()?;
             events.wait("+data-held of the copy", PATIENCE, |e| {

@@ -48,11 +48,10 @@ fn life(name: &str, settings: &[(&str, &str)]) {
         let seed = seed();
         let mut rng = StdRng::seed_from_u64(seed);
         for server in &cluster.servers {
-            let mut client = server.client()?;
             for (key, value) in settings {
-                ensure!(client.command(&["CONFIG", "SET", key, value])?.is_ok(), "{key}");
+                ensure!(server.command(&["CONFIG", "SET", key, value])?.is_ok(), "{key}");
             }
-            ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
+            ensure!(server.command(&["CONFIG", "REWRITE"])?.is_ok());
         }
         for round in 0..runs(1, 20) {
             let mut events = ALL;

@@ -92,9 +92,9 @@ fn a_replica_that_came_back_empty_is_not_promoted_whatever_its_priority() {
             let (old, replicas) = filled(cluster)?;
             let blank = *replicas.first().context("no replica")?;
             let full = *replicas.get(1).context("no other replica")?;
-            let mut client = cluster.server_at(blank)?.client()?;
-            client.command(&["CONFIG", "SET", "replica-priority", "1"])?;
-            client.command(&["CONFIG", "REWRITE"])?;
+            let server = cluster.server_at(blank)?;
+            server.command(&["CONFIG", "SET", "replica-priority", "1"])?;
+            server.command(&["CONFIG", "REWRITE"])?;
             kill(cluster, blank)?;
             remove_snapshot(cluster, blank)?;
             // Nobody can feed it any more.

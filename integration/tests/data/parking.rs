@@ -85,7 +85,7 @@ fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
 fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
     // Its file says whom it follows, as after any failover.
     for server in &cluster.servers {
-        ensure!(server.client()?.command(&["CONFIG", "REWRITE"])?.is_ok());
+        ensure!(server.command(&["CONFIG", "REWRITE"])?.is_ok());
     }
     let (old, best) = power_loss(cluster, KEYS)?;
     cluster.server_at_mut(best)?.restart()?;
@@ -120,10 +120,7 @@ fn do_as_why_says(cluster: &Cluster, words: &str) -> Result<()> {
 }
 
 fn refuses_writes(cluster: &Cluster, port: u16) -> Result<bool> {
-    let reply = cluster
-        .server_at(port)?
-        .client()?
-        .command(&["SET", "group:0", "value"])?;
+    let reply = cluster.server_at(port)?.command(&["SET", "group:0", "value"])?;
     Ok(reply.error().is_some_and(|e| e.starts_with("READONLY")))
 }
 

@@ -217,18 +217,18 @@ fn judge(cluster: &Cluster, name: &str, old: u16, written: &Written) -> Result<(
 fn prefer(cluster: &Cluster, master: u16, target: u16) -> Result<()> {
     for port in cluster.ports_but(master).into_iter().chain([master]) {
         let priority = if port == target { "10" } else { "100" };
-        let mut client = cluster.server_at(port)?.client()?;
-        let reply = client.command(&["CONFIG", "SET", "replica-priority", priority])?;
+        let server = cluster.server_at(port)?;
+        let reply = server.command(&["CONFIG", "SET", "replica-priority", priority])?;
         ensure!(reply.is_ok(), "{reply}");
     }
     Ok(())
 }
 
 fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
-    let mut client = cluster.server_at(replica)?.client()?;
+    let server = cluster.server_at(replica)?;
     let reply = match stand {
-        true => client.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?,
-        false => client.command(&["CLIENT", "UNPAUSE"])?,
+        true => server.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?,
+        false => server.command(&["CLIENT", "UNPAUSE"])?,
     };
     ensure!(reply.is_ok(), "{reply}");
     Ok(())
@@ -236,9 +236,9 @@ fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
 
 /// The user that the sentinels are may not change whom this server follows.
 fn refuse(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
-    let mut client = cluster.server_at(port)?.client()?;
+    let server = cluster.server_at(port)?;
     let rule = if refuse { "-slaveof" } else { "+slaveof" };
-    let reply = client.command(&["ACL", "SETUSER", "default", rule])?;
+    let reply = server.command(&["ACL", "SETUSER", "default", rule])?;
     ensure!(reply.is_ok(), "{reply}");
     Ok(())
 }

@@ -52,14 +52,13 @@ fn replicas_keep_their_keys_as_often_as_there_is_time() {
             let mut written = 0;
             for sync in SYNCS {
                 for server in &cluster.servers {
-                    let mut client = server.client()?;
                     for (key, value) in [
                         ("repl-diskless-sync", sync.diskless),
                         ("repl-diskless-sync-delay", sync.delay_s),
                     ] {
-                        ensure!(client.command(&["CONFIG", "SET", key, value])?.is_ok());
+                        ensure!(server.command(&["CONFIG", "SET", key, value])?.is_ok());
                     }
-                    ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
+                    ensure!(server.command(&["CONFIG", "REWRITE"])?.is_ok());
                 }
                 for is_empty in [true, false] {
                     let how = if is_empty {
@@ -87,9 +86,9 @@ fn replicas_keep_their_keys_as_often_as_there_is_time() {
 /// With a wrong password, replicas keep an established link but cannot make a new one.
 fn set_masterauth(cluster: &Cluster, ports: &[u16], password: &str) -> Result<()> {
     for port in ports {
-        let mut client = cluster.server_at(*port)?.client()?;
+        let server = cluster.server_at(*port)?;
         ensure!(
-            client
+            server
                 .command(&["CONFIG", "SET", "masterauth", password])?
                 .is_ok()
         );
@@ -128,13 +127,7 @@ fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, written: &mut i
         cluster.wait_new_master(old, PATIENCE)?;
         set_masterauth(cluster, &replicas, "")?;
         for port in replicas {
-            ensure!(
-                cluster
-                    .server_at(port)?
-                    .client()?
-                    .command(&["CONFIG", "REWRITE"])?
-                    .is_ok()
-            );
+            ensure!(cluster.server_at(port)?.command(&["CONFIG", "REWRITE"])?.is_ok());
         }
     }
     wait_for("all have the same data again", PATIENCE, || {

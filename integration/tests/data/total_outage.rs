@@ -138,7 +138,7 @@ fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
         ] {
             // One that came last in the round before may still load, and orders close connections.
             wait_for("the server is configured", PATIENCE, || {
-                let reply = server.client()?.command(words)?;
+                let reply = server.command(words)?;
                 ensure!(reply.is_ok(), "{words:?} was answered {reply}");
                 Ok(())
             })?;

@@ -110,7 +110,6 @@ fn a_stranger_is_not_asked_to_hand_over() {
             let replicas = cluster.ports_but(old);
             cluster
                 .server_at(replicas[0])?
-                .client()?
                 .command(&["CONFIG", "SET", "masterauth", "wrong"])?;
             let nodes = cluster.end_sentinels()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;

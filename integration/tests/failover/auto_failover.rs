@@ -64,7 +64,6 @@ fn only_an_operator_replaces_a_master_and_who_is_gone_is_forgotten() {
         let port = new.to_string();
         let reply = cluster
             .server_at(old)?
-            .client()?
             .command(&["REPLICAOF", "127.0.0.1", &port])?;
         ensure!(reply.is_ok(), "{reply}");
         knows(cluster, old, true)

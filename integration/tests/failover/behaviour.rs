@@ -84,9 +84,7 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
 /// A connection whose EVAL does not come back.
 fn endless_script(cluster: &Cluster, master: u16, script: &str) -> Result<Client> {
     let server = cluster.server_at(master)?;
-    server
-        .client()?
-        .command(&["CONFIG", "SET", "lua-time-limit", "100"])?;
+    server.command(&["CONFIG", "SET", "lua-time-limit", "100"])?;
     let mut client = server.client()?;
     client.send(&["EVAL", script, "0"])?;
     Ok(client)

@@ -31,11 +31,10 @@ fn a_master_that_dies_under_many_writes_is_replaced_and_never_held() {
         options,
         |cluster| {
             for (server, priority) in cluster.servers.iter().zip(PRIORITIES) {
-                let mut client = server.client()?;
                 for (key, value) in [("replica-priority", priority), ("min-replicas-to-write", "1")] {
-                    ensure!(client.command(&["CONFIG", "SET", key, value])?.is_ok(), "{key}");
+                    ensure!(server.command(&["CONFIG", "SET", key, value])?.is_ok(), "{key}");
                 }
-                ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
+                ensure!(server.command(&["CONFIG", "REWRITE"])?.is_ok());
             }
             for round in 0..runs(2, 100) {
                 kill_under_writes(cluster, round).with_context(|| format!("round {round}"))?;
@@ -80,7 +79,7 @@ fn kill_under_writes(cluster: &mut Cluster, round: usize) -> Result<()> {
         ensure!(held.is_none(), "sentinel {}: {held:?}", node.index());
     }
     // The next round counts from nothing again.
-    cluster.server_at(new)?.client()?.command(&["DEL", KEY])?;
+    cluster.server_at(new)?.command(&["DEL", KEY])?;
     Ok(())
 }
 
@@ -93,7 +92,7 @@ fn one(number: u64) -> Vec<u8> {
 
 /// The last number that a server has.
 fn last(cluster: &Cluster, port: u16) -> Result<u64> {
-    let reply = cluster.server_at(port)?.client()?.command(&["GET", KEY])?;
+    let reply = cluster.server_at(port)?.command(&["GET", KEY])?;
     Ok(reply.text().ok().and_then(|text| text.parse().ok()).unwrap_or(0))
 }
 

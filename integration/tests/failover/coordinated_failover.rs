@@ -84,8 +84,8 @@ fn one_hand_over(cluster: &mut Cluster, round: usize) -> Result<()> {
     );
     let more = full_syncs(cluster)? - syncs;
     ensure!(more == 0, "{more} full synchronisations");
-    let mut client = cluster.server_at(old)?.client()?;
-    let refused = client.command(&["SET", "k", "v"])?;
+    let server = cluster.server_at(old)?;
+    let refused = server.command(&["SET", "k", "v"])?;
     let text = refused.error().unwrap_or_default().to_owned();
     ensure!(
         text.starts_with("READONLY"),
@@ -142,11 +142,11 @@ fn begin(cluster: &mut Cluster) -> Result<Waiting> {
 }
 
 fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
-    let mut client = cluster.server_at(replica)?.client()?;
+    let server = cluster.server_at(replica)?;
     let reply = if stand {
-        client.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?
+        server.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?
     } else {
-        client.command(&["CLIENT", "UNPAUSE"])?
+        server.command(&["CLIENT", "UNPAUSE"])?
     };
     ensure!(reply.is_ok(), "{reply}");
     Ok(())
@@ -161,8 +161,8 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
         aborted.node
     );
     let asked = now();
-    let mut client = cluster.server_at(waiting.master)?.client()?;
-    let reply = client.command(&["SET", "after", "it"])?;
+    let server = cluster.server_at(waiting.master)?;
+    let reply = server.command(&["SET", "after", "it"])?;
     ensure!(reply.is_ok(), "a write is answered {reply}");
     let took = ms_since(asked);
     // A pause that was left in force would end 4.5 s after the hand-over began.
@@ -178,7 +178,7 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
     ask(cluster, waiting.executor)?;
     let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
     ensure!(new == waiting.replica, "{new} is the new master");
-    let value = cluster.server_at(new)?.client()?.command(&["GET", "after"])?;
+    let value = cluster.server_at(new)?.command(&["GET", "after"])?;
     ensure!(value.text()? == "it", "the write is lost: {value}");
     cluster.wait_ready()
 }
@@ -286,7 +286,7 @@ fn without_the_command() -> Result<()> {
     ask(&cluster, 0)?;
     let event = "-failover-abort-slave-timeout";
     events.wait(event, PATIENCE, |seen| seen.name == event)?;
-    let reply = cluster.server_at(master)?.client()?.command(&["SET", "k", "v"])?;
+    let reply = cluster.server_at(master)?.command(&["SET", "k", "v"])?;
     ensure!(reply.is_ok(), "a write is answered {reply}");
     cluster.wait_ready()?;
     ensure!(cluster.master_port()? == master, "the master has changed");
@@ -307,7 +307,7 @@ fn a_user_without_the_right_to_pause_hands_over_all_the_same() {
         let mut words = vec!["ACL", "SETUSER", "watch", "on", ">secret", "allchannels", "-@all"];
         words.extend(rights.split_whitespace());
         for server in &cluster.servers {
-            let reply = server.client()?.command(&words)?;
+            let reply = server.command(&words)?;
             ensure!(reply.is_ok(), "{reply}");
         }
         let set = [
@@ -351,20 +351,20 @@ fn a_failover_by_hand_is_followed() {
             let old = cluster.master_port()?;
             let to = *cluster.ports_but(old).last().context("no replica")?;
             let words = ["FAILOVER", "TO", "127.0.0.1", &to.to_string()];
-            let reply = cluster.server_at(old)?.client()?.command(&words)?;
+            let reply = cluster.server_at(old)?.command(&words)?;
             ensure!(reply.is_ok(), "{reply}");
             wait_for("it is a master", PATIENCE, || {
                 let role = cluster.server_at(to)?.role()?;
                 ensure!(role == "master", "it is a {role}");
                 Ok(())
             })?;
-            let mut client = cluster.server_at(to)?.client()?;
-            let reply = client.command(&["SET", "since", "then"])?;
+            let server = cluster.server_at(to)?;
+            let reply = server.command(&["SET", "since", "then"])?;
             ensure!(reply.is_ok(), "{reply}");
             let new = cluster.wait_new_master(old, PATIENCE)?;
             ensure!(new == to, "{new} is the new master, not {to}");
             cluster.wait_ready()?;
-            let value = cluster.server_at(new)?.client()?.command(&["GET", "since"])?;
+            let value = cluster.server_at(new)?.command(&["GET", "since"])?;
             ensure!(value.text()? == "then", "the write is lost: {value}");
             Ok(())
         });

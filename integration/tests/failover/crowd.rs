@@ -71,9 +71,9 @@ fn what_only_info_or_role_tells_is_noticed() {
             .ports_but(cluster.master_port()?)
             .first()
             .context("no replica")?;
-        let mut client = cluster.server_at(replica)?.client()?;
+        let server = cluster.server_at(replica)?;
         ensure!(
-            client
+            server
                 .command(&["CONFIG", "SET", "replica-priority", "77"])?
                 .is_ok()
         );
@@ -92,7 +92,12 @@ fn what_only_info_or_role_tells_is_noticed() {
             },
         )?;
         let mut events = cluster.events()?;
-        ensure!(client.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
+        ensure!(
+            cluster
+                .server_at(replica)?
+                .command(&["REPLICAOF", "NO", "ONE"])?
+                .is_ok()
+        );
         events.wait("it is turned back", PATIENCE, |event| {
             event.name == "+convert-to-slave"
         })?;

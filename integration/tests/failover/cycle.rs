@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const KEYS: i64 = 100;
 
 fn holds_all(cluster: &Cluster, port: u16) -> Result<()> {
-    let size = cluster.server_at(port)?.client()?.command(&["DBSIZE"])?;
+    let size = cluster.server_at(port)?.command(&["DBSIZE"])?;
     ensure!(matches!(size, Value::Int(KEYS)), "{size:?} at {port}");
     Ok(())
 }
@@ -56,10 +56,7 @@ fn heals(cluster: &mut Cluster) -> Result<()> {
         wait_for("nothing is lost", PATIENCE, || holds_all(cluster, *port))?;
     }
     let port = cluster.master_port()?;
-    let reply = cluster
-        .server_at(port)?
-        .client()?
-        .command(&["SET", "data:0", "y"])?;
+    let reply = cluster.server_at(port)?.command(&["SET", "data:0", "y"])?;
     ensure!(reply.is_ok(), "{reply:?}");
     Ok(())
 }

@@ -12,7 +12,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 fn set(cluster: &Cluster, port: u16, name: &str, value: &str) -> Result<()> {
     let reply = cluster
         .server_at(port)?
-        .client()?
         .command(&["CONFIG", "SET", name, value])?;
     ensure!(reply.is_ok(), "CONFIG SET {name} {value}: {reply}");
     Ok(())

@@ -174,14 +174,14 @@ fn restart_with(server: &mut Daemon, lines: &str) -> Result<()> {
 fn set_user(server: &Daemon, channels: &str) -> Result<()> {
     let mut words = vec!["ACL", "SETUSER", "sentinel-user", "reset", "on", ">pw", channels];
     words.extend(RIGHTS);
-    let reply = server.client()?.command(&words)?;
+    let reply = server.command(&words)?;
     ensure!(reply.is_ok(), "{reply}");
     Ok(())
 }
 
 /// What the fields of the connection with this name are in CLIENT LIST.
 fn connection(server: &Daemon, name: &str) -> Result<Option<String>> {
-    let list = server.client()?.command(&["CLIENT", "LIST"])?.text()?;
+    let list = server.command(&["CLIENT", "LIST"])?.text()?;
     let named = format!("name={name}");
     Ok(list
         .lines()
@@ -193,10 +193,8 @@ fn hears_and_publishes(server: &Daemon, world: &World) -> Result<()> {
     world.wait_hearing(Hearing::Pushed)?;
     for round in 0..50 {
         let text = format!("2,hello,{round}");
-        server
-            .client()?
-            .command(&["PUBLISH", CHANNEL, &"x".repeat(100_000)])?;
-        server.client()?.command(&["PUBLISH", CHANNEL, &text])?;
+        server.command(&["PUBLISH", CHANNEL, &"x".repeat(100_000)])?;
+        server.command(&["PUBLISH", CHANNEL, &text])?;
         world.probe()?;
         ensure!(world.heard()? == text);
     }
@@ -228,7 +226,7 @@ fn a_link_hears_and_publishes_with_the_rights_of_the_manual() -> Result<()> {
     // Killed, as by a failover: made again by whoever watches, and hears again.
     let world = World::new(server.port(), None, &[])?;
     world.wait_hearing(Hearing::Pushed)?;
-    server.client()?.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
+    server.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
     world.next("LinkFailed")?;
     world.connect()?;
     world.probe()?;
@@ -279,7 +277,7 @@ fn renamed_commands_are_used_by_their_names() -> Result<()> {
     let world = World::new(server.port(), None, &renamed)?;
     world.wait_hearing(Hearing::Pushed)?;
     ensure!(world.publish("2,mine")? == PublishResult::Published);
-    server.client()?.command(&["tell", CHANNEL, "2,other"])?;
+    server.command(&["tell", CHANNEL, "2,other"])?;
     wait_for("it is heard", PATIENCE, || {
         let text = world.heard()?;
         ensure!(text == "2,other", "{text}");
@@ -303,7 +301,7 @@ fn a_paused_master_answers_orders_though_a_hello_waits_there() -> Result<()> {
     let server = server(&base)?;
     let world = World::new(server.port(), None, &[])?;
     world.wait_hearing(Hearing::Pushed)?;
-    server.client()?.command(&["CLIENT", "PAUSE", "60000", "WRITE"])?;
+    server.command(&["CLIENT", "PAUSE", "60000", "WRITE"])?;
     world.link.publish(Arc::from("2,mine"));
     wait_for("the hello waits", PATIENCE, || {
         let line = connection(&server, "sentinel-12345678-cmd")?.context("not there")?;
@@ -360,7 +358,7 @@ fn every_node_hears_on_every_server_without_another_connection() {
             let cluster = &*cluster;
             wait_for("all probes listen", PATIENCE, || {
                 for server in &cluster.servers {
-                    let reply = server.client()?.command(&["PUBSUB", "NUMSUB", CHANNEL])?;
+                    let reply = server.command(&["PUBSUB", "NUMSUB", CHANNEL])?;
                     ensure!(format!("{reply:?}").contains("Int(3)"), "{reply:?}");
                 }
                 Ok(())
@@ -369,7 +367,7 @@ fn every_node_hears_on_every_server_without_another_connection() {
             for (server, id) in cluster.servers.iter().rev().zip(["a", "b", "c"]) {
                 let hello = foreign_hello(id);
                 for _ in 0..3 {
-                    server.client()?.command(&["PUBLISH", CHANNEL, &hello])?;
+                    server.command(&["PUBLISH", CHANNEL, &hello])?;
                 }
                 for node in 0..cluster.nodes.len() {
                     events.wait("+foreign-sentinel", PATIENCE, |e| {
@@ -414,7 +412,6 @@ fn servers_without_resp3_are_heard_over_one_more_connection_to_one_of_them() -> 
     let warned = |cluster: &Cluster, events: &mut integration::harness::events::Events, id: &str| {
         cluster
             .server_at(master)?
-            .client()?
             .command(&["PUBLISH", CHANNEL, &foreign_hello(id)])?;
         for node in 0..cluster.nodes.len() {
             events.wait("+foreign-sentinel", PATIENCE, |e| {

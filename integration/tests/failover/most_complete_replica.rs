@@ -58,7 +58,7 @@ fn lag_and_kill(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.server_at_mut(lagging)?.process()?.thaw()?;
     let new = cluster.wait_new_master(master, PATIENCE)?;
     ensure!(new == complete, "promoted {new}, which lagged behind {complete}");
-    let count = format!("{:?}", cluster.server_at(new)?.client()?.command(&["DBSIZE"])?);
+    let count = format!("{:?}", cluster.server_at(new)?.command(&["DBSIZE"])?);
     println!("round {round}: promoted the complete replica; DBSIZE {count}");
     cluster.server_at_mut(master)?.restart()?;
     cluster.wait_ready()

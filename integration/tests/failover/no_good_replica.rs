@@ -12,8 +12,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 fn set_on(cluster: &Cluster, ports: &[u16], name: &str, value: &str) -> Result<()> {
     for port in ports {
-        let mut client = cluster.server_at(*port)?.client()?;
-        ensure!(client.command(&["CONFIG", "SET", name, value])?.is_ok());
+        let server = cluster.server_at(*port)?;
+        ensure!(server.command(&["CONFIG", "SET", name, value])?.is_ok());
     }
     Ok(())
 }
