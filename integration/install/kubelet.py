@@ -116,7 +116,7 @@ class Pod(threading.Thread):
         self.ip, self.netns, self.folder = f"10.9.0.{number}", f"pod{number}", Path(f"pods/{number}")
         self.volumes: dict[str, Path] = {}
         self.is_ready, self.has_network = False, False
-        self.deleted = threading.Event()
+        self.deleted, self.has_names = threading.Event(), threading.Event()
         self.resolved_at = 0.0
 
     def names(self) -> str:
@@ -152,6 +152,7 @@ class Pod(threading.Thread):
             ip link add {self.netns} master switch up type veth peer name eth0 netns {self.netns}
             ip -n {self.netns} address add {self.ip}/24 dev eth0; ip -n {self.netns} link set eth0 up; ip -n {self.netns} link set lo up""")
         self.has_network = True
+        self.has_names.wait()
         self.sync_volumes()
         for spec in self.spec.get("initContainers", []):
             Container(self, spec).start().wait()
@@ -196,6 +197,7 @@ def publish_names(pods: list[Pod]) -> None:
         if time.monotonic() - pod.resolved_at >= float(Path("dns-cache").read_text()):
             pod.resolved_at = time.monotonic()
             overwrite(pod.folder / "hosts", table)
+            pod.has_names.set()
     proxies = [pod for pod in pods if "-proxy-" in pod.name and pod.is_ready and not pod.deleted.is_set()]
     overwrite(Path("hosts"), table + "".join(f"{pod.ip} db-master\n" for pod in proxies))
 

@@ -43,3 +43,10 @@ run_job() {
     kubectl create job "$job" --from "cronjob/$1"
     kubectl wait --timeout 3m --for condition=complete "job/$job"
 }
+
+# kubectl's own wait can miss a deletion, and then waits for the new pod of the same name.
+delete_pods() {
+    kubectl get pods "$@" --no-headers -o custom-columns=:.metadata.uid >deleted
+    kubectl delete pods --wait=false "$@" >/dev/null
+    eventually sh -c 'kubectl get pods -o custom-columns=:.metadata.uid >present && ! grep -Ff deleted present'
+}
