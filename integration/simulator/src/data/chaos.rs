@@ -176,6 +176,7 @@ impl World {
                 if self.servers.error_to(server, Asked::ReplicaOf).is_some() {
                     return;
                 }
+                self.note_manual_promotion(server);
                 self.servers.no_one(server);
                 if self.rng.chance(5_000) {
                     self.servers.rewrite_config(server);

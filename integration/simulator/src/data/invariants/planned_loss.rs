@@ -18,6 +18,8 @@ pub(crate) struct Deposed {
     epoch: u64,
     successor: Point,
     was_to_be_revoked: bool,
+    /// Its data when an operator undid its demotion. The failover does not account for later writes.
+    promoted_with: Option<Point>,
 }
 
 impl World {
@@ -55,6 +57,7 @@ impl World {
                 run: self.servers.process(server)?.run,
                 epoch,
                 successor,
+                promoted_with: None,
                 was_to_be_revoked: self.invariants.revocable.contains(&epoch)
                     && !accepts_loss
                     && !self.has_lost_data_in_plan(server, successor),
@@ -85,11 +88,20 @@ impl World {
             .take_if(|deposed| deposed.server == news.server);
         let is_ordered = matches!(news.by, By::Order(_)) && !news.other_process;
         if let Some(deposed) = deposed.filter(|_| is_ordered) {
-            let lost = |kept| self.servers.history.excess(news.old, kept);
+            let had = deposed.promoted_with.unwrap_or(news.old);
+            let lost = |kept| self.servers.history.excess(had, kept);
             let (writes, bytes) = lost(news.new).min(lost(deposed.successor));
             if writes > 0 {
                 self.judge_count(&deposed, bytes);
             }
+        }
+    }
+
+    pub(crate) fn note_manual_promotion(&mut self, server: usize) {
+        let deposed = self.invariants.deposed.as_mut().filter(|d| d.server == server);
+        let replica = self.servers.process(server).filter(|p| !p.is_master());
+        if let (Some(deposed), Some(replica)) = (deposed, replica) {
+            deposed.promoted_with.get_or_insert(replica.data);
         }
     }
 
