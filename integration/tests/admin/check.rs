@@ -6,12 +6,14 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::cli::{cli, options};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
-use integration::harness::wait::wait_for;
+use integration::harness::wait::{wait_for, wait_for_every};
 use integration::harness::writer::Writer;
 use integration::harness::{Cluster, redis, scenario};
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(20);
+/// `check` sizes the backlog by all input of the master. Forty checks a second would be a finding themselves.
+const GAP: Duration = Duration::from_millis(250);
 
 /// What `check` finds.
 fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
@@ -21,7 +23,7 @@ fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
 
 /// The codes of all findings are these.
 fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
-    wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
+    wait_for_every(GAP, &format!("check finds {codes:?}"), PATIENCE, || {
         let mut findings = findings(cluster)?;
         // A fault that prevents a failover is also reported in the words of `why`.
         let why = get_json(cluster.node(0)?.admin_port(), "/v1/why")?;
@@ -195,7 +197,8 @@ fn outages(cluster: &mut Cluster, master: u16, first: u16, second: u16) -> Resul
     order(cluster, first, "CONFIG SET replica-priority 100")?;
 
     order(cluster, second, "CONFIG SET repl-backlog-size 16384")?;
-    let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(1), None);
+    // Too much for that backlog, but not for the default of the other servers.
+    let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(10), None);
     expect_remedy(cluster, "small-backlog", "CONFIG SET repl-backlog-size")?;
     writer.stop()?;
     order(cluster, second, "CONFIG SET repl-backlog-size 1048576")?;
