@@ -6,7 +6,7 @@ HISTORIES ?= 300000
 FROM ?= 1
 MASTERS ?= 10,100,500,1000,2000
 # For parity, bench and chaos, such as CONDITIONS="rtt=70 rtt=300,tls fsync=200": see docs/dev/TESTING.md.
-UNDER = $(addprefix --conditions=,$(CONDITIONS))
+UNDER = $(foreach set,$(CONDITIONS),--conditions $(set))
 
 export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
