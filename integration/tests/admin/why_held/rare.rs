@@ -59,14 +59,16 @@ fn servers_that_are_left_alone_are_named_with_what_ends_that() {
 
 #[test]
 fn a_replica_on_its_way_out_and_back_has_a_reason_at_each_step() {
+    // Setting this later would renew the links, and a replica that hangs in the handshake is `disconnected`.
+    let mut options = options();
+    options.settings.down_after_ms = 120_000;
     scenario(
         "rare::a_replica_on_its_way_out_and_back_has_a_reason_at_each_step",
-        options(),
+        options,
         |cluster| {
             let master = cluster.master_port()?;
             let replica = cluster.ports_but(master)[0];
             write(cluster, master, "group", 100)?;
-            set(cluster, "down-after-milliseconds", "120000")?;
             cluster.server_at_mut(replica)?.process()?.freeze()?;
             expect_refused(cluster, replica, "stale-ping")?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
