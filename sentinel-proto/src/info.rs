@@ -161,17 +161,8 @@ impl InstanceReport {
     fn take_section(&mut self, section: &str) {
         // One line is read of each of the two longest sections.
         let wanted = [
-            (
-                "# Memory
-",
-                "
-number_of_libraries:",
-            ),
-            (
-                "# Stats",
-                "
-unexpected_error_replies:",
-            ),
+            ("# Memory", "\nnumber_of_libraries:"),
+            ("# Stats", "\nunexpected_error_replies:"),
         ];
         if let Some((_, key)) = wanted.iter().find(|(title, _)| section.starts_with(title)) {
             let at = memchr::memmem::find(section.as_bytes(), key.as_bytes());
@@ -411,6 +402,18 @@ mod tests {
             assert_eq!(
                 (report.libraries, report.role),
                 (expected, Some(ReportedRole::Master))
+            );
+        }
+    }
+
+    #[test]
+    fn line_ends_do_not_change_what_is_read_of_a_section() {
+        for title in ["Memory", "Stats", "Clients", "CPU", "Keyspace", "Server"] {
+            let text = format!("# {title}\nrole:master\nnumber_of_libraries:7\nunexpected_error_replies:1\n");
+            assert_eq!(
+                InstanceReport::parse(text.replace('\n', "\r\n")),
+                InstanceReport::parse(text),
+                "{title}"
             );
         }
     }
