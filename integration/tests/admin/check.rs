@@ -6,14 +6,12 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::cli::{cli, options};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
-use integration::harness::wait::{wait_for, wait_for_every};
+use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
 use integration::harness::{Cluster, redis, scenario};
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// `check` sizes the backlog by all input of the master. Forty checks a second would be a finding themselves.
-const GAP: Duration = Duration::from_millis(250);
 
 /// What `check` finds.
 fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
@@ -23,7 +21,7 @@ fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
 
 /// The codes of all findings are these.
 fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
-    wait_for_every(GAP, &format!("check finds {codes:?}"), PATIENCE, || {
+    wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
         let mut findings = findings(cluster)?;
         // A fault that prevents a failover is also reported in the words of `why`.
         let why = get_json(cluster.node(0)?.admin_port(), "/v1/why")?;
@@ -127,6 +125,22 @@ fn planted_faults_are_found() {
         }
 
         outages(cluster, master, first, second)
+    });
+}
+
+#[test]
+fn reads_need_no_backlog() {
+    scenario("reads_need_no_backlog", options(), |cluster| {
+        cluster.require_ours();
+        let master = cluster.server_at(cluster.master_port()?)?;
+        let key = "k".repeat(1_000_000);
+        wait_for("check is silent under heavy reads", PATIENCE, || {
+            master.command(&["GET", &key])?;
+            let input: f64 = master.info("stats")?["instantaneous_input_kbps"].parse()?;
+            let found = findings(cluster)?;
+            ensure!(input > 1_000.0 && found.is_empty(), "{input} kB/s: {found:?}");
+            Ok(())
+        })
     });
 }
 

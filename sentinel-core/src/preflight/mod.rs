@@ -51,7 +51,7 @@ pub struct Surveyed {
     pub version: String,
     /// It runs from a file, which can be rewritten.
     pub has_config_file: bool,
-    /// What it receives, bytes a second.
+    /// An estimate of the writes that it receives, in bytes a second.
     pub received_per_s: u64,
     /// Its clock is ahead of ours by so many milliseconds, or behind.
     pub clock_off_ms: i64,

@@ -195,12 +195,17 @@ async fn refused(
     Ok(refused)
 }
 
+/// The input includes reads, and the output to replicas (since Redis 7.0) includes full copies, so the smaller counts.
 fn received_per_s(info: &str) -> u64 {
-    let line = info
-        .lines()
-        .find_map(|line| line.strip_prefix("instantaneous_input_kbps:"));
-    let kilobytes = line.and_then(|text| text.trim().split('.').next()?.parse::<u64>().ok());
-    kilobytes.unwrap_or(0).saturating_mul(1_024)
+    let number = |key: &str| {
+        let text = info.lines().find_map(|line| line.strip_prefix(key))?;
+        text.trim().split('.').next()?.parse::<u64>().ok()
+    };
+    let bytes = |key: &str| Some(number(key)?.saturating_mul(1_024));
+    let input = bytes("instantaneous_input_kbps:").unwrap_or(0);
+    bytes("instantaneous_output_repl_kbps:")
+        .and_then(|output| output.checked_div(number("connected_slaves:")?))
+        .map_or(input, |per_replica| per_replica.min(input))
 }
 
 /// TIME says seconds and microseconds.
@@ -215,6 +220,17 @@ fn clock_off_ms(time: &Frame, wall: WallTime) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn neither_reads_nor_full_copies_count_as_writes() {
+        for (input, output, replicas, expected) in [(900, 20, 2, 10), (10, 9_000, 2, 10), (10, 0, 0, 10)] {
+            let info = format!(
+                "instantaneous_input_kbps:{input}.00\r\ninstantaneous_output_repl_kbps:{output}.00\r\n\
+                 connected_slaves:{replicas}\r\n"
+            );
+            assert_eq!(received_per_s(&info), expected * 1_024, "{info}");
+        }
+    }
 
     #[test]
     fn numbers_are_read() {
