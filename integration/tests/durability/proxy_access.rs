@@ -1,8 +1,11 @@
 //! Passwords and TLS on every link of the proxy.
 
+use std::fmt::Write;
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use integration::harness::sentinel::{GROUP, Program};
-use integration::harness::{ClusterOptions, ports::Port, redis::Access, scenario};
+use integration::harness::{ClusterOptions, Daemon, ports::Port, redis::Access, scenario};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::certs::Ca;
@@ -74,33 +77,49 @@ fn the_proxy_and_its_clients_authenticate_separately() {
     );
 }
 
+fn tls_sentinel(world: &World, master: &Daemon, options: &[&str]) -> Result<Daemon> {
+    let mut lines = format!(
+        "bind 127.0.0.1\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n",
+        master.port()
+    );
+    for (name, value) in options.iter().filter_map(|option| option.split_once(' ')) {
+        writeln!(lines, "sentinel {name} {GROUP} {value}")?;
+    }
+    world.sentinel(
+        "sentinel",
+        Port::reserve()?,
+        &lines,
+        &Program::from_environment()?,
+    )
+}
+
+fn tls_proxy(world: &World, sentinel: &Daemon, ca: &Ca, more: &str) -> Result<Proxy> {
+    let options = format!(
+        "--tls-servers --tls-sentinels --tls-cert-file {} --tls-key-file {} --tls-ca-cert-file {} {more}",
+        world.shown.cert.display(),
+        world.shown.key.display(),
+        ca.file.display()
+    );
+    Proxy::start(&addresses(&[sentinel.port()]), options.trim_end())
+}
+
 #[test]
 fn tls_works_on_all_links_across_a_failover() -> Result<()> {
     let world = World::new();
     let mut master = world.redis("master", Port::reserve()?, None)?;
     let replica = |name| world.redis(name, Port::reserve()?, Some(master.port()));
     let _replicas = [replica("first")?, replica("second")?];
-    let lines = format!(
-        "bind 127.0.0.1\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n\
-         sentinel down-after-milliseconds {GROUP} 2000\nsentinel durability {GROUP} sync\n",
-        master.port()
-    );
-    let sentinel = world.sentinel(
-        "sentinel",
-        Port::reserve()?,
-        &lines,
-        &Program::from_environment()?,
+    let sentinel = tls_sentinel(
+        &world,
+        &master,
+        &["down-after-milliseconds 2000", "durability sync"],
     )?;
     let start = |ca: &Ca| {
-        Proxy::start(
-            &addresses(&[sentinel.port()]),
-            &format!(
-                "--require-sync --tls-clients --tls-auth-clients --tls-servers --tls-sentinels \
-         --tls-cert-file {} --tls-key-file {} --tls-ca-cert-file {}",
-                world.shown.cert.display(),
-                world.shown.key.display(),
-                ca.file.display()
-            ),
+        tls_proxy(
+            &world,
+            &sentinel,
+            ca,
+            "--require-sync --tls-clients --tls-auth-clients",
         )
     };
     let proxy = start(&world.ca)?;
@@ -129,23 +148,8 @@ fn thousands_of_handshakes_do_not_make_the_master_look_dead() -> Result<()> {
     setrlimit(Resource::Nofile, files)?;
     let world = World::new();
     let master = world.redis("master", Port::reserve()?, None)?;
-    let lines = format!(
-        "bind 127.0.0.1\nsentinel monitor {GROUP} 127.0.0.1 {} 1\nsentinel down-after-milliseconds {GROUP} 1000\n",
-        master.port()
-    );
-    let sentinel = world.sentinel(
-        "sentinel",
-        Port::reserve()?,
-        &lines,
-        &Program::from_environment()?,
-    )?;
-    let options = format!(
-        "--tls-servers --tls-sentinels --tls-cert-file {} --tls-key-file {} --tls-ca-cert-file {}",
-        world.shown.cert.display(),
-        world.shown.key.display(),
-        world.ca.file.display()
-    );
-    let proxy = Proxy::start(&addresses(&[sentinel.port()]), &options)?;
+    let sentinel = tls_sentinel(&world, &master, &["down-after-milliseconds 1000"])?;
+    let proxy = tls_proxy(&world, &sentinel, &world.ca, "")?;
     proxy.session()?;
 
     let mut clients = (0..4_000).map(|_| proxy.connect()).collect::<Result<Vec<_>>>()?;
@@ -155,4 +159,28 @@ fn thousands_of_handshakes_do_not_make_the_master_look_dead() -> Result<()> {
     ensure!(!sentinel.log().contains("+sdown"), "{}", sentinel.log());
     ensure!(!proxy.log().contains("no answer in time"), "{}", proxy.log());
     Ok(())
+}
+
+#[test]
+fn a_client_that_leaves_the_handshake_queue_has_its_commands_discarded() -> Result<()> {
+    let world = World::new();
+    let mut master = world.redis("master", Port::reserve()?, None)?;
+    let sentinel = tls_sentinel(&world, &master, &[])?;
+    let proxy = tls_proxy(&world, &sentinel, &world.ca, "")?;
+    let mut connected = proxy.session()?;
+
+    master.process()?.freeze()?;
+    let mut patient = (0..100).map(|_| proxy.connect()).collect::<Result<Vec<_>>>()?;
+    let mut impatient = proxy.connect()?;
+    proxy.await_metric("connections 102")?;
+    impatient.set_read_timeout(Some(Duration::from_millis(300)))?;
+    ensure!(impatient.command(&["SET", "abandoned", "1"]).is_err());
+    drop(impatient);
+    master.process()?.thaw()?;
+
+    for client in &mut patient {
+        contains(client.command(&["PING"])?, "PONG")?;
+    }
+    proxy.await_metric("dropped_total{reason=\"no-master\"} 1")?;
+    contains(connected.command(&["TYPE", "abandoned"])?, "none")
 }
