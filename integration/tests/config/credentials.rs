@@ -132,7 +132,7 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
 }
 
 /// One sentinel monitors one server under `count` names, and restarts with a password that the server does not know yet.
-fn withhold_edits(world: &mut Deployment, count: usize) -> Result<()> {
+fn withhold_edits(world: &mut Deployment, count: usize, more: &str) -> Result<()> {
     world.server(Access::Open, &format!("maxclients {}\n", count + 100))?;
     world.servers[0].do_it(&["CONFIG", "SET", "requirepass", "old"])?;
     world.servers[0].set_credentials(login("old"));
@@ -143,7 +143,7 @@ fn withhold_edits(world: &mut Deployment, count: usize) -> Result<()> {
             format!("sentinel monitor m{at} 127.0.0.1 {server} 1\nsentinel auth-pass m{at} {password}\n")
         };
         format!(
-            "port {port}\nlogfile process.log\nsentinel alone yes\n{}",
+            "port {port}\nlogfile process.log\nsentinel alone yes\n{more}{}",
             (0..count).map(master).collect::<String>()
         )
     };
@@ -183,15 +183,28 @@ fn await_lines(node: &Daemon, text: &str, count: usize) -> Result<()> {
 #[test]
 fn edited_passwords_of_many_masters_wait_although_connections_are_scarce() {
     alone("edited_passwords_of_many_masters", &|world| {
-        withhold_edits(world, 100)
+        withhold_edits(world, 100, "")
+    });
+}
+
+#[test]
+fn a_rewritten_file_does_not_drop_a_waiting_edit_silently() {
+    alone("a_rewritten_file_and_a_waiting_edit", &|world| {
+        withhold_edits(world, 1, "sentinel rewrite-config yes\n")?;
+        await_lines(&world.nodes[0], "repeat the edit", 1)?;
+        wait_for("the accepted password is written", PATIENCE, || {
+            ensure!(world.nodes[0].text()?.contains("auth-pass m0 new"));
+            Ok(())
+        })
     });
 }
 
 #[test]
 fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
     alone("an_edit_that_had_to_wait", &|world| {
-        withhold_edits(world, 1)?;
+        withhold_edits(world, 1, "")?;
         let node = &mut world.nodes[0];
+        await_lines(node, "repeat the edit", 0)?;
         node.do_it(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
         node.stop()?;
         restart_with(node, "sentinel parallel-syncs m0 7")?;

@@ -107,6 +107,12 @@ pub async fn apply_withheld(
     via: (&SentinelId, &Outgoing),
     by: impl Fn() -> Signature,
 ) {
+    if facts.is_none() && !edits.is_empty() {
+        tracing::warn!(
+            "The file is rewritten with the auth-user and auth-pass that are in use. If this sentinel restarts before the \
+             servers accept the edited ones, repeat the edit"
+        );
+    }
     while !edits.is_empty() {
         tokio::time::sleep(LOGIN_AGAIN_AFTER).await;
         let each = edits.iter().map(|edit| async {
