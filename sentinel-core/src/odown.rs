@@ -2,9 +2,11 @@
 //!
 //! Counting never votes (unlike sentinel.c `sentinelGetLeader`). An opinion counts when it is about the committed
 //! address and config epoch, is fresh, and says down. One that says down *before* down-after (because connects are
-//! refused, `crash-down-after-milliseconds`) counts only while no reachable replica contradicts it.
+//! refused, `crash-down-after-milliseconds`) counts only while no reachable replica contradicts it. One that says
+//! the master was replaced does not rest on refusals, so it always counts.
 
 use litemap::LiteMap;
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, NodeId};
 
@@ -49,7 +51,8 @@ pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool
         let fresh = now.ms_since(*at) <= OPINION_TTL_MS;
         let silent_ms = opinion.silent_ms.unwrap_or(0).saturating_add(now.ms_since(*at));
         let late = silent_ms >= subject.down_after_ms || opinion.refused_count == 0;
-        about_it && fresh && opinion.down && (late || crash_is_plausible)
+        let is_replaced = opinion.class == EvidenceClass::Foreign;
+        about_it && fresh && opinion.down && (late || is_replaced || crash_is_plausible)
     };
     let agreeing = opinions.values().filter(|o| counts(o)).count();
     let agreeing = u32::try_from(agreeing).unwrap_or(u32::MAX);

@@ -73,6 +73,69 @@ fn a_failover_by_a_classic_sentinel_is_followed() {
     );
 }
 
+/// The master has stopped, and a Redis Sentinel has promoted a replica and moved the others, but has not announced it.
+/// A start script that is told the old address would start a second master, so the switch must not wait for `down-after`.
+fn follows_before_down_after(name: &str, replicas: usize, absent: &[usize]) {
+    let options = ClusterOptions {
+        replicas,
+        ..ClusterOptions::down_after(600_000)
+    };
+    scenario(name, options, |cluster| {
+        cluster.recorded()?;
+        let old = cluster.master_port()?;
+        let others = cluster.ports_but(old);
+        for node in absent {
+            cluster.node_mut(*node)?.stop()?;
+        }
+        cluster.server_at_mut(old)?.stop()?;
+        let (running, new) = (cluster.running(), others[0]);
+        cluster.server_at(new)?.do_it(&["REPLICAOF", "NO", "ONE"])?;
+        for replica in &others[1..] {
+            let server = cluster.server_at(*replica)?;
+            server.do_it(&["REPLICAOF", "127.0.0.1", &new.to_string()])?;
+            cluster.wait_replica(*replica, new, PATIENCE)?;
+        }
+        let all_name = |port| {
+            running.iter().try_for_each(|node| {
+                ensure!(
+                    cluster.node(*node)?.master_port()? == port,
+                    "node {node} does not"
+                );
+                Ok(())
+            })
+        };
+        holds_for("a promotion alone moves nothing", Duration::from_secs(1), || {
+            all_name(old)
+        })?;
+        let hello = format!("127.0.0.1,1,{},0,{GROUP},127.0.0.1,{old},0", "9".repeat(40));
+        wait_for("all name the promoted replica", PATIENCE, || {
+            cluster
+                .server_at(new)?
+                .command(&["PUBLISH", "__sentinel__:hello", &hello])?;
+            all_name(new)
+        })
+    });
+}
+
+#[test]
+fn its_failover_is_followed_after_it_moved_the_other_replica() {
+    follows_before_down_after(
+        "its_failover_is_followed_after_it_moved_the_other_replica",
+        2,
+        &[],
+    );
+}
+
+#[test]
+fn its_failover_to_the_only_replica_is_followed() {
+    follows_before_down_after("its_failover_to_the_only_replica_is_followed", 1, &[]);
+}
+
+#[test]
+fn its_failover_is_followed_while_a_member_is_absent() {
+    follows_before_down_after("its_failover_is_followed_while_a_member_is_absent", 2, &[2]);
+}
+
 fn classic_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
     let master = cluster.master_port()?;
     let before = view(cluster)?;

@@ -132,7 +132,7 @@ pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> b
 
 /// The replica that a Redis Sentinel has failed over to. A stop script may end that sentinel before it announces the result,
 /// and then it ends the old master too.
-pub(super) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+pub(crate) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     let (sentinel, master) = (view.redis_sentinel?, &view.group.address);
     let has_stopped =
         view.instances.get(master).is_some_and(|facts| !facts.connected) || view.has_restarted(master);

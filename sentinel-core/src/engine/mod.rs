@@ -196,10 +196,10 @@ impl Engine {
                 self.core.take_digest(from, &digest, now, effects);
                 Touched::None
             }
-            GroupsInput::Hello(name, hello) => {
-                heard(&mut self.core, &name, &hello, now, effects);
-                Touched::None
-            }
+            GroupsInput::Hello(name, hello) => match heard(&mut self.core, &name, &hello, now, effects) {
+                true => Touched::One(name),
+                false => Touched::None,
+            },
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
             GroupsInput::WentOn(name, address, progress) => self
                 .take_progress(name, &address, progress, (now, wall))

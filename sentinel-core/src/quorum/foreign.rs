@@ -15,22 +15,27 @@ use crate::groups::GroupsEffect;
 /// Foreign sentinels warned of per group.
 const MAX_WARNINGS: usize = 64;
 
-/// A hello about this group.
+/// Takes a hello about this group. Returns whether it announces a new master, which must be judged at once:
+/// writes to the old one are lost until the switch.
 pub(crate) fn heard(
     core: &mut GroupsCore,
     name: &MasterName,
     hello: &Hello,
     now: crate::time::MonoTime,
     effects: &mut Vec<GroupsEffect>,
-) {
+) -> bool {
     let group = core.state.groups.get(name);
     let Some((group, soft)) = group.zip(core.groups.get_mut(name)) else {
-        return;
+        return false;
     };
     let sentinel = soft.redis_sentinel.get_or_insert_default();
     sentinel.heard_at = now;
-    if hello.config_epoch > group.config_epoch && group.replicas.contains_key(&hello.master) {
+    let is_switch = hello.config_epoch > group.config_epoch
+        && group.replicas.contains_key(&hello.master)
+        && sentinel.announced.as_ref() != Some(&hello.master);
+    if is_switch {
         sentinel.announced = Some(hello.master.clone());
+        soft.looked_at = None;
     }
     // The text of an event is split at spaces.
     let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
@@ -38,4 +43,5 @@ pub(crate) fn heard(
         let sentinel = InstanceRef::sentinel(&hello.id, &hello.address, name, &group.address);
         effects.push(GroupsEffect::Event(Event::foreign_sentinel(&sentinel)));
     }
+    is_switch
 }

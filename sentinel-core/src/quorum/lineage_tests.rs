@@ -285,3 +285,24 @@ fn too_few_who_want_a_returned_master_replaced_do_not_keep_it_from_being_recorde
     pass(&mut world, 4_000);
     assert!(is_recorded(&mut world));
 }
+
+#[test]
+fn a_switch_that_a_redis_sentinel_announces_is_judged_without_a_timer() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    let fork = "\nmaster_replid2:aaaa\nsecond_repl_offset:101";
+    world.see(6380, showing("r", place("bbbb", 100, 5) + fork, None));
+    for (port, config_epoch, is_replaced) in [(6379, 0, false), (6381, 9, false), (6380, 9, true)] {
+        let hello = format!(
+            "10.0.0.7,26379,{},9,m,127.0.0.1,{port},{config_epoch}",
+            "7".repeat(40)
+        );
+        world.input(GroupsInput::Hello(name(), hello.parse().unwrap()));
+        let says_down = |effect: &GroupsEffect| match effect {
+            GroupsEffect::Broadcast(opinions) => opinions.iter().any(|opinion| opinion.down),
+            _ => false,
+        };
+        assert_eq!(world.effects.iter().any(says_down), is_replaced, "{hello}");
+    }
+}

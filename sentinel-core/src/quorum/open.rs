@@ -10,6 +10,7 @@ use super::judge::set_hold;
 use super::linking::{is_attaching, is_dialling, is_waking};
 use super::reporting::{announce, evidence, steps_before};
 use crate::data::GroupView;
+use crate::data::protection::promoted_by_redis_sentinel;
 use crate::data::restart::{Verdict, verdict};
 use crate::data::selection::{Criteria, Selection, is_to_serve_again, select};
 use crate::data::witness::{is_own_error, linked_replica, witness_against};
@@ -280,11 +281,12 @@ pub(super) fn decide(
         return super::guarantee::decide(group, ledger, soft, council, odown_since, (now, wall));
     }
     let replicas = soft.replicas(group);
-    // One that the group's master itself follows is beyond doubt: it is the one to be chosen.
+    let view = soft.view(group, now, wall);
+    // No file is needed to explain a master that a Redis Sentinel promoted, or that the old master replicates from.
     let report = soft.instances.get(&group.address).and_then(|m| m.report.as_ref());
-    let followed = report.and_then(|r| r.follows.as_ref());
+    let successor = promoted_by_redis_sentinel(&view).or(report.and_then(|r| r.follows.as_ref()));
     let is_master = |r: &&&InstanceFacts| {
-        r.connected && r.role() == Some(ReportedRole::Master) && followed != Some(&r.address)
+        r.connected && r.role() == Some(ReportedRole::Master) && successor != Some(&r.address)
     };
     if let Some(master) = replicas.iter().find(is_master) {
         let followed = is_followed(&master.address, replicas.iter().copied());
@@ -296,15 +298,14 @@ pub(super) fn decide(
     heed_witnesses(group, soft, council, odown_since, now)?;
     // It has just come back, not all have heard of it, and nothing says that it is not to stay: nobody is promoted in its place for
     // that moment.
-    let returned = || verdict(&soft.view(group, now, wall));
-    if is_just_back(group, soft, now) && matches!(returned(), None | Some(Verdict::Keep | Verdict::Wait)) {
+    if is_just_back(group, soft, now) && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
+    {
         return Err(Hold::Reports);
     }
     let selection = soft.choose(group, Occasion::now(now), (now, wall));
     if is_early(group, soft, &selection, odown_since, (now, wall)) {
         return Err(Hold::Reports);
     }
-    let view = soft.view(group, now, wall);
     if is_to_serve_again(&view, &selection) {
         return Err(Hold::ServesAgain);
     }
