@@ -56,7 +56,10 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
             false => Overwrite::Allowed,
         };
     }
-    if let Some(protection) = view.group.lineage.protected.get(server) {
+    // A protection that was proposed before `ACCEPT-LOSS` may be committed after it.
+    if let Some(protection) = view.group.lineage.protected.get(server)
+        && !is_process_given_up(view, server)
+    {
         let is_gone = view.streams(server) || view.shown(server).is_some_and(|shown| shown.is_empty);
         return if is_gone {
             Overwrite::Allowed
@@ -195,9 +198,13 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
 fn is_given_up(view: &GroupView<'_>, server: &HostPort, shown: &Shown) -> bool {
     view.group.lineage.given_up.as_ref().is_some_and(|given_up| {
         let has_synced_since = view.record(server).is_some_and(|record| record.in_sync);
-        given_up.processes.get(server) == Some(&shown.run_id)
-            || !has_synced_since && given_up.ids.contains(&shown.id)
+        is_process_given_up(view, server) || !has_synced_since && given_up.ids.contains(&shown.id)
     })
+}
+
+fn is_process_given_up(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let both = view.group.lineage.given_up.as_ref().zip(view.shown(server));
+    both.is_some_and(|(given_up, shown)| given_up.processes.get(server) == Some(&shown.run_id))
 }
 
 /// Whether a failover went ahead without a server that has not been in sync since.

@@ -213,6 +213,23 @@ fn a_restarted_master_is_replaced_only_on_evidence() {
 }
 
 #[test]
+fn a_protection_that_commits_after_accept_loss_does_not_undo_it() {
+    let mut world = World::new();
+    world.see(ONE, &[PROMOTED]);
+    let truth = Truth::of(&info(MASTER, &[]), [(&at(ONE), &info(ONE, &[PROMOTED]))]).unwrap();
+    let lineage = Arc::make_mut(&mut world.group.lineage);
+    lineage.accept_loss(&at(MASTER), &truth, 0);
+    lineage.protected.insert(at(ONE), Protection::ManualWrites);
+    assert_eq!(world.overwrite(ONE), Overwrite::Allowed);
+    world.see(ONE, &[PROMOTED, RESTARTED]);
+    assert_eq!(
+        world.overwrite(ONE),
+        Overwrite::Protect(Protection::ManualWrites),
+        "another process stays protected"
+    );
+}
+
+#[test]
 fn lost_data_wins_within_the_grace_and_is_protected_later() {
     let mut world = World::new();
     world
