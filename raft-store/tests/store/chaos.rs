@@ -152,6 +152,12 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
         println!("step {step}: {what}");
         tokio::time::sleep(Duration::from_millis(50 + dice.below(900))).await;
         assert!(!leases.is_finished(), "two leases at step {step}, see above");
+        for status in cluster.nodes.iter().map(|node| node.handle.status()) {
+            assert!(
+                status.failed.is_none() && !status.is_reverted,
+                "step {step}: {status:?}"
+            );
+        }
     }
     cluster.net.heal().await;
     cluster.leader().await;

@@ -313,11 +313,9 @@ impl Cluster {
     }
 
     pub(crate) async fn wait(&self, what: &str, deadline: Duration, condition: impl Fn() -> bool) {
-        wait(what, deadline, || {
-            let met = condition();
-            async move { met }
-        })
-        .await;
+        let is_met = becomes_true(deadline, || std::future::ready(condition())).await;
+        let statuses: Vec<_> = self.nodes.iter().map(|node| node.handle.status()).collect();
+        assert!(is_met, "not within {deadline:?}: {what}: {statuses:?}");
     }
 
     /// Stops all nodes and opens them again.
@@ -352,15 +350,19 @@ pub(crate) async fn wait<F: Future<Output = bool>>(
     deadline: Duration,
     condition: impl Fn() -> F,
 ) {
+    assert!(
+        becomes_true(deadline, condition).await,
+        "not within {deadline:?}: {what}"
+    );
+}
+
+async fn becomes_true<F: Future<Output = bool>>(deadline: Duration, condition: impl Fn() -> F) -> bool {
     let poll = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    assert!(
-        tokio::time::timeout(deadline, poll).await.is_ok(),
-        "not within {deadline:?}: {what}"
-    );
+    tokio::time::timeout(deadline, poll).await.is_ok()
 }
 
 pub(crate) fn master(name: &str) -> MasterName {
