@@ -12,11 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Cluster, SECOND, master, monitor, open};
+use crate::common::{Cluster, SECOND, master, monitor, open, refused};
 use raft_store::{Proposal, RaftHandle, RaftSettings};
 use sentinel_core::replicated::Change;
+use sentinel_core::replicated::limits::MAX_GROUPS;
 use sentinel_proto::types::NodeId;
-use tokio::sync::{RwLock, mpsc};
+use tokio::sync::{RwLock, Semaphore, mpsc};
+
+/// Names that are kept for the last proposal.
+const LAST_ATTEMPTS: usize = 20;
 
 /// xorshift64*: enough to choose faults.
 struct Dice(u64);
@@ -40,12 +44,20 @@ fn number(name: &str, default: u64) -> u64 {
 type Handles = Arc<RwLock<Vec<RaftHandle>>>;
 
 /// Proposes names of its own until it is aborted; reports name and answer.
-async fn propose(handles: Handles, proposer: usize, out: mpsc::UnboundedSender<(String, Proposal)>) {
+/// The state holds only [`MAX_GROUPS`] names, so without a permit it fills the log with entries that change nothing.
+async fn propose(
+    handles: Handles,
+    names: Arc<Semaphore>,
+    proposer: usize,
+    out: mpsc::UnboundedSender<(String, Proposal)>,
+) {
     for n in 0u64.. {
         let name = format!("p{proposer}-{n}");
         let handle = handles.read().await.get(proposer).cloned().unwrap();
-        let answer = handle.propose(monitor(&name), Duration::from_millis(300)).await;
-        if out.send((name, answer)).is_err() {
+        let is_named = names.forget_permits(1) == 1;
+        let command = if is_named { monitor(&name) } else { refused() };
+        let answer = handle.propose(command, Duration::from_millis(300)).await;
+        if is_named && out.send((name, answer)).is_err() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(3)).await;
@@ -142,15 +154,20 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
         cluster.nodes.iter().map(|n| n.handle.clone()).collect(),
     ));
     let (out, mut answers) = mpsc::unbounded_channel();
+    let share = (MAX_GROUPS - LAST_ATTEMPTS) / (steps as usize + 1);
+    let names = Arc::new(Semaphore::new(share));
     let mut tasks: Vec<_> = (0..3)
-        .map(|p| tokio::spawn(propose(Arc::clone(&handles), p, out.clone())))
+        .map(|p| tokio::spawn(propose(Arc::clone(&handles), Arc::clone(&names), p, out.clone())))
         .collect();
     drop(out);
     let leases = tokio::spawn(watch_leases(Arc::clone(&handles)));
     for step in 0..steps {
         let what = fault(&mut cluster, &handles, &mut dice).await;
         println!("step {step}: {what}");
-        tokio::time::sleep(Duration::from_millis(50 + dice.below(900))).await;
+        tokio::time::sleep(Duration::from_millis(dice.below(900))).await;
+        // Writes around the next fault are the most likely to be lost.
+        names.add_permits(share);
+        tokio::time::sleep(Duration::from_millis(50)).await;
         assert!(!leases.is_finished(), "two leases at step {step}, see above");
         for status in cluster.nodes.iter().map(|node| node.handle.status()) {
             assert!(
@@ -168,7 +185,7 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
     }
     // The first attempts may meet a raft_leader that is just being replaced.
     let mut last = String::new();
-    for n in 0..20 {
+    for n in 0..LAST_ATTEMPTS {
         last = format!("last-{n}");
         let leader = cluster.leader().await;
         if matches!(cluster.get(leader).set(&last).await, Proposal::Yes { .. }) {
