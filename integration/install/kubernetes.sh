@@ -45,8 +45,9 @@ run_job() {
 }
 
 # kubectl's own wait can miss a deletion, and then waits for the new pod of the same name.
+# After an update, the controller may have deleted a pod already.
 delete_pods() {
-    kubectl get pods "$@" --no-headers -o custom-columns=:.metadata.uid >deleted
-    kubectl delete pods --wait=false "$@" >/dev/null
+    kubectl get pods "$@" --ignore-not-found --no-headers -o custom-columns=:.metadata.uid >deleted
+    kubectl delete pods --wait=false --ignore-not-found "$@" >/dev/null
     eventually sh -c 'kubectl get pods -o custom-columns=:.metadata.uid >present && ! grep -Ff deleted present'
 }
