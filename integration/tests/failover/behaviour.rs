@@ -111,6 +111,8 @@ fn a_script_that_only_reads_is_killed_and_costs_no_failover() {
                 }
                 Ok(())
             })?;
+            let seen = events.first(|e| e.name == "+sdown" && e.payload.starts_with("master "));
+            ensure!(seen.is_none(), "the master was marked down: {seen:?}");
             let seen = events.first(|e| e.name == "+try-failover");
             ensure!(seen.is_none(), "a failover began: {seen:?}");
             ensure!(cluster.master_port()? == master, "the master was changed");

@@ -205,8 +205,7 @@ impl MonitorCore {
             }
             MonitorInput::Moved => self.forget_server(now),
             MonitorInput::RoleSeen(role) => self.role_seen(role, now, effects),
-            MonitorInput::ScriptKill { sent } => self.script_kill(sent, now),
-            MonitorInput::ScriptSurvived => self.facts.is_unkillable = self.facts.script_kill_sent,
+            MonitorInput::ScriptKill(outcome) => self.script_kill(outcome, now),
             MonitorInput::Names(names) => self.take_names(names, effects),
             MonitorInput::LinkUp { .. }
             | MonitorInput::LinkFailed { .. }

@@ -43,5 +43,5 @@ pub use judge::{Cause, Judgement, judge};
 pub use periods::{CROWD, Conditions, Periods, hush_ms};
 pub use types::{
     Assignment, Attention, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer,
-    probe_period_ms,
+    ScriptKill, probe_period_ms,
 };

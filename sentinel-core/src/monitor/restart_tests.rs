@@ -3,6 +3,7 @@
 use sentinel_proto::info::InstanceReport;
 
 use super::*;
+use crate::operation::OperationResult;
 
 fn info(run_id: &str) -> MonitorInput {
     let text = format!("run_id:{run_id}\nrole:master\n");
@@ -82,7 +83,8 @@ fn a_server_whose_script_cannot_be_killed_is_down_at_once() {
     world.mode = Mode::Says("BUSY Redis is busy running a script.");
     world.run(1_200);
     assert_eq!((world.kills, world.sdown_after(0)), (1, None));
-    world.give(MonitorInput::ScriptSurvived);
+    let refusal = OperationResult::Refused("UNKILLABLE Sorry".to_owned());
+    world.give(MonitorInput::ScriptKill((&refusal).into()));
     assert!(world.sdown_after(0).is_some());
     world.mode = Mode::Fine;
     world.run(200);
@@ -90,17 +92,36 @@ fn a_server_whose_script_cannot_be_killed_is_down_at_once() {
 }
 
 #[test]
-fn without_a_majority_the_script_goes_on_and_is_killed_as_soon_as_there_is_one() {
+fn a_server_whose_script_another_sentinel_killed_is_not_down() {
     let mut world = World::new(assignment(1_000));
+    world.run(3_000);
     world.mode = Mode::Says("BUSY Redis is busy running a script.");
-    world.run(1_500);
-    assert_eq!(world.kills, 1);
-    world.give(MonitorInput::ScriptKill { sent: false });
-    assert!(!world.core.facts().script_kill_sent);
-    world.run(900);
-    assert_eq!(world.kills, 1);
-    world.run(300);
-    assert_eq!(world.kills, 2);
+    world.run(1_200);
+    world.mode = Mode::Fine;
+    let reply = OperationResult::Refused("NOTBUSY No scripts in execution right now.".to_owned());
+    world.give(MonitorInput::ScriptKill((&reply).into()));
+    world.run(2_000);
+    assert_eq!((world.kills, world.sdown_after(0)), (1, None));
+}
+
+#[test]
+fn script_kill_is_repeated_without_a_majority_a_connection_or_a_reply() {
+    for failure in [
+        OperationResult::Denied,
+        OperationResult::Unreachable,
+        OperationResult::Unanswered,
+    ] {
+        let mut world = World::new(assignment(1_000));
+        world.mode = Mode::Says("BUSY Redis is busy running a script.");
+        world.run(1_500);
+        assert_eq!(world.kills, 1);
+        world.give(MonitorInput::ScriptKill((&failure(String::new())).into()));
+        assert!(!world.core.facts().script_kill_sent);
+        world.run(900);
+        assert_eq!(world.kills, 1);
+        world.run(300);
+        assert_eq!(world.kills, 2);
+    }
 }
 
 #[test]

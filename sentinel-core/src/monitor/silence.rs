@@ -3,7 +3,7 @@
 use sentinel_proto::EvidenceClass;
 
 use super::core::{Link, MonitorCore};
-use super::types::MonitorEffect;
+use super::types::{MonitorEffect, ScriptKill};
 use crate::time::MonoTime;
 
 /// Being woken this much later than asked means that this process did not run, or has more to do than it can.
@@ -101,8 +101,8 @@ impl MonitorCore {
     }
 }
 
-/// Without a majority nothing is sent; it is tried again after this long.
-const DENIED_PAUSE_MS: u64 = 1_000;
+/// The pause before an unsent or unanswered `SCRIPT KILL` is tried again.
+const KILL_RETRY_MS: u64 = 1_000;
 
 /// A server that answers `-BUSY` gets one `SCRIPT KILL` after `down-after-milliseconds`, as under Redis Sentinel. The verdict waits
 /// longer ([`super::judge`]), so a script that can be killed costs no failover.
@@ -124,10 +124,14 @@ impl MonitorCore {
     }
 
     /// The answer to [`MonitorEffect::KillScript`].
-    pub(super) fn script_kill(&mut self, sent: bool, now: MonoTime) {
-        if !sent {
-            self.facts.script_kill_sent = false;
-            self.kill_not_before = now.plus(DENIED_PAUSE_MS);
+    pub(super) fn script_kill(&mut self, outcome: ScriptKill, now: MonoTime) {
+        match outcome {
+            ScriptKill::Killed | ScriptKill::AlreadyEnded => {}
+            ScriptKill::Refused => self.facts.is_unkillable = self.facts.script_kill_sent,
+            ScriptKill::NoAnswer => {
+                self.facts.script_kill_sent = false;
+                self.kill_not_before = now.plus(KILL_RETRY_MS);
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 use super::periods::Conditions;
 use crate::history::Lineage;
 use crate::names::Names;
+use crate::operation::OperationResult;
 use crate::time::MonoTime;
 
 /// Probes are at most this far apart, in milliseconds (Sentinel's ping period).
@@ -149,6 +150,30 @@ pub enum RoleAnswer {
     Role(RoleReport),
 }
 
+/// The outcome of `SCRIPT KILL`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ScriptKill {
+    /// The server killed the script.
+    Killed,
+    /// No script was running any more. Every sentinel sends the command, so another one may have been first.
+    AlreadyEnded,
+    /// The server refused, usually because the script has written.
+    Refused,
+    /// There was no majority, no connection or no reply.
+    NoAnswer,
+}
+
+impl From<&OperationResult> for ScriptKill {
+    fn from(result: &OperationResult) -> Self {
+        match result {
+            OperationResult::Refused(error) if error.starts_with("NOTBUSY") => Self::AlreadyEnded,
+            OperationResult::Refused(_) => Self::Refused,
+            _ if result.is_answer() => Self::Killed,
+            _ => Self::NoAnswer,
+        }
+    }
+}
+
 /// What a monitor is told.
 #[derive(Debug, Clone)]
 pub enum MonitorInput {
@@ -185,13 +210,8 @@ pub enum MonitorInput {
     Names(Arc<Names>),
     /// ROLE arrived with an operation.
     RoleSeen(RoleReport),
-    /// The answer to `KillScript`: `false` = it was not sent, for want of a majority.
-    ScriptKill {
-        /// Sent, whatever came of it.
-        sent: bool,
-    },
-    /// The server refused `KillScript`, usually because the script has written.
-    ScriptSurvived,
+    /// The result of `KillScript`.
+    ScriptKill(ScriptKill),
     /// The deadline asked for with [`super::MonitorCore::poll_timeout`] passed.
     Timer,
 }

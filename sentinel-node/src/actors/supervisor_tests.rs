@@ -40,7 +40,8 @@ fn supervisor() -> Supervisor {
             quorum_actor: sink.clone().recipient(),
             events,
             kill_script: Arc::new(|_, _| {
-                std::future::ready(sentinel_core::monitor::MonitorInput::ScriptKill { sent: false }).boxed()
+                use sentinel_core::monitor::{MonitorInput, ScriptKill};
+                std::future::ready(MonitorInput::ScriptKill(ScriptKill::NoAnswer)).boxed()
             }),
             names: view.names.clone(),
         }),

@@ -30,7 +30,7 @@ use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::write::backing::Backing;
 use crate::write::durability::SurveyPort;
 use crate::write::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
-use sentinel_core::monitor::MonitorInput;
+use sentinel_core::monitor::{MonitorInput, ScriptKill};
 
 /// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
 #[must_use]
@@ -115,25 +115,23 @@ pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
                 .boxed()
             };
             let result = link.operate(Operation::KillScript, Box::new(permit)).await;
-            match &result {
-                OperationResult::Done { .. } | OperationResult::Unfit(_) => {
-                    tracing::warn!("{address} is busy: its script was killed");
-                }
-                OperationResult::Refused(why)
-                | OperationResult::Unreachable(why)
-                | OperationResult::Unanswered(why) => {
+            let outcome = ScriptKill::from(&result);
+            match (outcome, &result) {
+                (ScriptKill::Killed, _) => tracing::warn!("{address} is busy: its script was killed"),
+                (ScriptKill::AlreadyEnded, _) => tracing::info!("{address} was busy, but runs no script now"),
+                (
+                    _,
+                    OperationResult::Refused(why)
+                    | OperationResult::Unreachable(why)
+                    | OperationResult::Unanswered(why),
+                ) => {
                     tracing::warn!("{address} is busy, and SCRIPT KILL did not help: {why}");
                 }
-                OperationResult::Denied(why) => tracing::debug!("{address} is busy: {why}"),
+                _ => tracing::debug!("{address} is busy: {result:?}"),
             }
-            match result {
-                OperationResult::Refused(_) => MonitorInput::ScriptSurvived,
-                other => MonitorInput::ScriptKill {
-                    sent: !matches!(other, OperationResult::Denied(_)),
-                },
-            }
+            outcome
         });
-        work.map(|input| input.unwrap_or(MonitorInput::ScriptKill { sent: false }))
+        work.map(|outcome| MonitorInput::ScriptKill(outcome.unwrap_or(ScriptKill::NoAnswer)))
             .boxed()
     })
 }

@@ -2,7 +2,7 @@
 //! Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
 
 use sentinel_core::groups::GroupsInput;
-use sentinel_core::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer};
+use sentinel_core::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer, ScriptKill};
 use sentinel_core::operation::{Guard, Operation, OperationResult};
 use sentinel_core::standstill::standstill;
 
@@ -270,10 +270,15 @@ impl World {
                 );
             }
         }
+        let outcome = if allowed {
+            ScriptKill::Killed
+        } else {
+            ScriptKill::NoAnswer
+        };
         self.tell(
             node,
             2,
-            Inbound::Monitor(instance, MonitorInput::ScriptKill { sent: allowed }),
+            Inbound::Monitor(instance, MonitorInput::ScriptKill(outcome)),
         );
     }
 
