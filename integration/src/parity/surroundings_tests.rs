@@ -50,7 +50,11 @@ fn every_planned_failover_only_closes_connections() -> Result<()> {
 
 #[test]
 fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
-    deployed(setup("fsync=200")?, |d| only_closes(d, &[]))
+    deployed(setup("fsync=200")?, |d| {
+        only_closes(d, &[])?;
+        enable_sync(d)?;
+        only_closes(d, &[])
+    })
 }
 
 fn at_all(d: &Topology, command: &str) -> Result<()> {
@@ -139,6 +143,32 @@ fn keeps_the_edit(d: &Topology) -> Result<()> {
     };
     d.wait("the edit is applied", has_edit)?;
     holds_for("the edit stays", Duration::from_secs(2), has_edit)
+}
+
+#[test]
+fn on_slow_disks_an_edit_during_a_rewrite_stays() -> Result<()> {
+    let mut d = Topology::without_sentinels(setup("fsync=200")?, &Program::from_environment()?)?;
+    d.lines = "sentinel rewrite-config yes\n".to_owned();
+    d.start_sentinels()?;
+    let (file, aside) = (d.file("sentinel", 0, "conf"), d.file("sentinel", 0, "conf.new"));
+    let mut client = d.network.sentinel(0)?;
+    (0..5).try_for_each(|_| client.send(&["SENTINEL", "FLUSHCONFIG"]))?;
+    crate::harness::wait::wait_for_every(
+        Duration::from_millis(2),
+        "a rewrite is under way",
+        Duration::from_secs(60),
+        || Ok(aside.metadata()?),
+    )?;
+    std::fs::write(&file, std::fs::read_to_string(&file)? + "# An operator's note\n")?;
+    client.set_read_timeout(Some(Duration::from_secs(60)))?;
+    for _ in 0..5 {
+        ensure!(client.read()?.is_ok());
+    }
+    ensure!(
+        std::fs::read_to_string(&file)?.contains("# An operator's note"),
+        "the edit is lost"
+    );
+    Ok(())
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use sentinel_core::replicated::{Group, Phase, Plan};
+use sentinel_core::replicated::{Group, Phase};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::resp::Frame;
 
@@ -12,7 +12,7 @@ use crate::clock::Moment;
 use crate::deadlines::CONTACT;
 use crate::read::view::{NodeView, ReportedRole};
 
-/// Covers a whole failover on a local network, and a sentinel that applies the choice of the replica a little late.
+/// Covers a whole failover on a local network.
 const LEAST_WAIT: Duration = Duration::from_millis(50);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
@@ -36,7 +36,8 @@ pub(super) fn is_catching_up(context: &Context) -> bool {
         && !context.view.state.load().is_lone()
 }
 
-/// Whether the master may have closed its clients before `asked`: only a later probe shows that it has not.
+/// Whether the master may have closed its clients before `asked`: only a later probe shows that it has not. The plan's phase does
+/// not, because `durability sync` fences before it chooses, and this sentinel may apply the choice late.
 fn may_be_fenced(view: &NodeView, master: Option<&str>, asked: MonoTime) -> bool {
     let state = view.state.load();
     let group = match master {
@@ -44,13 +45,11 @@ fn may_be_fenced(view: &NodeView, master: Option<&str>, asked: MonoTime) -> bool
         // A list of several masters must not wait long for one of them.
         None => state.groups.values().next().filter(|_| state.groups.len() == 1),
     };
-    let is_chosen = |plan: &Plan| matches!(plan.phase, Phase::Chosen { .. });
     group.is_some_and(|group| {
         let seen = view.instance(&group.name, &group.address);
-        let serves = seen.is_some_and(|seen| {
+        !seen.is_some_and(|seen| {
             seen.is_shown && seen.role == ReportedRole::Master && seen.answered_probe() > Some(asked)
-        });
-        group.plan.as_deref().is_some_and(is_chosen) && !serves
+        })
     })
 }
 
