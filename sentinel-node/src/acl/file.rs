@@ -32,7 +32,7 @@ pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
 pub(super) fn write(path: &Path, lines: &[Vec<u8>]) -> Result<(), String> {
     let mut text = lines.join(&b'\n');
     text.push(b'\n');
-    successor::replace(path, &text, MODE).map_err(|(step, error)| {
+    successor::replace(path, &text, MODE, || Ok(())).map_err(|(step, error)| {
         let doing = match step {
             Step::Open => "Opening temp",
             Step::Write => "Writing",

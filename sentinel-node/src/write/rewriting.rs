@@ -34,6 +34,8 @@ use crate::write::seeding::Remembered;
 const PAUSE: Duration = Duration::from_millis(250);
 /// A write that failed is tried again so often.
 const RETRY: Duration = Duration::from_secs(30);
+/// A write fails if another program interrupts it more often than this.
+const RESTARTS: u8 = 3;
 
 /// Where the lines come from.
 pub struct Source {
@@ -116,8 +118,8 @@ impl Source {
         }
     }
 
-    /// One write; the new text when there is one.
-    fn write(&self, known: &str, force: bool, asked: bool) -> (Outcome, Option<Rewritten>) {
+    /// One write; the new text when there is one. It starts again up to `restarts` times if the file changes meanwhile.
+    fn write(&self, known: &str, force: bool, asked: bool, restarts: u8) -> (Outcome, Option<Rewritten>) {
         let path = &self.config.path;
         let on_disk = match std::fs::read(path) {
             Ok(bytes) => bytes,
@@ -149,8 +151,14 @@ impl Source {
         let written = remembered
             .keep_operator_lines()
             .and_then(|()| remembered.announce(&new.seed_lines))
-            .and_then(|()| replace(path, &new.text).map_err(|error| os_text(&error)));
-        match written {
+            .map(|()| replace(path, &on_disk, &new.text));
+        if restarts > 0
+            && matches!(&written, Ok(Err(error)) if error.kind() == std::io::ErrorKind::Interrupted)
+        {
+            remembered.take_back();
+            return self.write(known, force, asked, restarts - 1);
+        }
+        match written.and_then(|replaced| replaced.map_err(|error| os_text(&error))) {
             Ok(()) => {
                 remembered.store(&new.seed_lines);
                 (Outcome::Saved, Some(new))
@@ -203,7 +211,7 @@ impl Writer {
     /// True when the file is as it should be. `asked`: by a client.
     async fn write(&mut self, force: bool, asked: bool) -> bool {
         let (source, known) = (Arc::clone(&self.source), Arc::clone(&self.known));
-        let written = tokio::task::spawn_blocking(move || source.write(&known, force, asked)).await;
+        let written = tokio::task::spawn_blocking(move || source.write(&known, force, asked, RESTARTS)).await;
         let (outcome, new) = written.unwrap_or_else(|error| (Outcome::Failed(error.to_string()), None));
         if let Some(new) = new {
             self.known = Arc::from(new.text);

@@ -24,11 +24,22 @@ pub fn check_writable(path: &Path) -> Result<(), String> {
 
 /// Replaces the text: by a new file under the same name, or in place where that cannot be (a bind mount of the single
 /// file, a folder that is not writable, an owner that cannot be kept). Owner and mode stay.
-pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
+///
+/// Fails with [`io::ErrorKind::Interrupted`] if the file no longer contains `old`: a slow disk leaves an operator time to save it.
+pub(crate) fn replace(path: &Path, old: &[u8], text: &str) -> io::Result<()> {
     // A symbolic link stays one.
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
-    match successor::replace(&target, text.as_bytes(), NEW_MODE).map_err(|(_, error)| error) {
-        Err(error) if in_place_may_do(&error) && target.exists() => in_place(&target, text),
+    let is_unchanged = || match fs::read(&target) {
+        Ok(now) if now != old => Err(io::Error::new(
+            io::ErrorKind::Interrupted,
+            "another program is changing the file",
+        )),
+        _ => Ok(()),
+    };
+    match successor::replace(&target, text.as_bytes(), NEW_MODE, is_unchanged).map_err(|(_, error)| error) {
+        Err(error) if in_place_may_do(&error) && target.exists() => {
+            is_unchanged().and_then(|()| in_place(&target, text))
+        }
         done => done,
     }
 }
@@ -72,13 +83,15 @@ mod tests {
     fn the_new_file_has_the_mode_of_the_old_one_and_nothing_is_left_aside() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sentinel.conf");
-        replace(&path, "a\n").unwrap();
+        replace(&path, b"", "a\n").unwrap();
         assert_eq!(read(&path), ("a\n".to_owned(), NEW_MODE));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
         fs::write(dir.path().join("sentinel.conf.new"), "left").unwrap();
         let link = dir.path().join("link.conf");
         std::os::unix::fs::symlink(&path, &link).unwrap();
-        replace(&link, "b\n").unwrap();
+        replace(&link, b"a\n", "b\n").unwrap();
+        let outdated = replace(&link, b"a\n", "c\n").unwrap_err();
+        assert_eq!(outdated.kind(), io::ErrorKind::Interrupted);
         assert_eq!(read(&path), ("b\n".to_owned(), 0o640));
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
@@ -104,7 +117,7 @@ mod tests {
     fn an_error_leaves_the_old_text() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("folder").join("sentinel.conf");
-        assert!(replace(&path, "a\n").is_err());
+        assert!(replace(&path, b"", "a\n").is_err());
         assert!(!in_place_may_do(&io::Error::from(Errno::NOSPC)));
         assert!(in_place_may_do(&io::Error::from(Errno::BUSY)));
     }

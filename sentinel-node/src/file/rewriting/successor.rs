@@ -24,11 +24,17 @@ pub(crate) enum Step {
     Folder,
 }
 
-/// Replaces `target`; owner and mode stay, `new_mode` is for a file that was not there.
+/// Replaces `target`; owner and mode stay, `new_mode` is for a file that was not there. `last_check` runs after the slow
+/// steps, just before the rename.
 ///
 /// # Errors
 /// The step and the error of the system. Before [`Step::Folder`] the old file is untouched and nothing else is left.
-pub(crate) fn replace(target: &Path, text: &[u8], new_mode: u32) -> Result<(), (Step, io::Error)> {
+pub(crate) fn replace(
+    target: &Path,
+    text: &[u8],
+    new_mode: u32,
+    last_check: impl Fn() -> io::Result<()>,
+) -> Result<(), (Step, io::Error)> {
     let at = |step: Step| move |error: io::Error| (step, error);
     let mut name = target.as_os_str().to_owned();
     name.push(ASIDE);
@@ -40,6 +46,7 @@ pub(crate) fn replace(target: &Path, text: &[u8], new_mode: u32) -> Result<(), (
     let options = options.write(true).create_new(true).mode(0o600);
     let file = options.open(&aside).map_err(at(Step::Open))?;
     let done = fill(file, target, text, new_mode)
+        .and_then(|()| last_check())
         .map_err(at(Step::Write))
         .and_then(|()| fs::rename(&aside, target).map_err(at(Step::Rename)));
     if done.is_err() {
