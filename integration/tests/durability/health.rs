@@ -112,7 +112,7 @@ fn a_second_address_is_not_a_second_server() {
         let second = group.world.servers[replica].port();
         group.tell(
             replica,
-            &format!("CONFIG SET protected-mode no replica-announce-port {second}"),
+            &format!("CONFIG SET protected-mode no replica-priority 1 replica-announce-port {second}"),
         )?;
         group.tell(replica, "CLIENT KILL TYPE master")?;
         wait("the second address is known", || {

@@ -153,7 +153,7 @@ impl<'a> GroupView<'a> {
             .filter(|_| answers && facts.is_identified())
     }
 
-    pub(super) fn last_shown(&self, server: &HostPort) -> Option<&'a Shown> {
+    pub(crate) fn last_shown(&self, server: &HostPort) -> Option<&'a Shown> {
         self.instances.get(server)?.shown.as_deref()
     }
 

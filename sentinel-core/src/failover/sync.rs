@@ -207,13 +207,25 @@ impl SyncFailover {
                 true => is_sealed && view.shown(server).is_some(),
                 false => {
                     ledger.replicas.contains_key(server)
-                        || view.shown(server).is_some() && !sync::is_alias(&view, server)
+                        || view.shown(server).is_some()
+                            && !sync::is_alias(&view, server)
+                            && !self.is_alias_of_choice(cx, plan, server)
                 }
             };
             if is_next {
                 fence(cx, server);
             }
         }
+    }
+
+    /// A choice empties the ledger's list of replicas, by which second addresses are otherwise recognised. Fencing the chosen
+    /// process through one would close the connection that promotes it, or undo the promotion.
+    fn is_alias_of_choice(&self, cx: &Context<'_>, plan: &Plan, server: &HostPort) -> bool {
+        let view = cx.view();
+        let run_id = |server| view.last_shown(server).map(|shown| &shown.run_id);
+        plan.phase.replica().is_some_and(|chosen| {
+            chosen != server && !self.failed.contains(chosen) && run_id(chosen) == run_id(server)
+        })
     }
 
     /// Commits a choice once the receipts allow one, then promotes that server.
