@@ -256,3 +256,50 @@ fn a_replica_that_was_given_up_is_not_promoted_while_the_log_may_learn_that() {
     world.run(1_000);
     assert_eq!(world.group().address, at(6380), "{}", world.transcript);
 }
+
+#[test]
+fn a_request_just_after_a_dry_run_is_granted_on_a_slow_link() {
+    for gap_ms in (0..1_000).step_by(50) {
+        let mut world = World::new();
+        for port in [6379, 6380, 6381] {
+            let known = world.core.groups()[&name()].instances.get(&at(port)).unwrap();
+            let facts = InstanceFacts {
+                round_trip_ms: 70,
+                ..known.clone()
+            };
+            world.input(GroupsInput::Instance(name(), Arc::new(facts)));
+        }
+        assert_eq!(world.ask(None, false), Ok(at(6380)));
+        world.now = world.now.plus(gap_ms);
+        assert_eq!(world.ask(None, false), Ok(at(6380)), "after {gap_ms} ms");
+    }
+}
+
+#[test]
+fn a_slowly_committed_switchover_is_aborted_if_its_replica_dies_unpromoted() {
+    // Without the request, an earlier process of this sentinel may have promoted the replica.
+    for was_asked_here in [true, false] {
+        let mut world = World::new();
+        if was_asked_here {
+            assert_eq!(world.ask(Some(at(6380)), false), Ok(at(6380)));
+        }
+        let wish = Wish {
+            master: name(),
+            target: Some(at(6380)),
+            accept_loss: false,
+            coordinated: false,
+        };
+        let open = crate::failover::request::open(&world.state, &wish, ME, WallTime(world.now.0)).unwrap();
+        world.run(500);
+        world.server(6380).up = false;
+        assert!(world.commit(&open));
+        world.run(30_000);
+        assert_eq!(
+            world.group().plan.is_none(),
+            was_asked_here,
+            "{}",
+            world.transcript
+        );
+        assert!(!world.server(6379).paused && world.group().address == at(6379));
+    }
+}

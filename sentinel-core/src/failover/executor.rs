@@ -211,6 +211,7 @@ impl GroupExecutor {
     /// This node has another identity or cluster. Commands in flight stay, so that no server gets two at once.
     pub(crate) fn forget_plan(&mut self) {
         (self.procedure, self.work.seen, self.work.proposing) = (None, None, Proposing::default());
+        self.work.expects_plan = false;
         self.forget_repairs(None);
     }
 
@@ -263,6 +264,7 @@ fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>
     if is_new {
         *procedure = None;
         cx.work.tenure = Tenure::new(cx, plan);
+        cx.work.expects_plan = false;
         cx.work.repairs.attempts.clear();
     }
     let procedure = procedure.get_or_insert_with(|| Box::new(Procedure::new(cx.group, plan)));

@@ -100,6 +100,7 @@ pub(super) fn answer_questions(cx: &mut Context<'_>) {
             executor: cx.node.me,
             target,
         });
+        cx.work.expects_plan |= answer.is_ok();
         cx.effects.push(GroupsEffect::Answer { number, answer });
     }
 }
@@ -122,7 +123,9 @@ fn target(cx: &Context<'_>, wish: &Wish) -> Result<Option<HostPort>, NoChoice> {
     if wish.coordinated && is_unrelated(&cx.view(), &cx.group.address) {
         return Err(NoChoice::ForeignMaster(cx.group.address.clone()));
     }
-    let selection = cx.select(&[], cx.now);
+    // The replies count for as long as their inquiry is reused.
+    let since = cx.work.inquiry.as_ref().map_or(cx.now, |inquiry| inquiry.since);
+    let selection = cx.select(&[], since);
     match &selection.chosen {
         None if cx.has_slow_candidate(&selection) => Ok(None),
         Some(replica) if !is_cut_off(cx, replica) => Ok(selection.chosen),

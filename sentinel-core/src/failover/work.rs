@@ -33,6 +33,8 @@ pub(super) struct Work {
     pub(super) hold: Option<Box<super::steps::hold::Hold>>,
     pub(super) inquiry: Option<Inquiry>,
     pub(super) questions: Vec<Question>,
+    /// This process has granted a request while no plan was open, and has not led a plan since.
+    pub(super) expects_plan: bool,
     pub(super) repairs: Repairs,
     /// Present while the group has a ledger.
     pub(super) ledger: Option<Box<LedgerWork>>,
@@ -123,7 +125,8 @@ impl Tenure {
         } else {
             JUST_OPENED_MS
         };
-        let is_witnessed = is_proposer || !is_resumed && age_ms <= just_ms;
+        let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.executor_generation <= 1;
+        let is_witnessed = is_proposer || !is_resumed && (is_expected || age_ms <= just_ms);
         let opened = cx
             .work
             .seen

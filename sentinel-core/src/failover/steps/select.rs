@@ -33,7 +33,7 @@ const FIRST_REPORT_MS: u64 = 1_000;
 /// One round of INFO requests to the replicas.
 #[derive(Debug)]
 pub(crate) struct Inquiry {
-    since: MonoTime,
+    pub(crate) since: MonoTime,
     pub(crate) waiting: BTreeSet<HostPort>,
 }
 
