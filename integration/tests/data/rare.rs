@@ -196,10 +196,11 @@ fn an_accidental_replicaof_no_one_in_a_cache_is_put_right() {
         |cluster| {
             let (master, made, _) = filled(cluster, false)?;
             let mut client = cluster.server_at(master)?.client()?;
-            for number in 0..3_000 {
-                let (key, ttl) = (format!("session:{number}"), (number + 6_000).to_string());
-                ensure!(client.command(&["SET", &key, "x", "PX", &ttl])?.is_ok());
-            }
+            // One command, so that the keys expire after the promotion however long a round trip takes.
+            let fill = "for n = 0, 2999 do redis.call('SET', 'session:' .. n, 'x', 'PX', n + 6000) end \
+                        return redis.status_reply('OK')";
+            ensure!(client.command(&["EVAL", fill, "0"])?.is_ok());
+            ensure!(client.command(&["WAIT", "2", "0"])?.error().is_none());
             tell(cluster, made, &["REPLICAOF", "NO", "ONE"])?;
             wait_for("it is attached again", PATIENCE, || {
                 let role = cluster.server_at(made)?.role()?;

@@ -196,7 +196,10 @@ fn a_replica_keeps_its_data_when_the_master_dies_during_a_full_copy() {
         group.await_info(copying, "master_sync_in_progress:1")?;
         group.kill(master)?;
         group.await_master(|new| new == complete)?;
-        group.expect_writes(copying, &early)?;
+        // Its reconfiguration closes connections. It is still cut off, so it cannot get the writes back.
+        wait("the replica has kept the early writes", || {
+            group.expect_writes(copying, &early)
+        })?;
         group.start_parked(master)
     });
 }

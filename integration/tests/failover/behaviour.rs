@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::redis::Access;
 use integration::harness::resp::Client;
 use integration::harness::sentinel::GROUP;
-use integration::harness::time::{ms_between, pause_ms};
+use integration::harness::time::{ms_between, now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
@@ -51,11 +51,13 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
     let mut events = cluster.events()?;
     cluster.node_mut(node)?.process()?.freeze()?;
     pause_ms(3_000);
+    // TILT cannot begin earlier, whereas `+tilt` may arrive late.
+    let thawed = now();
     cluster.node_mut(node)?.process()?.thaw()?;
-    let tilt = events.wait("+tilt", PATIENCE, |e| e.node == node && e.name == "+tilt")?;
+    events.wait("+tilt", PATIENCE, |e| e.node == node && e.name == "+tilt")?;
     let during = info_of(cluster, node)?;
     let end = events.wait("-tilt", PATIENCE, |e| e.node == node && e.name == "-tilt")?;
-    let lasted = ms_between(tilt.at, end.at);
+    let lasted = ms_between(thawed, end.at);
     let wanted = period_ms as f64;
     ensure!(
         lasted >= wanted * 0.9,

@@ -453,7 +453,8 @@ async fn a_raft_leader_that_is_heard_but_does_not_hear_is_replaced() {
         let mut others = cluster.followers(deaf).into_iter().map(|n| n.handle.status());
         others.any(|s| s.role == RaftRole::Leader && s.has_majority)
     };
-    cluster.wait("another raft_leader", 5 * SECOND, replaced).await;
+    // The pause and the lease take 3.8 s, and a contested election is repeated.
+    cluster.wait("another raft_leader", 30 * SECOND, replaced).await;
     let other = cluster.followers(deaf)[0];
     other.must_set("m").await;
     cluster.net.heal().await;

@@ -51,8 +51,8 @@ async fn child_that_aborts() {
     let status = node.handle.status();
     say(&format!("term {}", status.raft_term));
     for n in 0u64.. {
-        // The time runs from the first acknowledgement, however slow the disk is.
-        if n == 1 {
+        // The time runs from a fixed number of acknowledgements, so a slow disk also reaches snapshots.
+        if n == 7 {
             tokio::spawn(async move {
                 tokio::time::sleep(after).await;
                 std::process::abort();

@@ -330,6 +330,22 @@ mod tests {
     }
 
     #[test]
+    fn due_alarms_are_taken_in_order() {
+        let mut alarms = Alarms::default();
+        for (number, at) in [(1, 40), (2, 30), (3, 0), (4, 2)] {
+            alarms.set(
+                MonoTime(at),
+                &Rc::new(Bell {
+                    number,
+                    ..Bell::default()
+                }),
+            );
+        }
+        let due: Vec<u64> = alarms.take(MonoTime(30)).iter().map(|bell| bell.number).collect();
+        assert_eq!(due, [3, 4, 2]);
+    }
+
+    #[test]
     fn messages_do_not_put_off_what_is_due() {
         System::new().block_on(async {
             let (told, mut heard) = mpsc::unbounded_channel();
@@ -342,11 +358,12 @@ mod tests {
     }
 
     #[test]
-    fn each_time_counts_once_and_in_order_whatever_was_set_before() {
+    fn each_time_counts_once_and_never_early_whatever_was_set_before() {
         // Twice on one thread: what serves the list ends with its runtime.
         for _ in 0..2 {
             System::new().block_on(async {
                 let (told, mut heard) = mpsc::unbounded_channel();
+                let began = Instant::now();
                 for times in [vec![40, 1], vec![30, 2, 0]] {
                     let clock: SharedClock = Arc::new(Start);
                     let (timer, told) = (Timer::new(&clock), told.clone());
@@ -354,8 +371,12 @@ mod tests {
                 }
                 let mut all = Vec::new();
                 while all.len() < 5 {
-                    all.push(heard.recv().await.unwrap());
+                    let at = heard.recv().await.unwrap();
+                    assert!(began.elapsed() >= Duration::from_millis(at));
+                    all.push(at);
                 }
+                // After a stall several times are due together, and their actors run in any order.
+                all.sort_unstable();
                 assert_eq!(all, [0, 1, 2, 30, 40]);
             });
         }
