@@ -191,9 +191,13 @@ fn the_old_master_dies() {
     survives(Victim::OldMaster);
 }
 
+/// A restarted master is replaced only within `data-grace`, which the fixture shortens to one second.
+const DEFAULT_GRACE: &str = "data-grace 30000";
+
 #[test]
 fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
     crate::group::with_async(|group| {
+        group.ask("SET", DEFAULT_GRACE)?.text()?;
         group.tell(0, "SET key kept")?;
         group.await_calm()?;
         wait("the key is replicated", || {
@@ -224,7 +228,25 @@ fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
 
 #[test]
 fn an_old_master_that_returns_empty_is_replaced_while_its_last_command_is_unanswered() {
+    returns_empty_before_the_switch(|group| group.start(0, None, ""));
+}
+
+#[test]
+fn an_empty_old_master_is_replaced_although_the_other_replica_has_copied_it() {
+    returns_empty_before_the_switch(|group| {
+        group.relays[0].cut(&crate::network::SENTINELS);
+        group.start(0, None, "")?;
+        wait("the other replica is empty", || {
+            crate::contains(group.tell(0, "INFO replication")?, "state=online")
+        })?;
+        group.relays[0].heal();
+        Ok(())
+    });
+}
+
+fn returns_empty_before_the_switch(restart: impl Fn(&mut Group) -> anyhow::Result<()> + Sync) {
     crate::group::with_async(|group| {
+        group.ask("SET", DEFAULT_GRACE)?.text()?;
         group.ask("SET", "down-after-milliseconds 30000")?.text()?;
         group.tell(0, "SET key kept")?;
         group.await_calm()?;
@@ -236,7 +258,7 @@ fn an_old_master_that_returns_empty_is_replaced_while_its_last_command_is_unansw
             group.delay.sentinel().ok_or(anyhow::anyhow!("not yet"))
         })?;
         group.kill(0)?;
-        group.start(0, None, "")?;
+        restart(group)?;
         group.await_master(|master| master == 1)?;
         group.delay.deliver();
         group.await_calm()?;
