@@ -363,7 +363,7 @@ mod tests {
         for _ in 0..2 {
             System::new().block_on(async {
                 let (told, mut heard) = mpsc::unbounded_channel();
-                let began = Instant::now();
+                let began = crate::clock::Moment::now();
                 for times in [vec![40, 1], vec![30, 2, 0]] {
                     let clock: SharedClock = Arc::new(Start);
                     let (timer, told) = (Timer::new(&clock), told.clone());
