@@ -57,6 +57,34 @@ fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
     })
 }
 
+#[test]
+fn an_address_query_waits_while_the_master_hands_over() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        let old = d.master()?;
+        d.order(0, "FAILOVER", &["COORDINATED"])?;
+        d.wait("the hand-over has begun", || {
+            let calls = d.connect(old)?.command(&["INFO", "commandstats"])?.text()?;
+            ensure!(calls.contains("cmdstat_failover"));
+            Ok(())
+        })?;
+        let asked = crate::harness::time::now();
+        let mut client = d.network.sentinel(0)?;
+        client.set_read_timeout(Some(Duration::from_secs(30)))?;
+        let reply = client.command(&[
+            "SENTINEL",
+            "GET-MASTER-ADDR-BY-NAME",
+            crate::harness::sentinel::GROUP,
+        ])?;
+        let is_old = reply.array()?.first().context("no address")?.text()? == d.network.host(old);
+        ensure!(
+            !is_old || crate::harness::time::ms_since(asked) >= 2_000.0,
+            "the old master was named before the wait ran out"
+        );
+        ensure!(d.await_failover(old));
+        Ok(())
+    })
+}
+
 fn at_all(d: &Topology, command: &str) -> Result<()> {
     ALL.into_iter().try_for_each(|sentinel| {
         let reply = d

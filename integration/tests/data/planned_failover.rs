@@ -104,7 +104,16 @@ fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
             .context("no blocked_clients")?
             .clone();
         let role = cluster.server_at(master)?.role()?;
-        ensure!(blocked != "0" || role != "master", "nobody waits");
+        // During a hand-over, writers wait for the address instead.
+        let state = cluster
+            .server_at(master)?
+            .info("replication")?
+            .remove("master_failover_state");
+        let is_handing_over = state.as_deref() == Some("waiting-for-sync");
+        ensure!(
+            blocked != "0" || is_handing_over || role != "master",
+            "nobody waits"
+        );
         Ok(())
     })
 }

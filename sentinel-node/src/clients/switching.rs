@@ -48,7 +48,11 @@ fn may_be_fenced(view: &NodeView, master: Option<&str>, asked: MonoTime) -> bool
     group.is_some_and(|group| {
         let seen = view.instance(&group.name, &group.address);
         !seen.is_some_and(|seen| {
-            seen.is_shown && seen.role == ReportedRole::Master && seen.answered_probe() > Some(asked)
+            // A coordinated failover closes the clients while the server is still a master.
+            seen.is_shown
+                && !seen.is_handing_over
+                && seen.role == ReportedRole::Master
+                && seen.answered_probe() > Some(asked)
         })
     })
 }
