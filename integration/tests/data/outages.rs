@@ -174,6 +174,40 @@ fn who_is_waited_for_in_vain_does_not_leave_the_group_without_a_master() {
 }
 
 #[test]
+fn a_late_replica_that_copied_an_emptied_master_rejoins_without_an_operator() {
+    let mut options = ClusterOptions::default();
+    options.settings.extra = vec![format!("sentinel data-grace {GROUP} 1000")];
+    scenario(
+        "a_late_replica_that_copied_an_emptied_master_rejoins_without_an_operator",
+        options,
+        |cluster| {
+            let (old, late, best) = an_older_and_a_newer(cluster)?;
+            for port in [late, best, old] {
+                kill(cluster, port)?;
+            }
+            let mut events = cluster.events()?;
+            cluster.server_at_mut(best)?.restart()?;
+            events.wait("+failover-end", PATIENCE, |e| e.name == "+failover-end")?;
+            // The pause lets the replica copy the old master before either is reconfigured.
+            ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
+            remove_snapshot(cluster, old)?;
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.server_at_mut(late)?.restart()?;
+            holds(cluster, late, 0)?;
+            observed()?;
+            write(cluster, old, "since", 5)?;
+            holds(cluster, late, 5)?;
+            tell(cluster, late, &["REPLICAOF", "127.0.0.1", "0"])?;
+            tell(cluster, old, &["REPLICAOF", "127.0.0.1", &best.to_string()])?;
+            holds(cluster, old, 2 * KEYS)?;
+            observed()?;
+            ensure!(cluster.node(0)?.command(&["SENTINEL", "RESUME", GROUP])?.is_ok());
+            holds(cluster, late, 2 * KEYS)
+        },
+    );
+}
+
+#[test]
 fn after_an_outage_longer_than_data_grace_the_first_to_return_does_not_win() {
     let mut options = ClusterOptions::default();
     options.settings.extra = vec![format!("sentinel data-grace {GROUP} 6000")];

@@ -60,8 +60,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     if let Some(protection) = view.group.lineage.protected.get(server)
         && !is_process_given_up(view, server)
     {
-        let is_gone = view.streams(server) || view.shown(server).is_some_and(|shown| shown.is_empty);
-        return if is_gone {
+        return if has_nothing_to_protect(view, server) {
             Overwrite::Allowed
         } else {
             Overwrite::Protect(*protection)
@@ -99,6 +98,18 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     } else {
         Overwrite::Allowed
     }
+}
+
+/// Whether a protected server is empty or has copied the master. A sync can finish just before the fence cuts its link.
+fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let master = view
+        .shown(&view.group.address)
+        .filter(|master| master.role == ReportedRole::Master);
+    let is_copy = |shown: &Shown| master.is_some_and(|master| master.id == shown.id);
+    view.streams(server)
+        || view
+            .shown(server)
+            .is_some_and(|shown| shown.is_empty || is_copy(shown))
 }
 
 /// Whether a server started parked and has never been seen in sync. New sentinels cannot tell it from the last good copy.

@@ -230,6 +230,35 @@ fn a_protection_that_commits_after_accept_loss_does_not_undo_it() {
 }
 
 #[test]
+fn a_protection_ends_once_the_server_has_copied_the_master_even_if_its_link_is_down() {
+    let protected = Overwrite::Protect(Protection::NotAwaited);
+    let mut world = World::new();
+    let lineage = Arc::make_mut(&mut world.group.lineage);
+    lineage.protected.insert(at(ONE), Protection::NotAwaited);
+    world.see(MASTER, &[PROMOTED]);
+    assert_eq!(world.see(ONE, &[CUT_OFF]).overwrite(ONE), protected);
+    assert_eq!(
+        world.see(ONE, &[CUT_OFF, PROMOTED]).overwrite(ONE),
+        Overwrite::Allowed
+    );
+    // Two replicas can share an ID without having the same data.
+    assert_eq!(world.see(MASTER, &[CUT_OFF, PROMOTED]).overwrite(ONE), protected);
+}
+
+#[test]
+fn a_copy_of_an_emptied_server_has_no_data_even_after_that_server_has_rejoined() {
+    for (start, has_data) in [("keys:0", false), ("aof_enabled:1 aof_base_size:89", true)] {
+        let mut world = World::new();
+        world
+            .see(ONE, &[RESTARTED, NO_HISTORY, start])
+            .see(TWO, &[CUT_OFF, "master_replid:x"]);
+        assert_eq!(world.view().has_data(&at(TWO)), has_data, "{start}");
+        world.see(ONE, &[RESTARTED, LINKED]).record();
+        assert_eq!(world.view().has_data(&at(TWO)), has_data, "{start}");
+    }
+}
+
+#[test]
 fn lost_data_wins_within_the_grace_and_is_protected_later() {
     let mut world = World::new();
     world

@@ -193,9 +193,11 @@ impl<'a> GroupView<'a> {
             return false;
         };
         let began_anew = |other: &HostPort| {
-            let is_source =
-                |source: &Shown| source.id == shown.id && source.memory.start == Some(Start::Empty);
-            self.has_restarted(other) && self.last_shown(other).is_some_and(is_source)
+            self.last_shown(other)
+                .is_some_and(|source| match source.memory.start {
+                    Some(Start::Empty) => source.id == shown.id && self.has_restarted(other),
+                    _ => source.memory.emptied_id.as_ref() == Some(&shown.id),
+                })
         };
         !shown.is_empty && (self.line.knows(&shown.id) || !self.group.servers().any(began_anew))
     }

@@ -97,6 +97,8 @@ pub enum Start {
 pub struct Memory {
     /// `None` until it has finished loading.
     pub(crate) start: Option<Start>,
+    /// Its ID as a master that restarted empty. Replicas may still have it after this process has synced.
+    pub(crate) emptied_id: Option<SmolStr>,
     /// When it was first seen ready.
     pub(crate) ready_at: MonoTime,
     pub(crate) was_loading: bool,
@@ -236,6 +238,9 @@ impl Shown {
         self.is_handing_over = info.is_handing_over();
         if self.follows.is_some() {
             self.memory.followed.clone_from(&self.follows);
+        }
+        if !is_replica && self.memory.start == Some(Start::Empty) && self.memory.predecessor_seen.is_some() {
+            self.memory.emptied_id = Some(self.id.clone());
         }
         if self.is_linked {
             (self.memory.was_linked, self.memory.start) = (true, Some(Start::WithData));
