@@ -121,19 +121,39 @@ impl Framework {
         Process::spawn(self.name, &env, &args, &self.folder, &self.file(role))
     }
 
-    /// Waits until the worker has run a new job, and restarts it as a service manager would.
+    /// Restarts a worker that has exited, as a service manager would.
+    fn supervise(&mut self) -> Result<()> {
+        if self
+            .worker
+            .as_mut()
+            .is_none_or(|worker| worker.exit_status().is_some())
+        {
+            self.exits += usize::from(self.worker.is_some());
+            self.worker = Some(self.spawn("worker")?);
+        }
+        Ok(())
+    }
+
+    /// Waits as long as the worker makes progress, so that jobs still in the queue do not count as lost.
+    fn drain(&mut self) {
+        while let left @ 1.. = self.counts().never {
+            let progress = wait_for("a queued job runs", Duration::from_secs(20), || {
+                self.supervise()?;
+                ensure!(self.counts().never < left);
+                Ok(())
+            });
+            if progress.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits until the worker has run another job.
     fn works(&mut self) -> Result<()> {
         let before = numbers(&self.file("ran")).len();
         let _producer = self.spawn("one-job")?;
         wait_for("the worker runs a job", Duration::from_secs(90), || {
-            if self
-                .worker
-                .as_mut()
-                .is_none_or(|worker| worker.exit_status().is_some())
-            {
-                self.exits += usize::from(self.worker.is_some());
-                self.worker = Some(self.spawn("worker")?);
-            }
+            self.supervise()?;
             ensure!(
                 numbers(&self.file("ran")).len() > before,
                 "{}",
@@ -235,11 +255,7 @@ pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Resu
         })
     })?;
     drop(producers);
-    // What has not run by then is counted.
-    let _ = wait_for("all jobs have run", Duration::from_secs(20), || {
-        ensure!(frameworks.iter().all(|framework| framework.counts().never == 0));
-        Ok(())
-    });
+    frameworks.iter_mut().for_each(Framework::drain);
     Ok(JobOutcome {
         frameworks: std::array::from_fn(|at| frameworks[at].counts()),
         errors,
