@@ -43,5 +43,6 @@ pub mod scripts;
 pub mod settle;
 pub mod stale;
 pub mod standstill;
+pub mod switching;
 pub mod time;
 pub mod watching;

@@ -41,6 +41,8 @@ pub struct Sighting<'a> {
     pub follows: Option<&'a HostPort>,
     /// Its link to that master is up.
     pub is_linked: bool,
+    /// A `FAILOVER` command is in progress on it.
+    pub is_handing_over: bool,
     /// Its process.
     pub run_id: &'a str,
 }

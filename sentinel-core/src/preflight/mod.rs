@@ -59,6 +59,22 @@ pub struct Surveyed {
     pub report: sentinel_proto::info::InstanceReport,
 }
 
+/// Estimates from `INFO` how many bytes a second clients write.
+///
+/// The input includes reads, and the output to replicas (since Redis 7.0) includes full copies, so the smaller counts.
+#[must_use]
+pub fn received_per_s(info: &str) -> u64 {
+    let number = |key: &str| {
+        let text = info.lines().find_map(|line| line.strip_prefix(key))?;
+        text.trim().split('.').next()?.parse::<u64>().ok()
+    };
+    let bytes = |key: &str| Some(number(key)?.saturating_mul(1_024));
+    let input = bytes("instantaneous_input_kbps:").unwrap_or(0);
+    bytes("instantaneous_output_repl_kbps:")
+        .and_then(|output| output.checked_div(number("connected_slaves:")?))
+        .map_or(input, |per_replica| per_replica.min(input))
+}
+
 impl Surveyed {
     /// A server that said nothing.
     #[must_use]

@@ -173,3 +173,19 @@ fn a_sentinel_beside_the_master_is_a_fault_only_where_it_is_needed() {
         assert_eq!(found.contains(&"sentinels-beside-master"), is_fault, "{found:?}");
     }
 }
+
+#[test]
+fn neither_reads_nor_full_copies_count_as_writes() {
+    for (input, output, replicas, expected) in [(900, 20, 2, 10), (10, 9_000, 2, 10), (10, 0, 0, 10)] {
+        let info = format!(
+            "instantaneous_input_kbps:{input}.00\r\ninstantaneous_output_repl_kbps:{output}.00\r\n\
+             connected_slaves:{replicas}\r\n"
+        );
+        assert_eq!(received_per_s(&info), expected * 1_024, "{info}");
+    }
+    assert_eq!(
+        received_per_s("a:1\r\ninstantaneous_input_kbps:12.34\r\n"),
+        12 * 1_024
+    );
+    assert_eq!(received_per_s(""), 0);
+}

@@ -111,7 +111,9 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
 }
 
 fn discover(context: &Context, name: Option<&str>) -> Action {
-    match super::switching::is_catching_up(context) || super::switching::is_pending(&context.view, name) {
+    match super::switching::is_catching_up(context)
+        || sentinel_core::switching::is_pending(&context.view.state.load(), name)
+    {
         true => Action::Control(Deferred::Discover(name.map(str::to_owned))),
         false => Action::Reply(discovered(context, name)),
     }

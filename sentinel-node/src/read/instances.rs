@@ -77,13 +77,14 @@ fn may_name(view: &NodeView, state: &State, group: &Group, stale_reads: StaleRea
     !is_outdated && (view.freshness.is_fresh() || state.is_lone() || rule.may_name(group, see, now))
 }
 
-fn sighting(view: &InstanceView) -> Sighting<'_> {
+pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
     Sighting {
         answered_probe: view.answered_probe(),
         is_up: view.connected && view.sdown_since.is_none(),
         role: view.is_shown.then_some(view.role),
         follows: view.follows.as_ref(),
         is_linked: view.master_link_up,
+        is_handing_over: view.is_handing_over,
         run_id: &view.run_id,
     }
 }

@@ -116,7 +116,7 @@ async fn ask(
     surveyed.report = report.clone();
     surveyed.version = report.valkey_version.or(report.version).unwrap_or_default();
     surveyed.has_config_file = report.config_file.is_none_or(|file| !file.is_empty());
-    surveyed.received_per_s = received_per_s(&info);
+    surveyed.received_per_s = sentinel_core::preflight::received_per_s(&info);
     let time = dialogue.ask(&[settings.name("TIME")]).await?;
     surveyed.clock_off_ms = clock_off_ms(&time, wall()).unwrap_or(0);
     surveyed.withheld.extend(is_denied(&time).then_some("time"));
@@ -195,19 +195,6 @@ async fn refused(
     Ok(refused)
 }
 
-/// The input includes reads, and the output to replicas (since Redis 7.0) includes full copies, so the smaller counts.
-fn received_per_s(info: &str) -> u64 {
-    let number = |key: &str| {
-        let text = info.lines().find_map(|line| line.strip_prefix(key))?;
-        text.trim().split('.').next()?.parse::<u64>().ok()
-    };
-    let bytes = |key: &str| Some(number(key)?.saturating_mul(1_024));
-    let input = bytes("instantaneous_input_kbps:").unwrap_or(0);
-    bytes("instantaneous_output_repl_kbps:")
-        .and_then(|output| output.checked_div(number("connected_slaves:")?))
-        .map_or(input, |per_replica| per_replica.min(input))
-}
-
 /// TIME says seconds and microseconds.
 fn clock_off_ms(time: &Frame, wall: WallTime) -> Option<i64> {
     let Frame::Array(words) = time else { return None };
@@ -222,23 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_reads_nor_full_copies_count_as_writes() {
-        for (input, output, replicas, expected) in [(900, 20, 2, 10), (10, 9_000, 2, 10), (10, 0, 0, 10)] {
-            let info = format!(
-                "instantaneous_input_kbps:{input}.00\r\ninstantaneous_output_repl_kbps:{output}.00\r\n\
-                 connected_slaves:{replicas}\r\n"
-            );
-            assert_eq!(received_per_s(&info), expected * 1_024, "{info}");
-        }
-    }
-
-    #[test]
     fn numbers_are_read() {
-        assert_eq!(
-            received_per_s("a:1\r\ninstantaneous_input_kbps:12.34\r\n"),
-            12 * 1_024
-        );
-        assert_eq!(received_per_s(""), 0);
         let time = Frame::Array(vec![Frame::bulk("5"), Frame::bulk("250999")]);
         assert_eq!(clock_off_ms(&time, WallTime(5_000)), Some(250));
         assert_eq!(clock_off_ms(&Frame::OK, WallTime(5_000)), None);
