@@ -75,7 +75,7 @@ const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 /// The same for the modules of `sentinel-core`.
 const LAYERS_OF_CORE: &str = "time deadlines few route proxy names overload acl scripts history fitness durability instance replicated infrastructure standstill odown watching \
-    settle stale events boot drain preflight requests membership operation monitor data groups quorum failover engine fixture";
+    settle stale switching events boot drain preflight requests membership operation monitor data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 
