@@ -41,8 +41,8 @@ pub struct Sighting<'a> {
     pub follows: Option<&'a HostPort>,
     /// Its link to that master is up.
     pub is_linked: bool,
-    /// A `FAILOVER` command is in progress on it.
-    pub is_handing_over: bool,
+    /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
+    pub no_hand_over_after: Option<MonoTime>,
     /// Its process.
     pub run_id: &'a str,
 }

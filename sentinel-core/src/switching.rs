@@ -4,7 +4,7 @@
 //! to a read-only server.
 
 use crate::instance::ReportedRole;
-use crate::replicated::{Group, Phase, State};
+use crate::replicated::{Group, Phase, PlanCause, State};
 use crate::stale::Sighting;
 use crate::time::MonoTime;
 
@@ -50,10 +50,12 @@ impl Query<'_> {
     /// before it chooses, and this sentinel may apply the choice late.
     #[must_use]
     pub fn waits(&self, state: &State, seen: Option<Sighting<'_>>, now: MonoTime) -> bool {
-        // A coordinated failover closes the clients while the server is still a master.
+        // A coordinated failover closes the clients while the server is still a master. Only `INFO` shows that.
+        let plan = self.group(state).and_then(|group| group.plan.as_ref());
+        let is_coordinated = plan.is_some_and(|plan| plan.cause == PlanCause::Coordinated);
         let serves = seen.is_some_and(|seen| {
             seen.role == Some(ReportedRole::Master)
-                && !seen.is_handing_over
+                && (!is_coordinated || seen.no_hand_over_after > Some(self.asked))
                 && seen.answered_probe > Some(self.asked)
         });
         is_pending(state, self.master)
@@ -67,7 +69,7 @@ mod tests {
 
     use super::*;
     use crate::fixture::{at, name, options, three_nodes};
-    use crate::replicated::{Command, PlanCause, apply};
+    use crate::replicated::{Command, apply};
 
     const ALL: Query<'_> = Query {
         master: None,
@@ -81,7 +83,7 @@ mod tests {
         role: Some(ReportedRole::Master),
         follows: None,
         is_linked: false,
-        is_handing_over: false,
+        no_hand_over_after: None,
         run_id: "",
     };
 
@@ -118,12 +120,20 @@ mod tests {
                 role: Some(ReportedRole::Replica),
                 ..SERVING
             }),
-            Some(Sighting {
-                is_handing_over: true,
-                ..SERVING
-            }),
         ] {
             assert!(ALL.waits(&state, seen, LATER), "{seen:?}");
+        }
+    }
+
+    #[test]
+    fn a_coordinated_failover_also_needs_a_later_info() {
+        let state = failing_over(PlanCause::Coordinated);
+        for (no_hand_over_after, waits) in [(None, true), (Some(ALL.asked), true), (Some(SOON), false)] {
+            let seen = Sighting {
+                no_hand_over_after,
+                ..SERVING
+            };
+            assert_eq!(ALL.waits(&state, Some(seen), LATER), waits, "{seen:?}");
         }
     }
 

@@ -48,6 +48,7 @@ pub struct MonitorCore {
     pub(super) unanswered: Unanswered,
     /// When the last probe that was answered acceptably was sent.
     pub(super) answered_probe: Option<MonoTime>,
+    pub(super) no_hand_over_after: Option<MonoTime>,
     /// The server made its last report after this time, however much later that was read.
     pub(super) report_asked: MonoTime,
     /// When the probe that is on its way on the present link was sent.
@@ -102,6 +103,7 @@ impl MonitorCore {
             pending_since: None,
             unanswered: Unanswered::default(),
             answered_probe: None,
+            no_hand_over_after: None,
             report_asked: now,
             in_flight: None,
             round_trip: crate::infrastructure::RoundTrip::default(),
@@ -486,6 +488,12 @@ impl MonitorCore {
     #[must_use]
     pub fn answered_probe(&self) -> Option<MonoTime> {
         self.answered_probe
+    }
+
+    /// The last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
+    #[must_use]
+    pub fn no_hand_over_after(&self) -> Option<MonoTime> {
+        self.no_hand_over_after
     }
 
     /// Requests without any answer.

@@ -325,6 +325,7 @@ impl MonitorCore {
     /// Takes the data fields of an `INFO`, after its role and master have been taken.
     pub(super) fn note_shown(&mut self, info: &InstanceReport, full: bool, now: MonoTime) {
         let follows = self.facts.report.as_ref().and_then(|r| r.follows.clone());
+        self.no_hand_over_after = self.answered_probe.filter(|_| !info.is_handing_over());
         if full {
             self.facts.shown = Shown::of(info, self.facts.shown.as_deref(), follows, now).map(Arc::new);
             self.facts.is_shown = self.facts.shown.is_some();

@@ -384,7 +384,7 @@ pub fn instance_view(
         role: report.map_or(core.assignment().role, |r| r.role),
         role_since: report.map_or(facts.class_since, |r| r.role_since),
         is_shown: facts.is_shown,
-        is_handing_over: facts.shown.as_ref().is_some_and(|shown| shown.is_handing_over),
+        no_hand_over_after: core.no_hand_over_after(),
         info_at: core.info_at(),
         info_text: None,
         run_id: facts.run_id.clone(),

@@ -84,7 +84,7 @@ pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
         role: view.is_shown.then_some(view.role),
         follows: view.follows.as_ref(),
         is_linked: view.master_link_up,
-        is_handing_over: view.is_handing_over,
+        no_hand_over_after: view.no_hand_over_after,
         run_id: &view.run_id,
     }
 }

@@ -235,8 +235,8 @@ pub struct InstanceView {
     pub role_since: MonoTime,
     /// It has told what it is on the present connection.
     pub is_shown: bool,
-    /// A `FAILOVER` command is in progress on it.
-    pub is_handing_over: bool,
+    /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
+    pub no_hand_over_after: Option<MonoTime>,
     /// When the last INFO arrived; `None` = never.
     pub info_at: Option<MonoTime>,
     /// Raw text of that INFO.

@@ -140,7 +140,7 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
         role,
         role_since: now,
         is_shown: true,
-        is_handing_over: false,
+        no_hand_over_after: None,
         info_at: Some(now),
         info_text: Some(InfoText::new(b"role:master\r\n")),
         run_id: "r".repeat(40).into(),

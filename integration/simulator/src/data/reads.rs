@@ -54,7 +54,7 @@ fn sighting(monitor: &MonitorCore) -> Sighting<'_> {
         role: facts.role().filter(|_| facts.is_shown),
         // `stale-reads auto` needs none of these.
         is_linked: false,
-        is_handing_over: false,
+        no_hand_over_after: None,
         follows: None,
         run_id: "",
     }
