@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::conditions_tests::{await_sync, deployed, enable_sync, loses_nothing, setup};
 use super::jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, errors_during, run_jobs};
 use super::operations as op;
-use super::topology::{ALL, Topology};
+use super::topology::{ALL, Setup, Topology};
 use crate::harness::redis::info_fields;
 use crate::harness::resp::{Client, Value};
 use crate::harness::runs;
@@ -82,6 +82,44 @@ fn an_address_query_waits_while_the_master_hands_over() -> Result<()> {
         );
         ensure!(d.await_failover(old));
         Ok(())
+    })
+}
+
+#[test]
+fn a_coordinated_failover_across_a_slow_link_with_tls_only_closes_connections() -> Result<()> {
+    deployed(setup("rtt=70,tls")?, |d| only_closes(d, &["COORDINATED"]))
+}
+
+#[test]
+fn address_queries_are_answered_while_a_failover_waits_for_stalled_replicas() -> Result<()> {
+    let defaults = Setup {
+        down_after_ms: None,
+        ..setup("tls")?
+    };
+    deployed(defaults, |d| {
+        [&[][..], &["COORDINATED"]].into_iter().try_for_each(|kind| {
+            loses_nothing(d, |d| {
+                let [old, replicas @ ..] = d.roles()?;
+                replicas
+                    .iter()
+                    .try_for_each(|server| d.process(*server)?.freeze())?;
+                // With a fresh report, a replica would be chosen at once, and writes would be paused.
+                holds_for("the master stays", Duration::from_secs(1), || {
+                    ensure!(d.master()? == old);
+                    Ok(())
+                })?;
+                d.order(0, "FAILOVER", kind)?;
+                // If each query waited to its limit, the failover would give up before the replicas continue.
+                for sentinel in ALL.into_iter().cycle().take(5) {
+                    ensure!(d.network.master_at(sentinel)? == old);
+                }
+                replicas
+                    .iter()
+                    .try_for_each(|server| d.process(*server)?.thaw())?;
+                ensure!(d.await_failover(old), "FAILOVER {kind:?} gave up");
+                Ok(())
+            })
+        })
     })
 }
 

@@ -16,7 +16,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 use super::types::{GroupSoft, GroupsEffect};
 use crate::monitor::Attention;
-use crate::replicated::{Group, Phase};
+use crate::replicated::{Group, Phase, PlanCause};
 use crate::time::MonoTime;
 
 /// Groups that are looked at closely on mere suspicion.
@@ -159,9 +159,14 @@ pub(crate) fn attend(
     let others = soft.opinions.values().any(|(o, _)| o.down);
     // Only who has not judged yet is told: in these milliseconds a failover is waited for.
     let is_late = own.is_some_and(|f| f.sdown_since.is_none()) || soft.attention == Attention::Agreed;
+    let is_coordinated = group
+        .plan
+        .as_ref()
+        .is_some_and(|plan| plan.cause == PlanCause::Coordinated);
     soft.attention = match is_silent || is_replaced || others || group.plan.is_some() {
         false => Attention::Calm,
         true if is_late && soft.reached_since.is_some() => Attention::Agreed,
+        true if is_coordinated && !is_switched(group) => Attention::Coordinated,
         true => Attention::Suspect,
     };
     let is_to_act = match &group.plan {

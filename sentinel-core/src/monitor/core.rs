@@ -289,7 +289,8 @@ impl MonitorCore {
             // Only a new report may bring a removed replica back.
             (self.listed, self.listed_raw, self.schedule.next_info) = (None, Vec::new(), now);
         }
-        let is_retimed = pace(&assignment.conditions) != pace(self.conditions());
+        let is_retimed = pace(&assignment.conditions) != pace(self.conditions())
+            || assignment.attention == Attention::Coordinated;
         self.assignment = assignment;
         if is_retimed {
             self.schedule.next_info = self.schedule.next_info.min(self.retimed_info(now));

@@ -256,7 +256,7 @@ impl MonitorCore {
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
         let link_down = link_down && !(self.conditions().many_are_away && has_said_where);
-        if self.is_attentive() && replica {
+        if self.is_attentive() && replica || self.assignment.attention == Attention::Coordinated {
             SUSPECT_PROBE_PERIOD_MS
         } else if link_down
             || self.role_refused

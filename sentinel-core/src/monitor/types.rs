@@ -37,6 +37,8 @@ pub enum Attention {
     Calm,
     /// Something is, or a plan is open: probe fast, and poll the state of the replication.
     Suspect,
+    /// A coordinated failover has not switched yet. Address queries wait for the master's `INFO`, so poll that too.
+    Coordinated,
     /// As many sentinels as the quorum asks for call the master down.
     Agreed,
 }
@@ -79,7 +81,7 @@ impl Assignment {
     pub fn expects_orders(&self) -> bool {
         match self.attention {
             Attention::Calm => false,
-            Attention::Suspect => !self.conditions.is_crowded,
+            Attention::Suspect | Attention::Coordinated => !self.conditions.is_crowded,
             Attention::Agreed => true,
         }
     }
