@@ -1,8 +1,11 @@
 //! Whether an address query waits for a planned failover.
 //!
 //! The old master closes its clients just before the switch is committed. They ask for the address at once, and would reconnect
-//! to a read-only server.
+//! to a read-only server. Before that it pauses writes, so the first write of a new client would wait, and fail with the close.
 
+use sentinel_proto::types::{HostPort, WallTime};
+
+use crate::deadlines::{ANSWERING_MS, LONGEST_SILENCE_MS};
 use crate::instance::ReportedRole;
 use crate::replicated::{Group, Phase, PlanCause, State};
 use crate::stale::Sighting;
@@ -24,6 +27,20 @@ pub fn is_pending(state: &State, master: Option<&str>) -> bool {
     }
 }
 
+/// Whether the failover is making progress, with a replica that answers. A paused master looks like any other, so this
+/// stands for the pause. It is false if the wall clocks of the sentinels disagree.
+fn is_advancing(group: &Group, answers: impl Fn(&HostPort) -> bool, wall: WallTime) -> bool {
+    let is_recent = |step: WallTime| wall.0.abs_diff(step.0) < LONGEST_SILENCE_MS;
+    group.plan.as_ref().is_some_and(|plan| {
+        plan.decided_at().is_some_and(is_recent)
+            && match plan.phase.replica() {
+                Some(chosen) => answers(chosen),
+                // `durability sync` pauses before it chooses.
+                None => group.replicas.keys().any(answers),
+            }
+    })
+}
+
 /// A client's query for an address.
 #[derive(Debug, Clone, Copy)]
 pub struct Query<'a> {
@@ -31,6 +48,8 @@ pub struct Query<'a> {
     pub master: Option<&'a str>,
     /// When its wait began.
     pub asked: MonoTime,
+    /// The same time by the wall clock.
+    pub wall: WallTime,
 }
 
 impl Query<'_> {
@@ -44,12 +63,19 @@ impl Query<'_> {
         group.map(|group| &**group)
     }
 
-    /// Whether the answer still waits. `seen` is the master of [`Self::group`].
+    /// Whether the answer still waits. `seen` is the master of [`Self::group`], and `answered_probe` gives
+    /// [`Sighting::answered_probe`] for its replicas.
     ///
-    /// Only a later probe shows that the master has kept its clients. The plan's phase does not, because `durability sync` fences
-    /// before it chooses, and this sentinel may apply the choice late.
+    /// The old master is named only if the failover is held up, and a later probe shows that the master has kept its clients. The plan's
+    /// phase does not show that, because `durability sync` fences before it chooses, and this sentinel may apply the choice late.
     #[must_use]
-    pub fn waits(&self, state: &State, seen: Option<Sighting<'_>>, now: MonoTime) -> bool {
+    pub fn waits(
+        &self,
+        state: &State,
+        seen: Option<Sighting<'_>>,
+        answered_probe: impl Fn(&HostPort) -> Option<MonoTime>,
+        now: MonoTime,
+    ) -> bool {
         // A coordinated failover closes the clients while the server is still a master. Only `INFO` shows that.
         let plan = self.group(state).and_then(|group| group.plan.as_ref());
         let is_coordinated = plan.is_some_and(|plan| plan.cause == PlanCause::Coordinated);
@@ -58,14 +84,18 @@ impl Query<'_> {
                 && (!is_coordinated || seen.no_hand_over_after > Some(self.asked))
                 && seen.answered_probe > Some(self.asked)
         });
+        let answers = |replica: &HostPort| {
+            answered_probe(replica).is_some_and(|sent| now.ms_since(sent) < ANSWERING_MS)
+        };
+        let is_leaving = |group| !serves || is_advancing(group, answers, self.wall);
         is_pending(state, self.master)
-            && (now.ms_since(self.asked) < LEAST_WAIT_MS || self.group(state).is_some() && !serves)
+            && (now.ms_since(self.asked) < LEAST_WAIT_MS || self.group(state).is_some_and(is_leaving))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use sentinel_proto::types::{MasterName, NodeId, WallTime};
+    use sentinel_proto::types::{MasterName, NodeId};
 
     use super::*;
     use crate::fixture::{at, name, options, three_nodes};
@@ -74,6 +104,7 @@ mod tests {
     const ALL: Query<'_> = Query {
         master: None,
         asked: MonoTime(1_000),
+        wall: WallTime(10),
     };
     const SOON: MonoTime = MonoTime(1_010);
     const LATER: MonoTime = MonoTime(1_500);
@@ -108,8 +139,8 @@ mod tests {
     #[test]
     fn a_query_waits_until_a_later_probe_shows_that_the_master_serves() {
         let state = failing_over(PlanCause::Forced);
-        assert!(ALL.waits(&state, Some(SERVING), SOON));
-        assert!(!ALL.waits(&state, Some(SERVING), LATER));
+        assert!(ALL.waits(&state, Some(SERVING), |_| None, SOON));
+        assert!(!ALL.waits(&state, Some(SERVING), |_| None, LATER));
         for seen in [
             None,
             Some(Sighting {
@@ -121,8 +152,27 @@ mod tests {
                 ..SERVING
             }),
         ] {
-            assert!(ALL.waits(&state, seen, LATER), "{seen:?}");
+            assert!(ALL.waits(&state, seen, |_| None, LATER), "{seen:?}");
         }
+    }
+
+    #[test]
+    fn a_query_waits_for_the_switch_unless_the_failover_is_held_up() {
+        let mut state = failing_over(PlanCause::Forced);
+        let only = |port| move |replica: &HostPort| (*replica == at(port)).then_some(SOON);
+        assert!(ALL.waits(&state, Some(SERVING), only(6381), LATER));
+
+        let mut group = Group::clone(&state.groups[&name()]);
+        group.plan.as_mut().unwrap().phase = Phase::Chosen { replica: at(6380) };
+        state.groups.insert(name(), group.into());
+        assert!(ALL.waits(&state, Some(SERVING), only(6380), LATER));
+        assert!(!ALL.waits(&state, Some(SERVING), only(6381), LATER));
+        assert!(!ALL.waits(&state, Some(SERVING), only(6380), SOON.plus(ANSWERING_MS)));
+        let late = Query {
+            wall: WallTime(10 + LONGEST_SILENCE_MS),
+            ..ALL
+        };
+        assert!(!late.waits(&state, Some(SERVING), only(6380), LATER));
     }
 
     #[test]
@@ -133,7 +183,7 @@ mod tests {
                 no_hand_over_after,
                 ..SERVING
             };
-            assert_eq!(ALL.waits(&state, Some(seen), LATER), waits, "{seen:?}");
+            assert_eq!(ALL.waits(&state, Some(seen), |_| None, LATER), waits, "{seen:?}");
         }
     }
 
@@ -143,8 +193,8 @@ mod tests {
             agreeing: 2,
             odown_quorum: 2,
         };
-        assert!(!ALL.waits(&failing_over(crash), None, SOON));
-        assert!(!ALL.waits(&three_nodes(options()), None, SOON));
+        assert!(!ALL.waits(&failing_over(crash), None, |_| None, SOON));
+        assert!(!ALL.waits(&three_nodes(options()), None, |_| None, SOON));
     }
 
     #[test]
@@ -157,14 +207,14 @@ mod tests {
             at: WallTime(4),
         };
         apply(&mut state, 7, &monitor);
-        assert!(ALL.waits(&state, None, SOON));
-        assert!(!ALL.waits(&state, None, LATER));
+        assert!(ALL.waits(&state, None, |_| None, SOON));
+        assert!(!ALL.waits(&state, None, |_| None, LATER));
         assert!(
             !Query {
                 master: Some("other"),
                 ..ALL
             }
-            .waits(&state, None, SOON)
+            .waits(&state, None, |_| None, SOON)
         );
     }
 }

@@ -57,31 +57,52 @@ fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
     })
 }
 
+/// Asks for the address once the master has run the command that `statistic` counts.
+fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
+    let old = d.master()?;
+    d.tell(old, &["CONFIG", "RESETSTAT"])?;
+    d.order(0, "FAILOVER", kind)?;
+    d.wait("writes are paused", || {
+        let calls = d.connect(old)?.command(&["INFO", "commandstats"])?.text()?;
+        ensure!(calls.contains(statistic));
+        Ok(())
+    })?;
+    let asked = crate::harness::time::now();
+    let mut client = d.network.sentinel(0)?;
+    client.set_read_timeout(Some(Duration::from_secs(30)))?;
+    let reply = client.command(&[
+        "SENTINEL",
+        "GET-MASTER-ADDR-BY-NAME",
+        crate::harness::sentinel::GROUP,
+    ])?;
+    let is_old = reply.array()?.first().context("no address")?.text()? == d.network.host(old);
+    ensure!(
+        !is_old || crate::harness::time::ms_since(asked) >= 2_000.0,
+        "the old master was named before the wait ran out"
+    );
+    ensure!(d.await_failover(old));
+    Ok(())
+}
+
 #[test]
 fn an_address_query_waits_while_the_master_hands_over() -> Result<()> {
     deployed(setup("none")?, |d| {
-        let old = d.master()?;
-        d.order(0, "FAILOVER", &["COORDINATED"])?;
-        d.wait("the hand-over has begun", || {
-            let calls = d.connect(old)?.command(&["INFO", "commandstats"])?.text()?;
-            ensure!(calls.contains("cmdstat_failover"));
-            Ok(())
-        })?;
-        let asked = crate::harness::time::now();
-        let mut client = d.network.sentinel(0)?;
-        client.set_read_timeout(Some(Duration::from_secs(30)))?;
-        let reply = client.command(&[
-            "SENTINEL",
-            "GET-MASTER-ADDR-BY-NAME",
-            crate::harness::sentinel::GROUP,
-        ])?;
-        let is_old = reply.array()?.first().context("no address")?.text()? == d.network.host(old);
-        ensure!(
-            !is_old || crate::harness::time::ms_since(asked) >= 2_000.0,
-            "the old master was named before the wait ran out"
-        );
-        ensure!(d.await_failover(old));
-        Ok(())
+        query_waits_after(d, &["COORDINATED"], "cmdstat_failover")
+    })
+}
+
+#[test]
+fn across_a_slow_link_new_clients_are_not_sent_to_a_paused_master() -> Result<()> {
+    deployed(setup("rtt=70,tls")?, |d| {
+        query_waits_after(d, &[], "cmdstat_client|pause")
+    })
+}
+
+#[test]
+fn under_sync_new_clients_are_not_sent_to_a_paused_master() -> Result<()> {
+    deployed(setup("rtt=70")?, |d| {
+        enable_sync(d)?;
+        query_waits_after(d, &[], "cmdstat_client|pause")
     })
 }
 

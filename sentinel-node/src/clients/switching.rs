@@ -21,13 +21,13 @@ pub(super) fn is_catching_up(context: &Context) -> bool {
 fn waits(context: &Context, query: Query<'_>) -> bool {
     let (view, now) = (&*context.view, context.clock.mono());
     let state = view.state.load();
-    let seen = query
-        .group(&state)
-        .and_then(|group| view.instance(&group.name, &group.address));
-    view.freshness.has_majority() && query.waits(&state, seen.as_deref().map(sighting), now)
+    let group = query.group(&state);
+    let seen = group.and_then(|group| view.instance(&group.name, &group.address));
+    let answered_probe = |replica: &_| view.instance(&group?.name, replica)?.answered_probe();
+    view.freshness.has_majority() && query.waits(&state, seen.as_deref().map(sighting), answered_probe, now)
 }
 
-/// Waits, for a bounded time, until the switch is committed or the old master is seen to serve.
+/// Waits, for a bounded time, until the switch is committed, or is held up while the old master serves.
 pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
     let caught_up = async {
         while is_catching_up(context) {
@@ -35,9 +35,9 @@ pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
         }
     };
     let _ = tokio::time::timeout(2 * CONTACT, caught_up).await;
-    let asked = context.clock.mono();
+    let (asked, wall) = (context.clock.mono(), context.clock.wall());
     let switched = async {
-        while waits(context, Query { master, asked }) {
+        while waits(context, Query { master, asked, wall }) {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     };
