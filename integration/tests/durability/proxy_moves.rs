@@ -41,6 +41,11 @@ fn blocked(proxy: &Proxy, lines: &str) -> Result<Client> {
 
 fn await_blocked(group: &mut Group, count: usize) -> Result<()> {
     let master = group.master()?;
+    await_blocked_at(group, master, count)
+}
+
+/// Needs no address query, which would wait during a planned failover.
+fn await_blocked_at(group: &mut Group, master: usize, count: usize) -> Result<()> {
     wait("the clients are blocked", || {
         contains(
             group.tell(master, "INFO clients")?,
@@ -216,7 +221,7 @@ fn a_transaction_may_finish_and_the_commands_of_a_client_that_left_are_discarded
         group.await_calm()?;
         group.delay.arm(crate::network::RoleChange::Pause);
         group.ask("FAILOVER", "")?.text()?;
-        await_blocked(group, 0)?;
+        await_blocked_at(group, 0, 0)?;
         leaving.send(&["INCR", "n"])?;
         drop(leaving);
         staying.send(&["INCR", "n"])?;
