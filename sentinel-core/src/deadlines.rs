@@ -24,6 +24,10 @@ pub fn answer_ms(down_after_ms: u64) -> u64 {
     silence_ms(down_after_ms).max(2_000)
 }
 
+/// How long the master still takes writes after a planned failover has begun, so that a short request or job can finish.
+/// Address queries wait meanwhile, so a longer period would fail clients that give their only sentinel 100 ms.
+pub const GRACE_MS: u64 = 50;
+
 /// How long a planned failover waits for the proxies to drain. Under `durability sync`, a reply takes six round trips at worst:
 /// its own, two for the barrier in progress, one for `CLIENT UNBLOCK`, and two for its own barrier.
 pub(crate) fn drain_ms(round_trip_ms: u64) -> u64 {

@@ -57,6 +57,41 @@ fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
     })
 }
 
+/// Load can only lengthen the time that this checks.
+fn grace_precedes(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
+    loses_nothing(d, |d| {
+        let old = d.master()?;
+        d.tell(old, &["CONFIG", "RESETSTAT"])?;
+        let mut client = d.connect(old)?;
+        let ordered = crate::harness::time::now();
+        let ms = || crate::harness::time::ms_since(ordered);
+        d.order(0, "FAILOVER", kind)?;
+        while let Ok(calls) = client.command(&["INFO", "commandstats"]) {
+            if calls.text()?.contains(statistic) {
+                break;
+            }
+            ensure!(ms() < 30_000.0, "writes were never paused");
+        }
+        ensure!(
+            ms() >= 49.0,
+            "FAILOVER {kind:?} paused writes after {:.0} ms",
+            ms()
+        );
+        ensure!(d.await_failover(old));
+        Ok(())
+    })
+}
+
+#[test]
+fn every_planned_failover_lets_short_requests_finish() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        grace_precedes(d, &[], "cmdstat_client|pause")?;
+        grace_precedes(d, &["COORDINATED"], "cmdstat_failover")?;
+        enable_sync(d)?;
+        grace_precedes(d, &[], "cmdstat_client|pause")
+    })
+}
+
 /// Asks for the address once the master has run the command that `statistic` counts.
 fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
     let old = d.master()?;

@@ -96,7 +96,7 @@ fn opened(hands_over: bool) -> World {
     opened_with(hands_over, |_, _, _| {})
 }
 
-/// All that is not waited for happens in here.
+/// Runs until the grace period is over and the master is asked.
 fn opened_with(hands_over: bool, before: fn(&mut World, &HostPort, &Operation)) -> World {
     let mut world = World::new();
     world.before = Some(before);
@@ -104,6 +104,8 @@ fn opened_with(hands_over: bool, before: fn(&mut World, &HostPort, &Operation)) 
     // What was reported before the switch is from before it.
     world.now = world.now.plus(1);
     world.open_for(PlanCause::Coordinated, ME, None);
+    world.now = world.now.plus(crate::deadlines::GRACE_MS);
+    world.input(GroupsInput::Timer);
     world
 }
 
@@ -133,6 +135,22 @@ fn assert_master_writable(world: &World, outcome: &PlanOutcome) {
     assert!(!master.paused && master.handing_to.is_none(), "{master:?}");
     assert!(!world.transcript.contains("NO ONE"), "{}", world.transcript);
     assert!(world.group().plan.is_none());
+}
+
+#[test]
+fn writes_continue_for_a_grace_period() {
+    for (cause, command) in [
+        (PlanCause::Forced, "PAUSE"),
+        (PlanCause::Coordinated, "FAILOVER TO"),
+    ] {
+        let mut world = World::new();
+        world.open_for(cause, ME, None);
+        world.now = world.now.plus(49);
+        world.probe();
+        assert!(!world.transcript.contains(command), "{}", world.transcript);
+        world.run(50);
+        position(&world, command);
+    }
 }
 
 #[test]

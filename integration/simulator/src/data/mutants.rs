@@ -116,7 +116,7 @@ const ROWS: &[Row] = &[
         "second-uncompared",
         M::SecondUncompared,
         &[K::PlannedLoss],
-        seed(8_331),
+        seed(5_778),
     ),
     ("follows-nobody", M::FollowsNobody, &[K::Convergence], seed(3)),
     (

@@ -630,7 +630,7 @@ impl Schedule {
                     lasts: rng.range(100, 6_000),
                 },
             };
-            events.push((at + rng.range(0, 60), then));
+            events.push((busy_stage(at) + rng.range(0, 60), then));
         }
         events
     }
@@ -687,6 +687,14 @@ fn back(rng: &mut Rng) -> u64 {
         2 | 3 => rng.range(1_000, 12_000),
         4 => rng.range(5_000, 30_000),
         _ => 0,
+    }
+}
+
+/// Where to aim a fault at a planned failover that is ordered at a random time: mostly at the pause, otherwise at the choice.
+pub(super) fn busy_stage(ordered: u64) -> u64 {
+    match ordered % 4 {
+        0 => ordered,
+        _ => ordered + sentinel_core::deadlines::GRACE_MS,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::rng::Rng;
 use super::redis::Denied;
-use super::schedule::{At, Fault, Profile, Schedule, Way};
+use super::schedule::{At, Fault, Profile, Schedule, Way, busy_stage};
 
 /// Faults begin this much later, so that the first full copies are complete.
 const SETUP_MS: u64 = 3_000;
@@ -105,7 +105,10 @@ impl Schedule {
                 0 => events.push((time, switchover)),
                 1 => events.extend([
                     (time, switchover),
-                    (time + rng.range(0, 30), Fault::CrashExecutor { lasts: back }),
+                    (
+                        busy_stage(time) + rng.range(0, 30),
+                        Fault::CrashExecutor { lasts: back },
+                    ),
                 ]),
                 2 => events.push(crash),
                 _ => events.extend([(time, behind), crash]),

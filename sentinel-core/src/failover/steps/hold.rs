@@ -1,8 +1,9 @@
-//! Before writes stop, the proxies are asked to hold their clients between commands, so that they can move them afterwards.
+//! Before writes stop, short-lived connections get time to finish, while new ones wait for the address ([`crate::switching`]).
+//! Then the proxies are asked to hold their clients between commands, so that they can move them afterwards.
 //!
 //! A proxy that is late only loses its connections. The hold ends with the switch, or when this node no longer leads the plan.
 
-use crate::deadlines::drain_ms;
+use crate::deadlines::{GRACE_MS, drain_ms};
 use crate::failover::context::{Context, Flow};
 use crate::groups::GroupsEffect;
 use crate::replicated::Phase;
@@ -25,6 +26,11 @@ impl Hold {
 
 /// Complete when the proxies have drained, or have had their time.
 pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
+    // A predecessor may have paused writes already.
+    if !cx.work.tenure.is_inherited {
+        let grace_ms = GRACE_MS.min(cx.group.options.failover_timeout_ms / 10);
+        cx.not_before(Some(cx.work.tenure.started.plus(grace_ms)))?;
+    }
     let (failover_epoch, _) = cx.work.tenure.of;
     if cx
         .work
