@@ -340,7 +340,7 @@ impl Daemon {
         self.talk(|client| client.command(words))
     }
 
-    /// Sentinels disconnect a data server's clients whenever they reconfigure it, so that gets a second attempt.
+    /// Sentinels disconnect a data server's clients whenever they reconfigure it, so that is asked again.
     /// A sentinel has no such excuse.
     fn talk<T>(&self, question: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
         let is_server = self.program.to_string_lossy().ends_with("-server");

@@ -43,7 +43,7 @@ pub fn keys(cluster: &Cluster, port: u16) -> Result<i64> {
 
 /// Keys of the server behind a connection.
 pub fn keys_of(client: &mut Client) -> Result<i64> {
-    match client.command(&["DBSIZE"])? {
+    match client.observe(&["DBSIZE"])? {
         Value::Int(keys) => Ok(keys),
         other => anyhow::bail!("DBSIZE was answered {other}"),
     }

@@ -119,7 +119,7 @@ impl Daemon {
 
 /// The fields of `INFO section` over a connection.
 pub fn info_fields(client: &mut Client, section: &str) -> Result<BTreeMap<String, String>> {
-    let text = client.command(&["INFO", section])?.text()?;
+    let text = client.observe(&["INFO", section])?.text()?;
     Ok(text
         .lines()
         .filter_map(|line| line.split_once(':'))
@@ -129,6 +129,6 @@ pub fn info_fields(client: &mut Client, section: &str) -> Result<BTreeMap<String
 
 /// First word of `ROLE` over a connection.
 pub fn role_of(client: &mut Client) -> Result<String> {
-    let reply = client.command(&["ROLE"])?;
+    let reply = client.observe(&["ROLE"])?;
     reply.array()?.first().context("empty ROLE")?.text()
 }

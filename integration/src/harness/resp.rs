@@ -107,7 +107,9 @@ pub struct Credentials {
 pub struct Client {
     stream: TcpStream,
     reader: BufReader<TcpStream>,
-    port: u16,
+    address: SocketAddr,
+    /// The last `AUTH` command that succeeded.
+    login: Vec<u8>,
 }
 
 impl Client {
@@ -125,13 +127,18 @@ impl Client {
         stream.set_read_timeout(Some(timeout)).context("read timeout")?;
         stream.set_write_timeout(Some(timeout)).context("write timeout")?;
         let reader = BufReader::new(stream.try_clone().context("cannot clone the stream")?);
-        Ok(Self { stream, reader, port })
+        Ok(Self {
+            stream,
+            reader,
+            address,
+            login: Vec::new(),
+        })
     }
 
     /// The server's port.
     #[must_use]
     pub fn port(&self) -> u16 {
-        self.port
+        self.address.port()
     }
 
     /// Connects and authenticates.
@@ -152,7 +159,34 @@ impl Client {
     /// Sends a command and reads its reply (an error reply is a value, not an error).
     pub fn command(&mut self, words: &[&str]) -> Result<Value> {
         self.send(words)?;
-        self.read()
+        let reply = self.read()?;
+        if words.first() == Some(&"AUTH") && reply.is_ok() {
+            self.login = encode(words);
+        }
+        Ok(reply)
+    }
+
+    /// Sends a command that only reads. If the server closes the connection, it is sent again on a new one.
+    pub fn observe(&mut self, words: &[&str]) -> Result<Value> {
+        let mut is_closed = false;
+        retry_if_closed(|| {
+            if std::mem::replace(&mut is_closed, true) {
+                self.reconnect()?;
+            }
+            self.command(words)
+        })
+    }
+
+    fn reconnect(&mut self) -> Result<()> {
+        let timeout = self.stream.write_timeout()?.context("no timeout")?;
+        let mut new = Self::connect_to(&self.address.ip().to_string(), self.port(), timeout)?;
+        new.set_read_timeout(self.stream.read_timeout()?)?;
+        if !self.login.is_empty() {
+            new.send_raw(&self.login)?;
+            new.read()?.text()?;
+        }
+        (self.stream, self.reader) = (new.stream, new.reader);
+        Ok(())
     }
 
     /// Sends a command.
@@ -181,14 +215,25 @@ impl Client {
     }
 }
 
-/// A question that changes nothing the second time, on a connection of its own: asked once more when the server closed it, as
-/// Redis does to its clients when a sentinel gives it another master.
+/// Asks a question that may be repeated, on a connection of its own. See [`retry_if_closed`].
 pub fn ask<T>(
     connect: impl Fn() -> Result<Client>,
     question: impl Fn(&mut Client) -> Result<T>,
 ) -> Result<T> {
-    let once = || question(&mut connect()?);
-    once().or_else(|error| if was_closed(&error) { once() } else { Err(error) })
+    retry_if_closed(|| question(&mut connect()?))
+}
+
+/// Repeats an attempt whose connection the server closed. Sentinels disconnect a server's clients with each role change, and
+/// several can follow each other.
+pub fn retry_if_closed<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    const RETRIES: usize = 8;
+    for _ in 0..RETRIES {
+        match attempt() {
+            Err(error) if was_closed(&error) => {}
+            result => return result,
+        }
+    }
+    attempt()
 }
 
 fn was_closed(error: &anyhow::Error) -> bool {
@@ -271,6 +316,17 @@ mod tests {
         let mut bytes: &[u8] = b"*5\r\n+OK\r\n-ERR no\r\n:7\r\n$2\r\nhi\r\n*-1\r\n";
         let value = read_value(&mut bytes).unwrap();
         assert_eq!(value.to_string(), "[+OK, -ERR no, :7, \"hi\", (nil)]");
+    }
+
+    #[test]
+    fn an_observer_logs_in_and_asks_again_when_it_is_disconnected() {
+        let mut deployment = crate::harness::Deployment::new().unwrap();
+        let index = deployment.server(crate::harness::redis::Access::Acl, "").unwrap();
+        let server = &deployment.servers[index];
+        let [mut plain, mut observer] = [(); 2].map(|()| server.client().unwrap());
+        server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+        assert!(plain.command(&["DBSIZE"]).is_err());
+        assert_eq!(observer.observe(&["DBSIZE"]).unwrap(), Value::Int(0));
     }
 
     #[test]

@@ -55,7 +55,7 @@ impl Written {
 
     /// Acknowledged writes that this server does not have.
     pub fn lost(&self, server: &mut Client) -> Result<Vec<Write>> {
-        let members = server.command(&["SMEMBERS", KEY])?;
+        let members = server.observe(&["SMEMBERS", KEY])?;
         let present: BTreeSet<String> = members.array()?.iter().map(Value::text).collect::<Result<_>>()?;
         Ok(self
             .acknowledged

@@ -221,7 +221,7 @@ pub(super) fn errors_during(
         let clients = [["BLPOP", "nothing", "2"], ["SET", "plain", "1"]]
             .map(|words| scope.spawn(move || count_errors(network, &words, is_over)));
         let is_blocked = |d: &Topology| {
-            let clients = d.connect(d.master()?)?.command(&["CLIENT", "LIST"])?.text()?;
+            let clients = d.connect(d.master()?)?.observe(&["CLIENT", "LIST"])?.text()?;
             ensure!(clients.contains("cmd=blpop"));
             Ok(())
         };

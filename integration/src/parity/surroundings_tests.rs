@@ -98,7 +98,7 @@ fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result
     d.tell(old, &["CONFIG", "RESETSTAT"])?;
     d.order(0, "FAILOVER", kind)?;
     d.wait("writes are paused", || {
-        let calls = d.connect(old)?.command(&["INFO", "commandstats"])?.text()?;
+        let calls = d.connect(old)?.observe(&["INFO", "commandstats"])?.text()?;
         ensure!(calls.contains(statistic));
         Ok(())
     })?;

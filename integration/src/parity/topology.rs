@@ -16,7 +16,7 @@ use crate::harness::ports::Port;
 use crate::harness::process::{Process, tail};
 use crate::harness::redis::role_of;
 use crate::harness::redis::{self, info_fields};
-use crate::harness::resp::{Client, Value};
+use crate::harness::resp::{Client, Value, retry_if_closed};
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::wait::wait_for_every;
 use crate::harness::writer::Writer;
@@ -137,7 +137,7 @@ impl Network {
     }
 
     pub(super) fn connect(&self, server: usize, timeout: Duration) -> Result<Client> {
-        self.log_in(Client::connect_to(&self.ip(server), self.port.number(), timeout)?)
+        retry_if_closed(|| self.log_in(Client::connect_to(&self.ip(server), self.port.number(), timeout)?))
     }
 
     pub(super) fn sentinel_ip(&self, sentinel: usize) -> String {
@@ -518,7 +518,7 @@ impl Topology {
     }
 
     pub(super) fn tell(&self, server: usize, words: &[&str]) -> Result<()> {
-        let reply = self.connect(server)?.command(words)?;
+        let reply = retry_if_closed(|| self.connect(server)?.command(words))?;
         ensure!(reply.error().is_none(), "{words:?}: {reply}");
         Ok(())
     }

@@ -279,7 +279,7 @@ fn recover(d: &mut Topology, master: usize, last_epoch: u64) -> Result<()> {
     d.await_voters()?;
     d.settle();
     ensure!(d.master()? == master && epoch(d, 1)? > last_epoch);
-    ensure!(d.connect(master)?.command(&["GET", "kept"])?.text()? == "1");
+    ensure!(d.connect(master)?.observe(&["GET", "kept"])?.text()? == "1");
     Ok(())
 }
 

@@ -82,7 +82,7 @@ fn untouched(port: u16) -> Result<()> {
         .context("ROLE")?
         .text()?;
     ensure!(role == "master", "it was made a {role}");
-    let size = client.command(&["DBSIZE"])?;
+    let size = client.observe(&["DBSIZE"])?;
     ensure!(matches!(size, Value::Int(KEYS)), "it has {size:?} keys");
     Ok(())
 }

@@ -431,7 +431,7 @@ fn agreed(cluster: &Cluster) -> Result<u16> {
 }
 
 fn last_of(client: &mut Client) -> Result<u64> {
-    match client.command(&["GET", LAST])? {
+    match client.observe(&["GET", LAST])? {
         Value::Null => Ok(0),
         other => other.text()?.parse().context("not a number"),
     }
