@@ -5,6 +5,7 @@ use sentinel_proto::reply::members::gid_text;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::history::Truth;
+use crate::names::Names;
 use crate::preflight::{Finding, Surveyed, sync};
 use crate::replicated::{Command, Downtime, Group, LedgerChange, OptionChange, Rejection, Signature, State};
 use crate::standstill::BY_OPERATOR;
@@ -99,6 +100,38 @@ pub fn downtime(
         },
         at: by.at,
     })
+}
+
+/// The replicas that `SENTINEL RESET` may forget: those that a master's `INFO`, requested afterwards, omits. No master lists a
+/// protected server, so it would never be found again.
+#[must_use]
+pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Names) -> Vec<HostPort> {
+    if master.role != Some(ReportedRole::Master) || group.ledger.is_some() {
+        return Vec::new();
+    }
+    let is_listed = |replica: &HostPort| {
+        master
+            .replicas
+            .iter()
+            .any(|listed| is_same(names, listed, replica))
+    };
+    let unlisted = group.replicas.keys().filter(|replica| !is_listed(replica));
+    unlisted
+        .filter(|replica| !group.lineage.protected.contains_key(*replica))
+        .cloned()
+        .collect()
+}
+
+/// Whether an unlisted replica stays known, because it is parked or replicates from a server of the group.
+#[must_use]
+pub fn still_belongs(group: &Group, replica: &InstanceReport, names: &Names) -> bool {
+    replica.master().is_some_and(|followed| {
+        followed == HostPort::nowhere() || group.servers().any(|server| is_same(names, server, &followed))
+    })
+}
+
+fn is_same(names: &Names, one: &HostPort, other: &HostPort) -> bool {
+    one == other || names.same(one, other) == Some(true)
 }
 
 /// `ACCEPT-LOSS` for the master itself. `report` gives the INFO of a server that answers.

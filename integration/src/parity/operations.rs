@@ -234,6 +234,19 @@ pub(super) fn reset_sentinels(d: &mut Topology) -> Result<()> {
         .try_for_each(|sentinel| d.network.ask(sentinel, "RESET", &[]).map(drop))
 }
 
+pub(super) fn reset_during_outage(d: &mut Topology) -> Result<()> {
+    let master = d.master()?;
+    d.kill(master)?;
+    d.wait("the sentinel has lost its connection", || {
+        let flags = &d.network.ask(0, "MASTER", &[])?.pairs()?["flags"];
+        ensure!(flags.contains("disconnected"), "{flags}");
+        Ok(())
+    })?;
+    d.network.ask(0, "RESET", &[])?.text()?;
+    d.await_failover(master);
+    d.start_server(master)
+}
+
 pub(super) fn restart_sentinels(d: &mut Topology) -> Result<()> {
     d.kill_all_sentinels();
     ALL.into_iter()

@@ -118,6 +118,7 @@ pub const SCENARIOS: &[Scenario] = &[
     row("manual promotion with writes", op::promotion_with_writes, "valkey-9", P::Rdb).rule(4),
     row("chained replica", op::chain_replicas, "redis-7.0", P::None),
     row("SENTINEL RESET", op::reset_sentinels, "valkey-9", P::Rdb),
+    row("SENTINEL RESET during an outage", op::reset_during_outage, "redis-8", P::Rdb),
     row("sentinels restart", op::restart_sentinels, "redis-6.2", P::Aof),
     row("everything restarts", op::restart_everything, "redis-8", P::None),
     row("everything restarts", op::restart_everything, "valkey-9", P::Aof),

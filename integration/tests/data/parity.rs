@@ -77,6 +77,11 @@ fn an_edited_monitor_line_moves_the_master_after_a_failover() {
 }
 
 #[test]
+fn a_reset_during_an_outage_keeps_the_replicas() {
+    recovers(scenario("SENTINEL RESET during an outage"));
+}
+
+#[test]
 fn random_operations_end_with_one_master() {
     let setup: Setup = scenario("master hangs").setup;
     let outcome = run_random(setup, &Program::from_environment().unwrap(), seed(), 4).unwrap();

@@ -24,7 +24,8 @@ use crate::time::MonoTime;
 const ECHO_MS: u64 = 1_000;
 
 /// The versions that changed the log, newest first.
-const LOG_VERSIONS: [u32; 7] = [
+const LOG_VERSIONS: [u32; 8] = [
+    sentinel_proto::peer::RESET_KEEPS_SINCE,
     sentinel_proto::peer::STRAYS_SINCE,
     RECOVERY_SINCE,
     NOWHERE_SINCE,

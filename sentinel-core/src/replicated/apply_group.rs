@@ -218,21 +218,19 @@ fn claim(
 }
 
 fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
+    let forgets_replicas = !state.reset_keeps_replicas();
     let mut changes = Vec::new();
     for master in masters {
-        // Only replicas are refreshed, and not under an open plan: the chosen one must stay known.
-        let Some(group) = state
-            .groups
-            .get_mut(master)
-            .filter(|g| g.plan.is_none())
-            .map(Arc::make_mut)
-        else {
+        // Not under an open plan: the chosen replica must stay known.
+        let Some(group) = state.groups.get_mut(master).filter(|g| g.plan.is_none()) else {
             continue;
         };
-        // No master lists a protected or parked server, so it would never be found again.
-        group
-            .replicas
-            .retain(|replica, _| group.ledger.is_some() || group.lineage.protected.contains_key(replica));
+        if forgets_replicas && group.ledger.is_none() {
+            let group = Arc::make_mut(group);
+            group
+                .replicas
+                .retain(|replica, _| group.lineage.protected.contains_key(replica));
+        }
         super::apply_members::stop_expecting(state, |e| e.master == *master);
         changes.push(Change::Reset(master.clone()));
     }

@@ -56,7 +56,7 @@ pub enum Command {
         /// The address this replaces; another committed one rejects the command.
         expected: HostPort,
     },
-    /// Refreshes the replicas of the masters named: those not listed in `keep` are forgotten.
+    /// `SENTINEL RESET`: stops expecting the sentinels that files name. [`Command::ForgetAliases`] forgets the replicas that are gone.
     Reset {
         /// Masters to reset.
         masters: Vec<MasterName>,
@@ -247,7 +247,7 @@ pub enum Command {
         /// Name.
         master: MasterName,
     },
-    /// Replicas that are other names of the master or of another replica: a file named one server twice.
+    /// Forgets replicas that are gone, or that are other names of the master or of another replica.
     ForgetAliases {
         /// Name.
         master: MasterName,

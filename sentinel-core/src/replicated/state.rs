@@ -143,6 +143,13 @@ impl State {
         self.is_lone() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
     }
 
+    /// Whether a `Reset` entry leaves the replicas alone. Every member must apply an entry in the same way, so it forgets them
+    /// until all are upgraded.
+    #[must_use]
+    pub fn reset_keeps_replicas(&self) -> bool {
+        self.is_lone() || self.understood >= sentinel_proto::peer::RESET_KEEPS_SINCE
+    }
+
     /// Whether any master uses `durability sync`, or is about to.
     #[must_use]
     pub fn has_sync(&self) -> bool {

@@ -69,8 +69,8 @@ pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime)
     Surveyed::new(address, access)
 }
 
-/// Whether a server answers as a master.
-pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
+/// A server's `INFO replication`; `None` if it cannot be asked.
+pub(crate) async fn replication(settings: &LinkSettings) -> Option<InstanceReport> {
     let ask = async {
         converse(settings, "check", CONNECT)
             .await?
@@ -78,11 +78,13 @@ pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
             .ask(&[settings.name("INFO"), "replication"])
             .await
     };
-    let Ok(Ok(info)) = tokio::time::timeout(STEP, ask).await else {
-        return false;
-    };
-    InstanceReport::parse(info.as_bytes().unwrap_or_default()).role
-        == Some(sentinel_proto::info::ReportedRole::Master)
+    let info = tokio::time::timeout(STEP, ask).await.ok()?.ok()?;
+    Some(InstanceReport::parse(info.as_bytes()?))
+}
+
+/// Whether a server answers as a master.
+pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
+    replication(settings).await.and_then(|info| info.role) == Some(sentinel_proto::info::ReportedRole::Master)
 }
 
 /// Whether a server lets these credentials run `INFO`; `None` if it may be running, but cannot be asked.

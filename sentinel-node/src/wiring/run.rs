@@ -251,6 +251,7 @@ fn proposals(
     ));
     let proposals = Proposals {
         survey,
+        gone: crate::write::reset::gone_port(view, outgoing),
         raft: raft.clone(),
         main: Handle::current(),
         clock: Arc::clone(clock),

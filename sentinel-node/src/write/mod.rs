@@ -10,6 +10,7 @@ pub mod control;
 pub mod credentials;
 pub mod durability;
 pub mod proposals;
+pub mod reset;
 pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;

@@ -25,12 +25,16 @@ use crate::deadlines::{NO_MAJORITY, TASK};
 use crate::write::backing::Backing;
 use crate::write::control::{Answer, Control, ControlError, MembersWrite, Write, signed};
 use crate::write::durability::{self, SurveyPort};
+use crate::write::reset::{GonePort, forget_replicas};
 
 /// Attempts to get a free failover epoch: others open failovers at the same time.
 const EPOCH_ATTEMPTS: usize = 16;
 
 /// A write that is applied and not shown by then is answered all the same.
 const SHOWN_WITHIN: Duration = Duration::from_millis(400);
+
+/// `SENTINEL RESET` is answered after this at the latest. Silent servers are still waited for afterwards.
+const RESET_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a forced failover is opened with.
 #[derive(Debug, Clone)]
@@ -74,6 +78,8 @@ pub struct Proposals {
     pub members: MembersPort,
     /// Asks the servers before `durability sync` is enabled or a replica is declared destroyed.
     pub survey: SurveyPort,
+    /// Asks the servers after `SENTINEL RESET`.
+    pub gone: GonePort,
 }
 
 /// The port of the actors: `Some` = applied at that index. They drop no proposal, so it runs on their thread.
@@ -149,20 +155,16 @@ impl Proposals {
     async fn carry_out(mut self, by: Signature, write: Write) -> Result<String, ControlError> {
         let mut words = String::new();
         match write {
-            Write::Commit(command) => {
-                let is_reset = matches!(&*command, Command::Reset { masters } if !masters.is_empty());
-                let enable = durability::admit(&self.raft.state(), &self.survey, &command).await?;
-                self.commit(by.clone(), *command).await?;
-                if let Some(enable) = enable {
-                    ask(&self.raft, enable).await?;
+            Write::Commit(command) => match *command {
+                Command::Reset { masters } => self.reset(by, masters).await?,
+                command => {
+                    let enable = durability::admit(&self.raft.state(), &self.survey, &command).await?;
+                    self.commit(by, command).await?;
+                    if let Some(enable) = enable {
+                        ask(&self.raft, enable).await?;
+                    }
                 }
-                if is_reset
-                    && self.raft.state().members.len() > 1
-                    && let Err(why) = (self.members)(by, MembersWrite::ForgetAbsent).await
-                {
-                    tracing::warn!("SENTINEL RESET did not forget the absent sentinels: {why}");
-                }
-            }
+            },
             Write::Members(write @ MembersWrite::Recover { .. }) => words = (self.members)(by, write).await?,
             Write::Monitor(master, address, options) => {
                 let monitor = Command::Monitor {
@@ -196,6 +198,28 @@ impl Proposals {
         ask(&self.raft, signed(&self.raft.state(), by, command))
             .await
             .map(drop)
+    }
+
+    async fn reset(&self, by: Signature, masters: Vec<MasterName>) -> Result<(), ControlError> {
+        let state = self.raft.state();
+        let groups: Vec<_> = masters
+            .iter()
+            .filter_map(|name| state.groups.get(name))
+            .cloned()
+            .collect();
+        self.commit(by.clone(), Command::Reset { masters }).await?;
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let forget = forget_replicas(self.raft.clone(), Arc::clone(&self.gone), groups, by.at);
+        let forgetting = tokio::spawn(forget);
+        if state.members.len() > 1
+            && let Err(why) = (self.members)(by, MembersWrite::ForgetAbsent).await
+        {
+            tracing::warn!("SENTINEL RESET did not forget the absent sentinels: {why}");
+        }
+        let _ = tokio::time::timeout(RESET_WITHIN, forgetting).await;
+        Ok(())
     }
 
     async fn failover(&self, by: Signature, wish: Wish) -> Result<(), ControlError> {

@@ -74,6 +74,7 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
         simulate: Arc::new(drop),
         heard: Arc::new(drop),
         survey: Arc::new(|_| Box::pin(async { Vec::new() })),
+        gone: Arc::new(|_| Box::pin(async { Vec::new() })),
         members: Arc::new(|_, _| Box::pin(async { Err(ControlError::InProgress) })),
     };
     (handle, raft, me, root)

@@ -40,7 +40,11 @@ pub const PEER_VERSION: u32 = 2;
 /// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
 /// | 10 | automatic recovery |
 /// | 11 | strays in the ledger of `durability sync` |
-pub const LOG_VERSION: u32 = 11;
+/// | 12 | `Reset` keeps the replicas |
+pub const LOG_VERSION: u32 = 12;
+
+/// The first [`LOG_VERSION`] whose `Reset` entry forgets no replica.
+pub const RESET_KEEPS_SINCE: u32 = 12;
 
 /// The first [`LOG_VERSION`] whose ledger remembers strays.
 pub const STRAYS_SINCE: u32 = 11;
