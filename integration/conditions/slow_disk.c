@@ -1,7 +1,8 @@
-/* Preload this library to give a process a slow or hung disk.
+/* Preload this library to give a process a slow, hung or failing disk.
  *
  * SLOW_DISK names a control file, which is read at each call. A number is the time that every fsync takes, in
- * milliseconds. "hung" blocks every write to a file until the text changes. Standard output and error are exempt. */
+ * milliseconds. "hung" blocks every write to a file until the text changes. "read-only" fails every write and fsync,
+ * as a file system does after an error, and "eio" fails only fsync. Standard output and error are exempt. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -10,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { HUNG = -1 };
+enum { HUNG = -1, READ_ONLY = -2, SYNC_FAILS = -3 };
 
 static int setting(void) {
     char text[16] = "";
@@ -19,25 +20,28 @@ static int setting(void) {
     if (file < 0) return 0;
     ssize_t length = read(file, text, sizeof text - 1);
     close(file);
-    return length <= 0 ? 0 : text[0] == 'h' ? HUNG : atoi(text);
+    return length <= 0 ? 0 : text[0] == 'h' ? HUNG : text[0] == 'r' ? READ_ONLY : text[0] == 'e' ? SYNC_FAILS : atoi(text);
 }
 
-static void wait_for_disk(int file, int is_sync) {
-    int saved = errno, ms;
+/* Returns the error with which the call fails, or 0. */
+static int wait_for_disk(int file, int is_sync) {
+    int saved = errno, ms = 0;
     struct stat status;
     if (is_sync || (file > 2 && fstat(file, &status) == 0 && S_ISREG(status.st_mode))) {
         while ((ms = setting()) == HUNG) usleep(20000);
-        for (; is_sync && ms > 0; ms -= 50) usleep(1000 * (ms < 50 ? ms : 50));
+        for (int left = ms; is_sync && left > 0; left -= 50) usleep(1000 * (left < 50 ? left : 50));
     }
     errno = saved;
+    return ms == READ_ONLY ? EROFS : ms == SYNC_FAILS && is_sync ? EIO : 0;
 }
 
 #define WRAP(type, name, is_sync, parameters, arguments) \
     type name parameters {                               \
         static type(*next) parameters;                   \
         if (!next) next = dlsym(RTLD_NEXT, #name);       \
-        wait_for_disk(file, is_sync);                    \
-        return next arguments;                           \
+        int error = wait_for_disk(file, is_sync);        \
+        if (error) errno = error;                        \
+        return error ? -1 : next arguments;              \
     }
 
 WRAP(int, fsync, 1, (int file), (file))

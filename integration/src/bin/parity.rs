@@ -7,6 +7,7 @@ use anyhow::Result;
 use clap::Parser;
 use integration::harness::conditions::Conditions;
 use integration::harness::sentinel::Program;
+use integration::parity::mishaps::{self, Plan};
 use integration::parity::{
     Chart, JOB_SCENARIOS, JobScenario, Outcome, Persistence, SCENARIOS, Scripts, Setup, run, run_jobs,
     run_random,
@@ -23,7 +24,13 @@ struct Arguments {
     /// Run this many random sequences of evictions, crashes, rolling updates and scaling under each chart instead
     #[arg(long, conflicts_with = "random")]
     sidecars: Option<u64>,
-    /// Seed of the random operations
+    /// Run this many seeds of mishaps instead, each host in its own network namespace (needs root)
+    #[arg(long, conflicts_with_all = ["random", "sidecars", "conditions"])]
+    mishaps: Option<u64>,
+    /// Further seeds of mishaps, separated by commas
+    #[arg(long, requires = "mishaps", value_delimiter = ',')]
+    also: Vec<u64>,
+    /// Seed of the random operations, or the first seed of mishaps
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Run every row under these conditions, such as "rtt=70,tls" or "fsync=200", and with a down-after of at least 5 s. May be repeated
@@ -47,7 +54,7 @@ struct Row {
     setup: Setup,
     rule: Option<u8>,
     is_planned: bool,
-    /// Only the end state and the loss are compared. A longer outage is shown in the verdict.
+    /// The sentinels may have to recover, which can take up to 30 s more.
     may_take_longer: bool,
     run: Run,
 }
@@ -145,12 +152,13 @@ fn compare(row: &Row, program: &Program) -> bool {
         (row.run)(program)
     });
     let (is_good, verdict) = match (&ours, &stock, row.rule) {
+        (Ok(ours), Ok(stock), Some(rule)) if !ours.follows_rule(rule, stock, row.setup.conditions) => {
+            (false, "WORSE".to_owned())
+        }
         (Ok(ours), Ok(stock), _) if ours.is_healthy() && !ours.is_worse_than(stock) => {
             (true, "ok".to_owned())
         }
-        (Ok(ours), Ok(_), Some(rule)) if ours.masters == 1 && ours.fails_over => {
-            (true, format!("rule {rule}"))
-        }
+        (Ok(_), Ok(_), Some(rule)) => (true, format!("rule {rule}")),
         (Ok(ours), Ok(stock), _) if row.is_planned && ours.only_pauses_more_than(stock) => {
             (true, "write pause".to_owned())
         }
@@ -216,7 +224,7 @@ fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
             run_jobs(scenario, setup, program)
         });
         let verdict = match (&ours, &stock) {
-            (Ok(ours), Ok(stock)) if ours.is_worse_than(stock) => "WORSE",
+            (Ok(ours), Ok(stock)) if ours.is_worse_than(stock, scenario) => "WORSE",
             (Ok(_), Ok(_)) => "ok",
             _ => "ERROR",
         };
@@ -233,9 +241,54 @@ fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
     rows.iter().filter(|row| !is_good(row)).count() == 0
 }
 
+/// Prints the row of one seed, and returns whether it is acceptable.
+fn compare_mishaps(seed: u64, program: &Program) -> bool {
+    let plan = Plan::draw(seed);
+    let (is_good, cells, details) = match mishaps::compare(&plan, program) {
+        Ok(compared) => (
+            compared.verdict.is_acceptable(),
+            compared.to_string(),
+            compared.details(),
+        ),
+        Err(error) => (false, "error | error | ERROR".to_owned(), format!("{error:#}")),
+    };
+    println!("| {seed} | {plan} | {cells} |");
+    if !is_good {
+        eprintln!("seed {seed}: {details}\nRepeat it with: make parity ARGS=\"--mishaps 1 --seed {seed}\"");
+    }
+    is_good
+}
+
+/// Checks so many items at a time, and returns how many failed.
+fn count_failures<T: Sync>(items: &[T], jobs: usize, is_good: impl Fn(&T) -> bool + Sync) -> usize {
+    let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    std::thread::scope(|scope| {
+        for _ in 0..jobs.max(1) {
+            scope.spawn(|| {
+                while let Some(item) = items.get(next.fetch_add(1, Ordering::SeqCst)) {
+                    failed.fetch_add(usize::from(!is_good(item)), Ordering::SeqCst);
+                }
+            });
+        }
+    });
+    failed.into_inner()
+}
+
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let program = Program::from_environment()?;
+    if let Some(count) = arguments.mishaps {
+        let seeds: Vec<u64> = (arguments.seed..)
+            .zip(0..count)
+            .map(|(seed, _)| seed)
+            .chain(arguments.also)
+            .collect();
+        println!("Each result: the time from the kill to a working master, and the writes lost.\n");
+        println!("| Seed | Steps | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
+        let failed = count_failures(&seeds, arguments.jobs, |seed| compare_mishaps(*seed, &program));
+        println!("\n{failed} of {} seeds failed.", seeds.len());
+        return Ok(ExitCode::from(u8::from(failed > 0)));
+    }
     let rows: Vec<Row> = arguments
         .conditions
         .iter()
@@ -260,18 +313,7 @@ fn main() -> Result<ExitCode> {
         "Each result: writable masters, writes lost, seconds without writes, operator needed, later failover works.\n"
     );
     println!("| Operation | Setup | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
-    let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
-    std::thread::scope(|scope| {
-        for _ in 0..arguments.jobs.max(1) {
-            scope.spawn(|| {
-                while let Some(row) = rows.get(next.fetch_add(1, Ordering::SeqCst)) {
-                    failed.fetch_add(usize::from(!compare(row, &program)), Ordering::SeqCst);
-                }
-            });
-        }
-    });
+    let failed = count_failures(&rows, arguments.jobs, |row| compare(row, &program));
     let jobs_are_good = jobs.is_empty() || compare_jobs(&jobs, &program);
-    Ok(ExitCode::from(u8::from(
-        failed.into_inner() > 0 || !jobs_are_good,
-    )))
+    Ok(ExitCode::from(u8::from(failed > 0 || !jobs_are_good)))
 }

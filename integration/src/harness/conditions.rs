@@ -147,7 +147,7 @@ impl Drop for SlowNetwork {
     }
 }
 
-/// The disks of the sentinels, each of which can be slow or hung.
+/// The disks of the sentinels, each of which can be slow, hung or failing.
 #[derive(Debug)]
 pub struct SlowDisks {
     folder: PathBuf,
@@ -160,6 +160,11 @@ impl SlowDisks {
         if conditions.fsync_ms == 0 && !conditions.has_hung_disk {
             return Ok(None);
         }
+        Self::compile(folder, conditions.fsync_ms).map(Some)
+    }
+
+    /// Compiles the library into `folder`.
+    pub fn compile(folder: &Path, fsync_ms: u64) -> Result<Self> {
         let compiled = Command::new("cc")
             .args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"])
             .arg(folder.join("slow_disk.so"))
@@ -170,23 +175,24 @@ impl SlowDisks {
             compiled.context("cannot run cc")?.success(),
             "cannot compile slow_disk.c"
         );
-        Ok(Some(Self {
+        Ok(Self {
             folder: folder.to_owned(),
-            fsync_ms: conditions.fsync_ms,
-        }))
+            fsync_ms,
+        })
     }
 
     fn control(&self, disk: usize) -> PathBuf {
-        self.folder.join(format!("disk-{disk}"))
+        self.folder.join(format!("disk-{disk}.state"))
     }
 
     /// Makes a disk hang, or work again.
     pub fn set_hung(&self, disk: usize, is_hung: bool) -> Result<()> {
-        let text = if is_hung {
-            "hung".to_owned()
-        } else {
-            self.fsync_ms.to_string()
-        };
+        self.set_fault(disk, is_hung.then_some("hung"))
+    }
+
+    /// Gives a disk one of the faults that `slow_disk.c` lists, or none.
+    pub fn set_fault(&self, disk: usize, fault: Option<&str>) -> Result<()> {
+        let text = fault.map_or_else(|| self.fsync_ms.to_string(), str::to_owned);
         Ok(std::fs::write(self.control(disk), text)?)
     }
 

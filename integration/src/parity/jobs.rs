@@ -61,10 +61,18 @@ pub struct JobOutcome {
 
 impl JobOutcome {
     /// Whether any count is worse than in `other`. A job may be in flight when its connection closes.
+    ///
+    /// Under either sentinel, a busy worker exits by chance in about one failover of eight. Chance adds exits in more than half
+    /// of ten failovers less than once in a thousand runs, so only that counts.
     #[must_use]
-    pub fn is_worse_than(&self, other: &Self) -> bool {
+    pub fn is_worse_than(&self, other: &Self, scenario: &JobScenario) -> bool {
+        let by_chance = if scenario.is_busy {
+            scenario.failovers.div_ceil(2)
+        } else {
+            0
+        };
         let is_worse = |(own, other): (&Counts, &Counts)| {
-            own.exits > other.exits
+            own.exits > other.exits + by_chance
                 || own.never > other.never + super::IN_FLIGHT
                 || own.twice > other.twice + super::IN_FLIGHT
         };

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod conditions_tests;
 mod jobs;
+pub mod mishaps;
 mod operations;
 mod scenarios;
 #[cfg(test)]
@@ -20,12 +21,14 @@ mod upkeep;
 mod upkeep_tests;
 
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
+use crate::harness::conditions::Conditions;
 use crate::harness::sentinel::Program;
 pub use jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, run_jobs};
 pub use scenarios::{SCENARIOS, Scenario};
@@ -41,6 +44,12 @@ const OUTAGE_NOISE_S: f64 = 2.0;
 
 /// The longest write pause of a planned failover, in seconds.
 const PAUSE_S: f64 = 4.5;
+/// How much later than under Redis Sentinel a master may come after a recovery or a mishap. It is also the default `data-grace`.
+const LATER: Duration = Duration::from_secs(30);
+/// The client's writes in a second.
+const WRITES_PER_S: u64 = 50;
+/// A server that came back with the wrong data may accept writes for this long on loopback, before a data rule replaces it.
+const RULE_REACTION_MS: u64 = 800;
 
 /// How one run ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -72,12 +81,31 @@ impl Outcome {
         self.is_healthy() && self.lost == 0 && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + PAUSE_S
     }
 
-    /// Whether a sequence ends worse than `other`. A pod without a volume can lose everything under either sentinel, and the
-    /// longer run then loses more writes, so the steps that lost writes are compared.
+    /// Whether a data rule did its job: it saved the data that Redis Sentinel destroys, and only rule 2 waited for that.
+    #[must_use]
+    pub fn follows_rule(&self, rule: u8, other: &Self, conditions: Conditions) -> bool {
+        let slowness_ms = 8 * (conditions.rtt_ms + conditions.fsync_ms) + conditions.stall_ms;
+        let exposed = (RULE_REACTION_MS + slowness_ms) * WRITES_PER_S / 1_000;
+        let wait = match rule {
+            2 => LATER,
+            _ => Duration::from_millis(2 * RULE_REACTION_MS + slowness_ms),
+        };
+        self.masters == 1
+            && self.fails_over
+            && (rule == 4 || !self.needs_operator)
+            && self.lost as u64 <= exposed
+            && self.lost <= other.lost + IN_FLIGHT
+            && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + wait.as_secs_f64()
+    }
+
+    /// Whether a run with a recovery of the sentinels ends worse than `other`. A pod without a volume can lose everything under
+    /// either sentinel, and the longer run then loses more writes: up to twice as many are allowed, in no more steps.
     #[must_use]
     pub fn ends_worse_than(&self, other: &Self) -> bool {
         self.masters.abs_diff(1) > other.masters.abs_diff(1)
             || self.lossy_steps > other.lossy_steps
+            || self.lossy_steps > 0 && self.lost > 2 * other.lost
+            || self.outage_s > other.outage_s + LATER.as_secs_f64()
             || self.needs_operator && !other.needs_operator
             || !self.fails_over && other.fails_over
     }
@@ -160,8 +188,45 @@ fn measure(
         masters,
         lost: missing.values().sum(),
         lossy_steps: missing.values().filter(|lost| **lost > IN_FLIGHT).count(),
-        outage_s: ledger.outage(std::time::Duration::from_millis(250)).as_secs_f64(),
+        outage_s: ledger.outage(Duration::from_millis(250)).as_secs_f64(),
         needs_operator,
         fails_over,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn outcome(lost: usize, outage_s: f64) -> Outcome {
+        Outcome {
+            masters: 1,
+            lost,
+            lossy_steps: (lost > IN_FLIGHT) as usize,
+            outage_s,
+            needs_operator: false,
+            fails_over: true,
+        }
+    }
+
+    #[test]
+    fn a_data_rule_excuses_neither_a_loss_nor_an_outage() {
+        let follows = |rule, ours: Outcome| ours.follows_rule(rule, &outcome(184, 1.0), Conditions::NONE);
+        assert!(follows(1, outcome(12, 2.4)));
+        assert!(
+            !follows(1, outcome(184, 1.0)),
+            "it lost everything, as Redis Sentinel did"
+        );
+        assert!(!follows(1, outcome(0, 20.0)));
+        assert!(follows(2, outcome(0, 20.0)));
+        assert!(!follows(2, outcome(0, 40.0)));
+    }
+
+    #[test]
+    fn a_recovery_excuses_neither_a_loss_nor_an_outage() {
+        assert!(!outcome(0, 23.0).ends_worse_than(&outcome(0, 11.0)));
+        assert!(outcome(0, 42.0).ends_worse_than(&outcome(0, 11.0)));
+        assert!(outcome(10, 11.0).ends_worse_than(&outcome(0, 11.0)));
+        assert!(outcome(900, 11.0).ends_worse_than(&outcome(10, 11.0)));
+    }
 }

@@ -1,0 +1,101 @@
+//! Mishaps: mistakes, shortages, operators and returning hosts, drawn from a seed and applied under both implementations.
+//! Then the master is killed. Wherever Redis Sentinel ends with a working master, we must too.
+
+mod plan;
+mod site;
+mod steps;
+mod verdict;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::harness::sentinel::Program;
+use crate::harness::time::{now, pause};
+use crate::harness::wait::wait_for_every;
+pub use plan::Plan;
+use plan::{Stage, Timed};
+use site::Site;
+use steps::Aftermath;
+pub use verdict::{Comparison, Verdict, compare};
+use verdict::{Ending, Forecast};
+
+/// Both implementations have found each other and the replicas by then.
+const FORMING: Duration = Duration::from_secs(12);
+/// From the last mishap to the forecast and the kill.
+const CALM: Duration = Duration::from_secs(15);
+/// A master works once it has accepted writes for this long. Whatever returned during the outage has had its effect by then.
+const WORKING: Duration = Duration::from_secs(8);
+/// A longer time without a write is an interruption.
+const GAP: Duration = Duration::from_millis(1_500);
+
+/// Applies a plan, kills the master, and waits this long for another. An error means that the steps could not be carried out.
+fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
+    let mut site = Site::new(plan.setup, program)?;
+    let mut after = Aftermath::default();
+    let mut apply = |site: &mut Site, timed: &Timed| {
+        pause(Duration::from_secs(timed.after_s));
+        timed
+            .step
+            .apply(site, &mut after)
+            .with_context(|| format!("{:?}", timed.step))
+    };
+    let (early, late): (Vec<_>, Vec<_>) = plan
+        .during(Stage::Forming)
+        .partition(|timed| timed.step.needs_no_process());
+    early.into_iter().try_for_each(|timed| apply(&mut site, timed))?;
+    site.start()?;
+    late.into_iter().try_for_each(|timed| apply(&mut site, timed))?;
+    pause(FORMING);
+    plan.during(Stage::Running)
+        .try_for_each(|timed| apply(&mut site, timed))?;
+    pause(CALM);
+    let forecasts = |site: &Site| -> Vec<Forecast> {
+        let asked = site.team.sentinels.iter().filter(|_| program.is_ours());
+        asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
+    };
+    let (before, master) = (forecasts(&site), site.master());
+    site.deployment.servers[master].discard();
+    let killed_at = now();
+    plan.during(Stage::Outage)
+        .try_for_each(|timed| apply(&mut site, timed))?;
+    let last_step_at = now();
+    let working = || working_since(&site, last_step_at);
+    let since = wait_for_every(
+        Duration::from_millis(200),
+        "a master works",
+        patience + WORKING,
+        working,
+    )
+    .ok();
+    let written = site.client.finish()?;
+    let lost = match since {
+        Some(_) => written
+            .lost(&mut site.deployment.servers[site.master()].client()?)?
+            .len(),
+        None => 0,
+    };
+    Ok(Ending {
+        outage: since.map(|since| since.saturating_duration_since(killed_at)),
+        lost,
+        before,
+        afterwards: forecasts(&site),
+        folder: site.deployment.base().to_owned(),
+    })
+}
+
+/// The start of the client's present run of writes, once that has lasted long enough after `from`.
+fn working_since(site: &Site, from: Instant) -> Result<Instant> {
+    let mut since = now();
+    for write in site.client.written().acknowledged.iter().rev() {
+        if since.saturating_duration_since(write.at) > GAP {
+            break;
+        }
+        since = write.at;
+    }
+    ensure!(
+        now().saturating_duration_since(since.max(from)) >= WORKING,
+        "not yet"
+    );
+    Ok(since)
+}

@@ -1,0 +1,309 @@
+//! What a seed stands for: a set-up, and one to three mishaps with their times.
+
+use std::fmt;
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::harness::hosts::Block;
+
+/// How a deployment is configured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Setup {
+    pub(super) sentinels: usize,
+    /// No sentinel shares a host with a server.
+    pub(super) is_apart: bool,
+    pub(super) has_passwords: bool,
+    pub(super) has_names: bool,
+    /// Only our sentinels have them.
+    pub(super) has_peer_lines: bool,
+    /// Files and data survive a restart.
+    pub(super) has_volumes: bool,
+}
+
+/// How one sentinel's file differs from the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mistake {
+    Loopback,
+    UnusedAddress,
+    ReplicaAddress,
+    ServerPassword,
+    SentinelPassword,
+    Quorum(usize),
+    Name,
+    /// It has the `myid` of the next sentinel.
+    CopiedId,
+}
+
+/// What a sentinel runs out of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shortage {
+    FullDisk,
+    ReadOnlyDisk,
+    NoDescriptors,
+    NoDns,
+}
+
+/// Whose port is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    Sentinel(usize),
+    AllSentinels,
+    Master,
+    Replicas,
+}
+
+/// Sentinels are given by their position in the deployment. Server 0 is the present master, and the others are its replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The file is written with a mistake. A running sentinel is restarted.
+    Differ(usize, Mistake),
+    /// These sentinels cannot connect to a port.
+    ClosePort(Vec<usize>, Target, Block),
+    OpenPorts,
+    /// Another deployment starts, with the same master name and passwords.
+    SecondDeployment,
+    /// A server's host is lost, and a new pod of a second deployment gets its address.
+    ReuseAddress(usize),
+    Shortage(Vec<usize>, Shortage),
+    EndShortage(Vec<usize>, Shortage),
+    /// `SENTINEL` commands, separated by semicolons. `$m` is the master's name, and `$address` its address.
+    Command {
+        sentinels: Vec<usize>,
+        line: &'static str,
+        on_timer: bool,
+    },
+    /// They lose their files unless they have volumes.
+    RestartSentinels(Vec<usize>),
+    RestartServer(usize),
+    /// New ones start at new addresses.
+    ReplaceSentinels(Vec<usize>),
+    ReplaceServer(usize),
+    /// The hosts of these servers vanish, with their sentinels, and new ones start.
+    ReplaceHosts(Vec<usize>),
+    /// Everything that was replaced starts again.
+    Return,
+}
+
+/// When a step happens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    /// As the sentinels start.
+    Forming,
+    Running,
+    /// After the master was killed.
+    Outage,
+}
+
+/// A step, and the seconds that pass before it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Timed {
+    pub(super) stage: Stage,
+    pub(super) after_s: u64,
+    pub(super) step: Step,
+}
+
+/// A set-up with its mishaps.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    pub(super) setup: Setup,
+    pub(super) steps: Vec<Timed>,
+}
+
+/// The commands of Redis Sentinel 7.0 that change something, and all the others in one line.
+const COMMANDS: [&str; 18] = [
+    "RESET *",
+    "RESET $m",
+    "RESET *; FLUSHCONFIG",
+    "FAILOVER $m",
+    "FAILOVER $m",
+    "SET $m parallel-syncs 2; SET $m parallel-syncs 1",
+    "SET $m down-after-milliseconds 2000 failover-timeout 8000",
+    "SET $m quorum 1",
+    "SET $m quorum 9",
+    "SET $m auth-pass mistyped",
+    "REMOVE $m",
+    "REMOVE $m; MONITOR $m $address 2; SET $m down-after-milliseconds 3000 failover-timeout 10000; $login",
+    "MONITOR $m $address 2; MONITOR unused 10.0.99.2 6379 2",
+    "CONFIG SET announce-port 26379; CONFIG SET sentinel-pass mistyped",
+    "IS-MASTER-DOWN-BY-ADDR $address 100 0123456789012345678901234567890123456789",
+    "SIMULATE-FAILURE crash-after-election",
+    "DEBUG ping-period 500 info-period 2000",
+    "CKQUORUM $m; MASTERS; MASTER $m; REPLICAS $m; SENTINELS $m; INFO-CACHE $m; PENDING-SCRIPTS; MYID; CONFIG GET *; HELP",
+];
+
+struct Dice(StdRng);
+
+impl Dice {
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.0.random_range(0..choices.len())]
+    }
+
+    fn below(&mut self, limit: usize) -> usize {
+        self.0.random_range(0..limit)
+    }
+
+    fn is_heads(&mut self) -> bool {
+        self.0.random()
+    }
+
+    /// So many of the numbers below `limit`.
+    fn some(&mut self, count: usize, limit: usize) -> Vec<usize> {
+        let mut all: Vec<usize> = (0..limit).collect();
+        all.shuffle(&mut self.0);
+        all.truncate(count);
+        all.sort_unstable();
+        all
+    }
+
+    /// One of the sentinels, a majority, or all.
+    fn sentinels(&mut self, setup: Setup) -> Vec<usize> {
+        let count = self.pick(&[1, 1, setup.sentinels / 2 + 1, setup.sentinels]);
+        self.some(count, setup.sentinels)
+    }
+
+    /// A mishap, and the step that may end it.
+    fn mishap(&mut self, setup: Setup, stage: Stage) -> (Step, Option<Step>) {
+        match self.below(20) {
+            0..4 => (
+                Step::Differ(self.below(setup.sentinels), self.mistake(setup)),
+                None,
+            ),
+            4..6 => {
+                let sentinel = Target::Sentinel(self.below(setup.sentinels));
+                let target = self.pick(&[sentinel, Target::AllSentinels, Target::Master, Target::Replicas]);
+                let block = self.pick(&[Block::Drop, Block::Reject]);
+                (
+                    Step::ClosePort(self.sentinels(setup), target, block),
+                    Some(Step::OpenPorts),
+                )
+            }
+            6 if self.below(3) == 0 => (Step::SecondDeployment, None),
+            6 => (Step::ReuseAddress(self.server(stage)), None),
+            7..11 => {
+                let last = if setup.has_names {
+                    Shortage::NoDns
+                } else {
+                    Shortage::FullDisk
+                };
+                let shortage = self.pick(&[
+                    Shortage::FullDisk,
+                    Shortage::ReadOnlyDisk,
+                    Shortage::NoDescriptors,
+                    last,
+                ]);
+                let sentinels = self.sentinels(setup);
+                (
+                    Step::Shortage(sentinels.clone(), shortage),
+                    Some(Step::EndShortage(sentinels, shortage)),
+                )
+            }
+            11..15 => {
+                let (line, count) = (self.pick(&COMMANDS), self.pick(&[1, setup.sentinels]));
+                let on_timer = self.below(3) == 0 && !line.contains("FAILOVER");
+                let sentinels = self.some(count, setup.sentinels);
+                (
+                    Step::Command {
+                        sentinels,
+                        line,
+                        on_timer,
+                    },
+                    None,
+                )
+            }
+            15 if self.is_heads() => (Step::RestartServer(self.server(stage)), None),
+            15 | 16 => (Step::RestartSentinels(self.sentinels(setup)), None),
+            17 => (Step::ReplaceSentinels(self.sentinels(setup)), Some(Step::Return)),
+            18 if self.is_heads() => (Step::ReplaceServer(self.server(stage)), Some(Step::Return)),
+            18 if self.is_heads() => (Step::ReplaceHosts(vec![1, 2]), Some(Step::Return)),
+            18 => (Step::ReplaceSentinels(self.sentinels(setup)), Some(Step::Return)),
+            _ => (Step::ReplaceHosts(vec![self.server(stage)]), Some(Step::Return)),
+        }
+    }
+
+    fn mistake(&mut self, setup: Setup) -> Mistake {
+        let odown_quorum = self.pick(&[1, setup.sentinels, setup.sentinels + 2]);
+        self.pick(&[
+            Mistake::Loopback,
+            Mistake::UnusedAddress,
+            Mistake::ReplicaAddress,
+            Mistake::ServerPassword,
+            Mistake::SentinelPassword,
+            Mistake::Quorum(odown_quorum),
+            Mistake::Name,
+            Mistake::CopiedId,
+        ])
+    }
+
+    /// No sentinel can replace a master that fails before they have found its replicas.
+    fn server(&mut self, stage: Stage) -> usize {
+        self.pick(if stage == Stage::Forming {
+            &[1, 2]
+        } else {
+            &[0, 0, 1, 2]
+        })
+    }
+
+    fn timed(&mut self, stage: Stage, step: Step) -> Timed {
+        let after_s = self.pick(match stage {
+            Stage::Forming => &[0],
+            Stage::Running => &[1, 5, 12, 20],
+            Stage::Outage => &[0, 1, 3, 4],
+        });
+        Timed { stage, after_s, step }
+    }
+}
+
+impl Plan {
+    /// The plan of a seed.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        let mut dice = Dice(StdRng::seed_from_u64(seed));
+        let setup = Setup {
+            sentinels: dice.pick(&[3, 3, 5]),
+            is_apart: dice.is_heads(),
+            has_passwords: dice.is_heads(),
+            has_names: dice.is_heads(),
+            has_peer_lines: dice.is_heads(),
+            has_volumes: dice.is_heads(),
+        };
+        let mut steps = Vec::new();
+        for _ in 0..=dice.below(3) {
+            let stage = dice.pick(&[Stage::Forming, Stage::Running, Stage::Running, Stage::Outage]);
+            let (step, end) = dice.mishap(setup, stage);
+            steps.push(dice.timed(stage, step));
+            if let Some(end) = end.filter(|_| dice.is_heads()) {
+                let later = dice.pick(&[Stage::Running, Stage::Running, Stage::Outage]);
+                steps.push(dice.timed(stage.max(later), end));
+            }
+        }
+        steps.sort_by_key(|timed| timed.stage);
+        Self { setup, steps }
+    }
+
+    pub(super) fn during(&self, stage: Stage) -> impl Iterator<Item = &Timed> {
+        self.steps.iter().filter(move |timed| timed.stage == stage)
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let setup = self.setup;
+        write!(f, "{} sentinels", setup.sentinels)?;
+        for (has, what) in [
+            (setup.is_apart, "apart"),
+            (setup.has_passwords, "passwords"),
+            (setup.has_names, "names"),
+            (setup.has_peer_lines, "peer lines"),
+            (setup.has_volumes, "volumes"),
+        ] {
+            if has {
+                write!(f, ", {what}")?;
+            }
+        }
+        self.steps
+            .iter()
+            .try_for_each(|Timed { stage, after_s, step }| write!(f, "; {stage:?} +{after_s} s: {step:?}"))
+    }
+}

@@ -1,0 +1,383 @@
+//! A deployment on hosts of its own, with a client that writes through its sentinels. A second one may share the network.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tokio::sync::watch;
+
+use super::plan::{Mistake, Setup};
+use crate::harness::conditions::SlowDisks;
+use crate::harness::hosts::Hosts;
+use crate::harness::redis::{self, role_of};
+use crate::harness::resp::{Client, Credentials};
+use crate::harness::sentinel::{GROUP, Program};
+use crate::harness::wait::wait_for_every;
+use crate::harness::writer::Writer;
+use crate::harness::{Daemon, Deployment, http};
+
+pub(super) const SERVER_PORT: u16 = 6379;
+pub(super) const SENTINEL_PORT: u16 = 26379;
+const ADMIN_PORT: u16 = 27379;
+pub(super) const PASSWORD: &str = "site-secret";
+pub(super) const DOWN_AFTER_MS: u64 = 3_000;
+/// The most sentinels that a site can ever have had.
+const DISKS: usize = 20;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A server or a sentinel. Its process is in the [`Deployment`], under the same index.
+#[derive(Debug, Clone)]
+pub(super) struct Place {
+    pub(super) host: usize,
+    pub(super) name: String,
+}
+
+/// The servers and sentinels that an operator considers one deployment, by index.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Team {
+    pub(super) servers: Vec<usize>,
+    pub(super) sentinels: Vec<usize>,
+}
+
+/// What the client knows.
+#[derive(Debug, Default)]
+struct Directory {
+    sentinels: Vec<String>,
+    /// The name and IP of every server.
+    servers: Vec<(String, String)>,
+    /// The IP to which the client last connected.
+    master: Option<String>,
+}
+
+/// All processes end when it is dropped.
+#[derive(Debug)]
+pub(super) struct Site {
+    pub(super) client: Writer,
+    pub(super) deployment: Deployment,
+    pub(super) setup: Setup,
+    pub(super) team: Team,
+    pub(super) servers: Vec<Place>,
+    pub(super) sentinels: Vec<Place>,
+    /// The hosts on which no name resolves.
+    pub(super) without_dns: Vec<usize>,
+    pub(super) read_only: Vec<usize>,
+    pub(super) disks: SlowDisks,
+    pub(super) hosts: Hosts,
+    program: Program,
+    directory: Arc<watch::Sender<Directory>>,
+}
+
+/// Creating and starting processes.
+impl Site {
+    /// Starts three servers, and prepares the sentinels.
+    pub(super) fn new(setup: Setup, program: &Program) -> Result<Self> {
+        let deployment = Deployment::new()?;
+        let mut site = Self {
+            client: Writer::default(),
+            setup,
+            team: Team::default(),
+            servers: Vec::new(),
+            sentinels: Vec::new(),
+            without_dns: Vec::new(),
+            read_only: Vec::new(),
+            disks: SlowDisks::compile(deployment.base(), 0)?,
+            hosts: Hosts::new(deployment.base(), DISKS)?,
+            deployment,
+            program: program.clone(),
+            directory: Arc::default(),
+        };
+        site.team = site.add_team(3, setup.sentinels, setup.is_apart)?;
+        Ok(site)
+    }
+
+    /// Starts a master with its replicas, and writes the files of their sentinels.
+    pub(super) fn add_team(&mut self, servers: usize, sentinels: usize, is_apart: bool) -> Result<Team> {
+        let mut team = Team::default();
+        for _ in 0..servers {
+            let host = self.hosts.add()?;
+            let server = self.add_server(host)?;
+            self.write_server_file(server, team.servers.first().copied())?;
+            self.start_server(server)?;
+            team.servers.push(server);
+        }
+        self.deployment.wait_attached(team.servers[0], servers - 1)?;
+        for slot in 0..sentinels {
+            let host = match team.servers.get(slot).filter(|_| !is_apart) {
+                Some(server) => self.servers[*server].host,
+                None => self.hosts.add()?,
+            };
+            team.sentinels.push(self.add_sentinel(host)?);
+        }
+        for sentinel in &team.sentinels {
+            self.write_sentinel_file(*sentinel, &team, team.servers[0], None)?;
+        }
+        Ok(team)
+    }
+
+    pub(super) fn add_server(&mut self, host: usize) -> Result<usize> {
+        let name = format!("redis-{}", self.servers.len());
+        let daemon = self.daemon(&name, &redis::program()?, host, SERVER_PORT)?;
+        self.deployment.servers.push(daemon);
+        self.servers.push(Place { host, name });
+        self.publish_names()?;
+        Ok(self.servers.len() - 1)
+    }
+
+    pub(super) fn add_sentinel(&mut self, host: usize) -> Result<usize> {
+        ensure!(self.sentinels.len() < DISKS, "too many sentinels");
+        let name = format!("sentinel-{}", self.sentinels.len());
+        let daemon = self.daemon(&name, &self.program.path()?, host, SENTINEL_PORT)?;
+        self.deployment.nodes.push(daemon);
+        self.sentinels.push(Place { host, name });
+        self.publish_names()?;
+        Ok(self.sentinels.len() - 1)
+    }
+
+    fn daemon(&self, name: &str, program: &Path, host: usize, port: u16) -> Result<Daemon> {
+        let daemon = Daemon::prepare(name, self.deployment.base(), program, (&Hosts::ip(host), port))?;
+        Ok(daemon.logging_to_stdout().with_credentials(self.credentials()))
+    }
+
+    pub(super) fn credentials(&self) -> Option<Credentials> {
+        self.setup.has_passwords.then(|| Credentials {
+            user: None,
+            password: PASSWORD.to_owned(),
+        })
+    }
+
+    /// Tells all hosts and the client about the present servers and sentinels.
+    pub(super) fn publish_names(&self) -> Result<()> {
+        let entry = |place: &Place| (format!("{}.test", place.name), Hosts::ip(place.host));
+        let all = self.servers.iter().chain(&self.sentinels).map(entry);
+        let text: String = all.map(|(name, ip)| format!("{ip} {name}\n")).collect();
+        for host in 0..self.hosts.count() {
+            let has_dns = !self.without_dns.contains(&host);
+            self.hosts.set_names(host, if has_dns { &text } else { "" })?;
+        }
+        self.directory.send_modify(|directory| {
+            directory.servers = self.servers.iter().map(entry).collect();
+            let sentinels = self.team.sentinels.iter();
+            directory.sentinels = sentinels.map(|at| Hosts::ip(self.sentinels[*at].host)).collect();
+        });
+        Ok(())
+    }
+
+    /// The host name or IP under which files name a process.
+    pub(super) fn spelling(&self, place: &Place) -> String {
+        match self.setup.has_names {
+            true => format!("{}.test", place.name),
+            false => Hosts::ip(place.host),
+        }
+    }
+
+    /// Each server has its own priority, so that both implementations promote the same one.
+    pub(super) fn write_server_file(&self, server: usize, master: Option<usize>) -> Result<()> {
+        let daemon = &self.deployment.servers[server];
+        let mut text = format!(
+            "dir {}\nprotected-mode no\nsave \"\"\nrepl-diskless-sync-delay 0\nreplica-priority {}\n",
+            daemon.dir().display(),
+            100 + server
+        );
+        if self.setup.has_volumes {
+            text += "appendonly yes\n";
+        }
+        if self.setup.has_passwords {
+            text += &format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\n");
+        }
+        if self.setup.has_names {
+            text += &format!("replica-announce-ip {}\n", self.spelling(&self.servers[server]));
+        }
+        if let Some(master) = master {
+            text += &format!(
+                "replicaof {} {SERVER_PORT}\n",
+                self.spelling(&self.servers[master])
+            );
+        }
+        daemon.write(&text)
+    }
+
+    pub(super) fn start_server(&mut self, server: usize) -> Result<()> {
+        let (daemon, host) = (&mut self.deployment.servers[server], self.servers[server].host);
+        let args = self
+            .hosts
+            .wrap(host, daemon.program(), &[daemon.file().display().to_string()]);
+        daemon.launch_command(Path::new("nsenter"), &args)?;
+        daemon.wait_ping()
+    }
+
+    /// Where the test finds a sentinel's file, which is on that sentinel's disk.
+    pub(super) fn sentinel_file(&self, sentinel: usize) -> PathBuf {
+        self.hosts.disk_from_outside(sentinel).join("sentinel.conf")
+    }
+
+    /// Writes a sentinel's file from the template, as configuration management does.
+    pub(super) fn write_sentinel_file(
+        &self,
+        sentinel: usize,
+        team: &Team,
+        master: usize,
+        mistake: Option<Mistake>,
+    ) -> Result<()> {
+        let name = if mistake == Some(Mistake::Name) {
+            "other"
+        } else {
+            GROUP
+        };
+        let address = match mistake {
+            Some(Mistake::Loopback) => "127.0.0.1".to_owned(),
+            Some(Mistake::UnusedAddress) => Hosts::ip(99),
+            Some(Mistake::ReplicaAddress) => {
+                let replica = team.servers.iter().rfind(|server| **server != master);
+                self.spelling(&self.servers[*replica.context("no replica")?])
+            }
+            _ => self.spelling(&self.servers[master]),
+        };
+        let odown_quorum = match mistake {
+            Some(Mistake::Quorum(odown_quorum)) => odown_quorum,
+            _ => self.setup.sentinels / 2 + 1,
+        };
+        let mut text = format!("dir {}\nprotected-mode no\n", self.hosts.disk(sentinel).display());
+        if self.setup.has_names {
+            text += &format!(
+                "sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\nsentinel announce-ip {}\n",
+                self.spelling(&self.sentinels[sentinel])
+            );
+        }
+        text += &format!(
+            "sentinel monitor {name} {address} {SERVER_PORT} {odown_quorum}\n\
+             sentinel down-after-milliseconds {name} {DOWN_AFTER_MS}\nsentinel failover-timeout {name} 10000\n"
+        );
+        let password = |wrong: Mistake| match mistake == Some(wrong) {
+            true => Some("mistyped"),
+            false => self.setup.has_passwords.then_some(PASSWORD),
+        };
+        text.extend(password(Mistake::SentinelPassword).map(|word| format!("requirepass {word}\n")));
+        text.extend(
+            password(Mistake::ServerPassword).map(|word| format!("sentinel auth-pass {name} {word}\n")),
+        );
+        if self.setup.has_peer_lines && self.program.is_ours() {
+            let peers = team
+                .sentinels
+                .iter()
+                .map(|peer| self.spelling(&self.sentinels[*peer]));
+            text.extend(peers.map(|peer| format!("sentinel peer {peer} {SENTINEL_PORT}\n")));
+        }
+        Ok(std::fs::write(self.sentinel_file(sentinel), text)?)
+    }
+
+    pub(super) fn add_line(&self, sentinel: usize, line: &str) -> Result<()> {
+        let file = self.sentinel_file(sentinel);
+        Ok(std::fs::write(
+            &file,
+            format!("{}{line}\n", std::fs::read_to_string(&file)?),
+        )?)
+    }
+
+    /// Does not wait for the sentinel, which may refuse to start.
+    pub(super) fn start_sentinel(&mut self, sentinel: usize) -> Result<()> {
+        let file = self.hosts.disk(sentinel).join("sentinel.conf");
+        let (program, args) =
+            self.disks
+                .wrap(sentinel, &self.program.path()?, &[file.display().to_string()])?;
+        if self.read_only.contains(&sentinel) {
+            self.hosts.set_read_only(sentinel, true)?;
+        }
+        let args = self.hosts.wrap(self.sentinels[sentinel].host, &program, &args);
+        self.deployment.nodes[sentinel].launch_command(Path::new("nsenter"), &args)
+    }
+
+    pub(super) fn start_sentinels(&mut self, sentinels: &[usize]) -> Result<()> {
+        sentinels
+            .iter()
+            .try_for_each(|sentinel| self.start_sentinel(*sentinel))
+    }
+
+    /// Starts the sentinels and the client. Like a client library, that takes the first address at which a master answers.
+    pub(super) fn start(&mut self) -> Result<()> {
+        self.start_sentinels(&self.team.sentinels.clone())?;
+        self.publish_names()?;
+        let (directory, credentials, mut turn) = (Arc::clone(&self.directory), self.credentials(), 0);
+        let connect = move || {
+            turn += 1;
+            let sentinels = directory.borrow().sentinels.clone();
+            let mut sentinel = log_in(
+                &sentinels[turn % sentinels.len()],
+                SENTINEL_PORT,
+                credentials.as_ref(),
+            )?;
+            let named = named_by(&mut sentinel)?;
+            let servers = directory.borrow().servers.clone();
+            let server = servers
+                .into_iter()
+                .find(|(name, ip)| [name, ip].contains(&&named));
+            let (_, ip) = server.context("an unknown address")?;
+            let mut master = log_in(&ip, SERVER_PORT, credentials.as_ref())?;
+            ensure!(role_of(&mut master)? == "master", "not a master");
+            directory.send_modify(|directory| directory.master = Some(ip));
+            Ok(master)
+        };
+        self.client = Writer::through(connect, Duration::from_millis(20), |_| Ok(true));
+        Ok(())
+    }
+}
+
+/// Observing.
+impl Site {
+    /// The server to which the client last connected, or else the first master.
+    pub(super) fn master(&self) -> usize {
+        let ip = self.directory.borrow().master.clone();
+        let is_there = |server: &usize| Some(Hosts::ip(self.servers[*server].host)) == ip;
+        let running = |server: &usize| self.deployment.servers[*server].is_started();
+        let mut found: Vec<usize> = (0..self.servers.len()).filter(is_there).collect();
+        found.sort_by_key(running);
+        found.pop().unwrap_or(0)
+    }
+
+    /// The master, then the replicas.
+    pub(super) fn roles(&self) -> Vec<usize> {
+        let (mut servers, master) = (self.team.servers.clone(), self.master());
+        servers.sort_by_key(|server| *server != master);
+        servers
+    }
+
+    /// The server that a sentinel names.
+    pub(super) fn named_by(&self, sentinel: usize) -> Result<usize> {
+        let named = named_by(&mut self.deployment.nodes[sentinel].client()?)?;
+        let is_named = |place: &Place| self.spelling(place) == named || Hosts::ip(place.host) == named;
+        self.servers.iter().rposition(is_named).context(named)
+    }
+
+    /// A document of a sentinel's admin API.
+    pub(super) fn admin(&self, sentinel: usize, path: &str) -> Result<serde_json::Value> {
+        self.hosts
+            .on(self.sentinels[sentinel].host, || http::get_json(ADMIN_PORT, path))
+    }
+
+    pub(super) fn why(&self, sentinel: usize) -> Result<serde_json::Value> {
+        self.admin(sentinel, &format!("/v1/masters/{GROUP}/why"))
+    }
+
+    pub(super) fn wait<T>(&self, what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
+        wait_for_every(Duration::from_millis(200), what, PATIENCE, look)
+    }
+
+    pub(super) fn logs(&self) -> String {
+        let sentinels = self.deployment.nodes.iter();
+        let logs = sentinels.map(|node| (node.name(), crate::harness::process::tail(&node.log_path(), 30)));
+        logs.map(|(name, log)| format!("--- {name}\n{log}\n")).collect()
+    }
+}
+
+fn log_in(ip: &str, port: u16, credentials: Option<&Credentials>) -> Result<Client> {
+    let mut client = Client::connect_to(ip, port, Duration::from_millis(500))?;
+    if let Some(credentials) = credentials {
+        client.command(&["AUTH", &credentials.password])?.text()?;
+    }
+    Ok(client)
+}
+
+fn named_by(sentinel: &mut Client) -> Result<String> {
+    let reply = sentinel.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
+    reply.array()?.first().context("no address")?.text()
+}

@@ -1,0 +1,395 @@
+//! Carries out the steps of a plan.
+
+use std::path::PathBuf;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+
+use super::plan::{Mistake, Shortage, Step, Target};
+use super::site::{PASSWORD, SENTINEL_PORT, SERVER_PORT, Site, Team};
+use crate::harness::hosts::{Block, Hosts};
+use crate::harness::resp::Client;
+use crate::harness::sentinel::GROUP;
+use crate::harness::wait::wait_for;
+
+const TIMER: Duration = Duration::from_secs(2);
+/// A start script waits this long for the sentinels to name a running master.
+const SCRIPT_PATIENCE: Duration = Duration::from_secs(15);
+
+/// What earlier steps have left behind.
+#[derive(Debug, Default)]
+pub(super) struct Aftermath {
+    /// The servers and sentinels that were replaced.
+    retired: Team,
+    pub(super) second: Option<Team>,
+    /// The sentinels whose disk is full.
+    full: Vec<usize>,
+    /// Each timer runs until its sender is dropped.
+    timers: Vec<Sender<()>>,
+}
+
+impl Step {
+    /// Whether the step can precede the start of the sentinels.
+    pub(super) fn needs_no_process(&self) -> bool {
+        match self {
+            Self::Differ(..) | Self::ClosePort(..) | Self::SecondDeployment => true,
+            Self::Shortage(_, shortage) => *shortage != Shortage::NoDescriptors,
+            _ => false,
+        }
+    }
+
+    pub(super) fn apply(&self, site: &mut Site, after: &mut Aftermath) -> Result<()> {
+        let (team, roles) = (site.team.clone(), site.roles());
+        let sentinels =
+            |slots: &[usize]| -> Vec<usize> { slots.iter().map(|slot| team.sentinels[*slot]).collect() };
+        match self {
+            Self::Differ(slot, mistake) => differ(site, after, *slot, *mistake),
+            Self::ClosePort(slots, target, block) => close_port(site, &sentinels(slots), *target, *block),
+            Self::OpenPorts => site.hosts.open_all(),
+            Self::SecondDeployment => second_deployment(site, after).map(drop),
+            Self::ReuseAddress(role) => reuse_address(site, after, roles[*role]),
+            Self::Shortage(slots, shortage) | Self::EndShortage(slots, shortage) => {
+                let is_on = matches!(self, Self::Shortage(..));
+                (sentinels(slots).into_iter())
+                    .try_for_each(|sentinel| set_shortage(site, after, sentinel, *shortage, is_on))
+            }
+            Self::Command {
+                sentinels: slots,
+                line,
+                on_timer,
+            } => {
+                command(site, after, &sentinels(slots), line, *on_timer);
+                Ok(())
+            }
+            Self::RestartSentinels(slots) => restart_sentinels(site, after, &sentinels(slots)),
+            Self::RestartServer(role) => restart_server(site, roles[*role]),
+            Self::ReplaceSentinels(slots) => replace(site, after, &[], &sentinels(slots)),
+            Self::ReplaceServer(role) => replace(site, after, &[roles[*role]], &[]),
+            Self::ReplaceHosts(lost) => {
+                let servers: Vec<usize> = lost.iter().map(|role| roles[*role]).collect();
+                replace_hosts(site, after, &servers)
+            }
+            Self::Return => bring_back(site, after),
+        }
+    }
+}
+
+/// An operator or a start script can write a file only on a working disk, so its fault is suspended meanwhile.
+fn with_disk(
+    site: &mut Site,
+    after: &Aftermath,
+    sentinel: usize,
+    work: impl FnOnce(&Site) -> Result<()>,
+) -> Result<()> {
+    site.hosts.set_read_only(sentinel, false)?;
+    site.hosts.set_full(sentinel, false)?;
+    work(site)?;
+    site.hosts.set_full(sentinel, after.full.contains(&sentinel))
+}
+
+fn wipe(folder: PathBuf) -> Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            std::fs::remove_dir_all(path)?;
+        } else if path.extension().is_none_or(|extension| extension != "log") {
+            std::fs::remove_file(path)?;
+        }
+    }
+    Ok(())
+}
+
+fn differ(site: &mut Site, after: &Aftermath, slot: usize, mistake: Mistake) -> Result<()> {
+    let (team, master) = (site.team.clone(), site.master());
+    let (sentinel, next) = (
+        team.sentinels[slot],
+        team.sentinels[(slot + 1) % team.sentinels.len()],
+    );
+    let was_started = site.deployment.nodes[sentinel].is_started();
+    let myid = (site.deployment.nodes[next].myid()).unwrap_or_else(|_| "c".repeat(40));
+    let line = format!("sentinel myid {myid}");
+    if mistake == Mistake::CopiedId && !was_started {
+        with_disk(site, after, next, |site| site.add_line(next, &line))?;
+    }
+    site.deployment.nodes[sentinel].discard();
+    with_disk(site, after, sentinel, |site| {
+        if !site.setup.has_volumes {
+            wipe(site.hosts.disk_from_outside(sentinel))?;
+        }
+        site.write_sentinel_file(sentinel, &team, master, Some(mistake))?;
+        match mistake {
+            Mistake::CopiedId => site.add_line(sentinel, &line),
+            _ => Ok(()),
+        }
+    })?;
+    site.start_sentinels(if was_started {
+        std::slice::from_ref(&sentinel)
+    } else {
+        &[]
+    })
+}
+
+/// The rule covers the whole host, so a replica that shares it is affected too.
+fn close_port(site: &mut Site, sentinels: &[usize], target: Target, block: Block) -> Result<()> {
+    let (roles, all) = (site.roles(), site.team.sentinels.clone());
+    let (places, indices, port) = match target {
+        Target::Sentinel(slot) => (&site.sentinels, &all[slot..=slot], SENTINEL_PORT),
+        Target::AllSentinels => (&site.sentinels, &all[..], SENTINEL_PORT),
+        Target::Master => (&site.servers, &roles[..1], SERVER_PORT),
+        Target::Replicas => (&site.servers, &roles[1..], SERVER_PORT),
+    };
+    for from in sentinels.iter().map(|sentinel| site.sentinels[*sentinel].host) {
+        for to in indices
+            .iter()
+            .map(|index| places[*index].host)
+            .filter(|to| *to != from)
+        {
+            site.hosts.close_port(from, to, port, block)?;
+        }
+    }
+    Ok(())
+}
+
+/// It has room for one more pod, so that a majority of its sentinels runs without it.
+fn second_deployment(site: &mut Site, after: &mut Aftermath) -> Result<Team> {
+    if after.second.is_none() {
+        let team = site.add_team(2, site.setup.sentinels - 1, false)?;
+        site.deployment.servers[team.servers[0]].do_it(&["SET", "second", "deployment"])?;
+        site.start_sentinels(&team.sentinels)?;
+        after.second = Some(team);
+    }
+    after.second.clone().context("no second deployment")
+}
+
+fn reuse_address(site: &mut Site, after: &mut Aftermath, server: usize) -> Result<()> {
+    let (mut second, host) = (second_deployment(site, after)?, site.servers[server].host);
+    replace_hosts(site, after, &[server])?;
+    after
+        .retired
+        .servers
+        .retain(|other| site.servers[*other].host != host);
+    after
+        .retired
+        .sentinels
+        .retain(|other| site.sentinels[*other].host != host);
+    site.hosts.set_plugged(host, true)?;
+    let (server, sentinel) = (site.add_server(host)?, site.add_sentinel(host)?);
+    second.sentinels.push(sentinel);
+    site.write_server_file(server, Some(second.servers[0]))?;
+    site.write_sentinel_file(sentinel, &second, second.servers[0], None)?;
+    site.start_server(server)?;
+    second.servers.push(server);
+    after.second = Some(second);
+    site.start_sentinel(sentinel)
+}
+
+fn set_shortage(
+    site: &mut Site,
+    after: &mut Aftermath,
+    sentinel: usize,
+    shortage: Shortage,
+    is_on: bool,
+) -> Result<()> {
+    let note = |list: &mut Vec<usize>, item: usize| {
+        list.retain(|other| *other != item);
+        list.extend(is_on.then_some(item));
+    };
+    let was_started = site.deployment.nodes[sentinel].is_started();
+    match shortage {
+        Shortage::FullDisk => {
+            note(&mut after.full, sentinel);
+            with_disk(site, after, sentinel, |_| Ok(()))?;
+        }
+        Shortage::ReadOnlyDisk => {
+            note(&mut site.read_only, sentinel);
+            site.disks.set_fault(sentinel, is_on.then_some("read-only"))?;
+            // Where files are open for writing, only the preloaded library can fail those writes.
+            let _ = site.hosts.set_read_only(sentinel, is_on);
+        }
+        Shortage::NoDns => {
+            note(&mut site.without_dns, site.sentinels[sentinel].host);
+            site.publish_names()?;
+        }
+        Shortage::NoDescriptors if site.deployment.nodes[sentinel].is_running() => {
+            let pid = site.deployment.nodes[sentinel].process()?.id();
+            let pid = Pid::from_raw(i32::try_from(pid)?).context("no process ID")?;
+            let maximum = getrlimit(Resource::Nofile).maximum;
+            let current = if is_on { Some(3) } else { maximum };
+            prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum })?;
+        }
+        Shortage::NoDescriptors => {}
+    }
+    // A service manager keeps starting a sentinel that has refused to run.
+    if !is_on && was_started && !site.deployment.nodes[sentinel].is_running() {
+        site.start_sentinel(sentinel)?;
+    }
+    Ok(())
+}
+
+/// Errors are ignored, as in many scripts.
+fn command(site: &Site, after: &mut Aftermath, sentinels: &[usize], line: &str, on_timer: bool) {
+    let has_password = site.setup.has_passwords;
+    let login = if has_password {
+        format!("SET $m auth-pass {PASSWORD}")
+    } else {
+        "MYID".to_owned()
+    };
+    let address = format!("{} {SERVER_PORT}", site.spelling(&site.servers[site.master()]));
+    let line = line
+        .replace("$login", &login)
+        .replace("$m", GROUP)
+        .replace("$address", &address);
+    let ips: Vec<String> = sentinels
+        .iter()
+        .map(|at| Hosts::ip(site.sentinels[*at].host))
+        .collect();
+    let send = move |ip: &String| -> Result<()> {
+        let connect = || Client::connect_to(ip, SENTINEL_PORT, Duration::from_secs(10));
+        let mut client = wait_for("the sentinel listens", Duration::from_secs(1), connect)?;
+        if has_password {
+            client.command(&["AUTH", PASSWORD])?;
+        }
+        line.split(';').try_for_each(|part| {
+            let words: Vec<&str> = ["SENTINEL"].into_iter().chain(part.split_whitespace()).collect();
+            client.command(&words).map(drop)
+        })
+    };
+    let send_all = move || ips.iter().for_each(|ip| drop(send(ip)));
+    send_all();
+    if on_timer {
+        let (stop, stopped) = channel();
+        after.timers.push(stop);
+        std::thread::spawn(move || {
+            while stopped.recv_timeout(TIMER) == Err(RecvTimeoutError::Timeout) {
+                send_all();
+            }
+        });
+    }
+}
+
+/// The master that a start script would find: one that a sentinel names and that answers, or else the last one.
+fn discover_master(site: &Site) -> usize {
+    let found = wait_for("a sentinel names a running master", SCRIPT_PATIENCE, || {
+        let running = site
+            .team
+            .sentinels
+            .iter()
+            .filter(|at| site.deployment.nodes[**at].is_started());
+        let mut named =
+            std::iter::once(site.master()).chain(running.filter_map(|at| site.named_by(*at).ok()));
+        let is_master = |server: &usize| {
+            let daemon = &site.deployment.servers[*server];
+            daemon.is_started() && daemon.role().is_ok_and(|role| role == "master")
+        };
+        named.find(is_master).context("none does")
+    });
+    found.unwrap_or_else(|_| site.master())
+}
+
+fn restart_sentinels(site: &mut Site, after: &Aftermath, sentinels: &[usize]) -> Result<()> {
+    let (team, master) = (site.team.clone(), site.master());
+    for sentinel in sentinels {
+        site.deployment.nodes[*sentinel].discard();
+        if !site.setup.has_volumes {
+            with_disk(site, after, *sentinel, |site| {
+                wipe(site.hosts.disk_from_outside(*sentinel))?;
+                site.write_sentinel_file(*sentinel, &team, master, None)
+            })?;
+        }
+    }
+    site.start_sentinels(sentinels)
+}
+
+fn restart_server(site: &mut Site, server: usize) -> Result<()> {
+    site.deployment.servers[server].discard();
+    start_again(site, server)
+}
+
+fn start_again(site: &mut Site, server: usize) -> Result<()> {
+    if !site.setup.has_volumes {
+        let master = discover_master(site);
+        wipe(site.deployment.servers[server].dir().to_owned())?;
+        site.write_server_file(server, Some(master).filter(|master| *master != server))?;
+    }
+    site.start_server(server)
+}
+
+fn replace_hosts(site: &mut Site, after: &mut Aftermath, servers: &[usize]) -> Result<()> {
+    let hosts: Vec<usize> = servers.iter().map(|server| site.servers[*server].host).collect();
+    hosts
+        .iter()
+        .try_for_each(|host| site.hosts.set_plugged(*host, false))?;
+    let mut sentinels = site.team.sentinels.clone();
+    sentinels.retain(|sentinel| hosts.contains(&site.sentinels[*sentinel].host));
+    replace(site, after, servers, &sentinels)
+}
+
+/// A new server and a new sentinel share a host if the old ones did.
+fn replace(site: &mut Site, after: &mut Aftermath, servers: &[usize], sentinels: &[usize]) -> Result<()> {
+    servers
+        .iter()
+        .for_each(|old| site.deployment.servers[*old].discard());
+    sentinels
+        .iter()
+        .for_each(|old| site.deployment.nodes[*old].discard());
+    after.retired.servers.extend(servers);
+    after.retired.sentinels.extend(sentinels);
+    let master = if servers.is_empty() {
+        site.master()
+    } else {
+        discover_master(site)
+    };
+    let mut moved = Vec::new();
+    for old in servers {
+        let host = site.hosts.add()?;
+        moved.push((site.servers[*old].host, host));
+        let new = site.add_server(host)?;
+        exchange(&mut site.team.servers, *old, new)?;
+        site.write_server_file(new, Some(master))?;
+        site.start_server(new)?;
+    }
+    let mut started = Vec::new();
+    for old in sentinels {
+        let host = match moved.iter().find(|(from, _)| *from == site.sentinels[*old].host) {
+            Some((_, host)) => *host,
+            None => site.hosts.add()?,
+        };
+        let new = site.add_sentinel(host)?;
+        exchange(&mut site.team.sentinels, *old, new)?;
+        started.push(new);
+    }
+    for new in &started {
+        site.write_sentinel_file(*new, &site.team, master, None)?;
+    }
+    site.publish_names()?;
+    site.start_sentinels(&started)
+}
+
+fn exchange(list: &mut [usize], old: usize, new: usize) -> Result<()> {
+    ensure!(!list.contains(&new), "{new} is not new");
+    *list
+        .iter_mut()
+        .find(|item| **item == old)
+        .context("not in the deployment")? = new;
+    Ok(())
+}
+
+/// Sentinels come back with their files, and servers with their data if they have volumes.
+fn bring_back(site: &mut Site, after: &mut Aftermath) -> Result<()> {
+    let retired = std::mem::take(&mut after.retired);
+    let servers = retired.servers.iter().map(|server| site.servers[*server].host);
+    let sentinels = retired
+        .sentinels
+        .iter()
+        .map(|sentinel| site.sentinels[*sentinel].host);
+    servers
+        .chain(sentinels)
+        .try_for_each(|host| site.hosts.set_plugged(host, true))?;
+    site.start_sentinels(&retired.sentinels)?;
+    retired
+        .servers
+        .iter()
+        .try_for_each(|server| start_again(site, *server))
+}

@@ -1,0 +1,174 @@
+//! Compares how a plan ended under the two implementations.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+
+use super::plan::{Plan, Stage};
+use super::run;
+use crate::harness::sentinel::Program;
+use crate::parity::{IN_FLIGHT, LATER};
+
+/// How long Redis Sentinel gets to find a master.
+const PATIENCE: Duration = Duration::from_secs(45);
+/// A difference in loss or time counts if this many runs in a row show it.
+const REPEATS: usize = 3;
+
+/// What one sentinel's `why` says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Forecast {
+    FailsOver,
+    /// The reason, and its text.
+    Blocked(String, String),
+    NoAnswer,
+}
+
+impl Forecast {
+    /// An obstacle with a time limit only delays the failover.
+    pub(super) fn of(why: Result<serde_json::Value>) -> Self {
+        let Ok(why) = why else { return Self::NoAnswer };
+        let (obstacle, text) = (&why["obstacle"], |value: &serde_json::Value| {
+            value.as_str().unwrap_or_default().to_owned()
+        });
+        match why["can_fail_over"] == true || obstacle["until_ms"].is_u64() {
+            true => Self::FailsOver,
+            false => Self::Blocked(text(&obstacle["reason"]), text(&obstacle["text"])),
+        }
+    }
+}
+
+/// How one run ended.
+#[derive(Debug, Clone)]
+pub(super) struct Ending {
+    /// From the kill until a master worked; `None` if none did.
+    pub(super) outage: Option<Duration>,
+    /// Acknowledged writes that this master lacks.
+    pub(super) lost: usize,
+    /// What each of our sentinels said before the kill, and at the end.
+    pub(super) before: Vec<Forecast>,
+    pub(super) afterwards: Vec<Forecast>,
+    pub(super) folder: PathBuf,
+}
+
+impl Ending {
+    /// A sentinel that cannot take part speaks only for itself, so most of those that answer must foresee a failover. None may
+    /// promise one that does not come.
+    fn was_foreseen(&self) -> bool {
+        let answers = self.before.iter().filter(|said| **said != Forecast::NoAnswer);
+        let promises = answers
+            .clone()
+            .filter(|said| **said == Forecast::FailsOver)
+            .count();
+        match self.outage {
+            Some(_) => promises * 2 >= answers.count(),
+            None => promises == 0,
+        }
+    }
+}
+
+impl fmt::Display for Ending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.outage {
+            Some(outage) => write!(f, "{:.1} s, {} lost", outage.as_secs_f64(), self.lost),
+            None => f.write_str("no master"),
+        }
+    }
+}
+
+/// The judgement of one seed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// We did as well as Redis Sentinel, or better.
+    Ok,
+    /// We did worse, for a reason that the manual lists.
+    Exception(&'static str),
+    /// Only Redis Sentinel ended with a working master.
+    NoMaster,
+    /// Our master came too late.
+    Late,
+    /// We lost more writes.
+    Lossy,
+    /// `why` did not predict the outcome.
+    WrongForecast,
+}
+
+impl Verdict {
+    /// Whether the seed passes.
+    #[must_use]
+    pub fn is_acceptable(self) -> bool {
+        matches!(self, Self::Ok | Self::Exception(_))
+    }
+}
+
+/// The last pair of runs of a plan, and its verdict. It prints as table cells.
+#[derive(Debug)]
+pub struct Comparison {
+    ours: Ending,
+    stock: Ending,
+    /// The judgement.
+    pub verdict: Verdict,
+}
+
+impl Comparison {
+    /// What our sentinels said, and the folders that `SENTINEL_TEST_KEEP` keeps.
+    #[must_use]
+    pub fn details(&self) -> String {
+        let Self { ours, stock, .. } = self;
+        format!(
+            "why before the kill: {:?}\nwhy at the end: {:?}\nours in {}, Redis Sentinel in {}",
+            ours.before,
+            ours.afterwards,
+            ours.folder.display(),
+            stock.folder.display()
+        )
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} | {} | {:?}", self.ours, self.stock, self.verdict)
+    }
+}
+
+/// Runs a plan under both implementations at once. An error means that its steps could not be carried out.
+pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
+    let mut comparison = compare_once(plan, program)?;
+    for _ in 1..REPEATS {
+        if matches!(comparison.verdict, Verdict::Late | Verdict::Lossy) {
+            comparison = compare_once(plan, program)?;
+        }
+    }
+    Ok(comparison)
+}
+
+fn compare_once(plan: &Plan, program: &Program) -> Result<Comparison> {
+    let (ours, stock) = std::thread::scope(|scope| {
+        let stock = scope.spawn(|| run(plan, &Program::Stock, PATIENCE));
+        let ours = scope.spawn(|| run(plan, program, PATIENCE + LATER));
+        (ours.join(), stock.join())
+    });
+    let panicked = |_| anyhow!("a run panicked");
+    let (ours, stock) = (ours.map_err(panicked)??, stock.map_err(panicked)??);
+    let verdict = judge(plan, &ours, &stock);
+    Ok(Comparison { ours, stock, verdict })
+}
+
+fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
+    let verdict = match (ours.outage, stock.outage) {
+        (None, Some(_)) => exception(plan, ours).map_or(Verdict::NoMaster, Verdict::Exception),
+        (Some(own), Some(other)) if own > other + LATER => Verdict::Late,
+        (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
+        _ => Verdict::Ok,
+    };
+    let is_predictable = plan.during(Stage::Outage).next().is_none();
+    match verdict.is_acceptable() && is_predictable && !ours.was_foreseen() {
+        true => Verdict::WrongForecast,
+        false => verdict,
+    }
+}
+
+fn exception(_plan: &Plan, _ours: &Ending) -> Option<&'static str> {
+    None
+}
