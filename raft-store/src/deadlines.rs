@@ -19,3 +19,6 @@ pub(crate) const DISK_PROBE: Duration = Duration::from_secs(5);
 
 /// Applying waits this long for the commit index to reach the page cache. Without it, a crash can only repeat an event.
 pub(crate) const COMMIT_INDEX: Duration = Duration::from_millis(20);
+
+/// After a failed write, the disk is tried again this often.
+pub(crate) const RESTART: Duration = Duration::from_secs(1);

@@ -5,17 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
+use rustix::io::Errno;
 
 use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
-use crate::deadlines::{DISK_PROBE, DISK_STALLED};
+use crate::deadlines::{DISK_PROBE, DISK_STALLED, RESTART};
 
 #[derive(Debug, Default)]
 struct Times {
     /// When each unfinished write began.
     pending: Vec<Instant>,
     last: Duration,
+    /// The last test found the disk read-only or broken.
+    is_failing: bool,
 }
 
 /// A new modification time gives the sync something to write.
@@ -65,8 +68,9 @@ impl Disk {
         self.waiting().max(self.0.borrow().last)
     }
 
+    /// Whether a write is long overdue, or would fail.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.waiting() >= DISK_STALLED
+        self.waiting() >= DISK_STALLED || self.0.borrow().is_failing
     }
 
     /// Syncs `file` at the start, and whenever nothing else was written for a while. Never returns.
@@ -74,8 +78,14 @@ impl Disk {
         let mut writes = self.0.subscribe();
         loop {
             let (disk, file) = (self.clone(), Arc::clone(&file));
-            // Errors are left for the log's writer to report.
-            let _ = tokio::task::spawn_blocking(move || disk.timed(|| touch(&file))).await;
+            let touched = tokio::task::spawn_blocking(move || disk.timed(|| touch(&file))).await;
+            // Other errors only show that this file system cannot be tested in this way.
+            let is_failing = matches!(touched, Ok(Err(error)) if matches!(Errno::from_io_error(&error), Some(Errno::ROFS | Errno::IO)));
+            self.0.send_modify(|times| times.is_failing = is_failing);
+            if is_failing {
+                tokio::time::sleep(RESTART).await;
+                continue;
+            }
             while tokio::time::timeout(DISK_PROBE, writes.changed()).await.is_ok() {}
         }
     }

@@ -67,18 +67,6 @@ pub enum OpenError {
         /// Its layout.
         found: u8,
     },
-    /// The directory belongs to a node with another `myid` than configured.
-    #[error(
-        "data directory {dir} belongs to sentinel {found}, the configuration says myid {expected}; an identity is never changed. Correct `sentinel myid`, or use another `dir`"
-    )]
-    ForeignIdentity {
-        /// The directory.
-        dir: PathBuf,
-        /// `myid` stored.
-        found: String,
-        /// `myid` configured.
-        expected: String,
-    },
     /// The directory was copied: two nodes with one identity could vote twice.
     #[error(
         "data directory {dir} is a copy ({reason}); a second node with the same identity could vote twice \

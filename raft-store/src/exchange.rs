@@ -11,7 +11,7 @@
 //! * one exchange at a time, and it runs to its end though its caller goes away;
 //! * the old engine has stopped before anything of the new one is sent or served;
 //! * until CURRENT is written nothing of the old generation is touched; when that fails nobody knows which one is in force,
-//!   so the node has no engine until it is started again.
+//!   so the node has no engine until [`crate::restart`] has read it again.
 
 use std::io;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::layout;
 use crate::machine::apply_membership;
 use crate::status::{Config, RaftStatus};
 use crate::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership};
-use sentinel_core::replicated::founding::carried_over;
+use sentinel_core::replicated::founding::{carried_over, departed};
 
 /// All that a node holds of its group, committed or not.
 #[derive(Debug, Clone)]
@@ -238,19 +238,24 @@ impl Shared {
         .await?;
         engine.stop().await;
         let held = held(engine).await.map_err(|e| e.to_string());
-        let held = match held.and_then(|held| guard(&held).map(|()| held.state)) {
+        let held = match held.and_then(|held| guard(&held).map(|()| held)) {
             Ok(held) => held,
             Err(refusal) => return Err(self.resume_group(&mut slot, &member, refusal).await),
         };
         let base = Arc::clone(&self.lone_base);
         let switched = with_dir(&mut slot, move |dir| {
             let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.lone_file(), &e))?;
-            if matches!(why, LeftBecause::Dissolved | LeftBecause::HalfMade) {
-                layout::write(
-                    &dir.lone_file(),
-                    crate::sealed::Kind::Lone,
-                    &carried_over(dir.lone_settings(&base)?, &held),
-                )?;
+            let settings = match why {
+                LeftBecause::Dissolved | LeftBecause::HalfMade => {
+                    Some(carried_over(dir.lone_settings(&base)?, &held.state))
+                }
+                LeftBecause::SuccessorMet => {
+                    Some(departed(dir.lone_settings(&base)?, (&held.state, held.applied)))
+                }
+                LeftBecause::Refounded | LeftBecause::Removed | LeftBecause::Upgraded => None,
+            };
+            if let Some(settings) = settings {
+                layout::write(&dir.lone_file(), crate::sealed::Kind::Lone, &settings)?;
             }
             dir.put_in_force(next)?;
             dir.lone_settings(&base)
@@ -424,7 +429,7 @@ impl Shared {
         }
     }
 
-    /// From now on the node has no engine.
+    /// The node has no engine until its disk works again.
     fn stopped(&self, slot: &Option<DataDir>, before: &Arc<Running>, error: &ExchangeError) -> ExchangeError {
         let why = error.to_string();
         tracing::error!(error = %why, "raft: the engine has stopped");
@@ -437,7 +442,7 @@ impl Shared {
         ExchangeError::Stopped(why)
     }
 
-    fn put_running(&self, generation: Generation, engine: Engine) -> Arc<Running> {
+    pub(crate) fn put_running(&self, generation: Generation, engine: Engine) -> Arc<Running> {
         let running = Arc::new(Running { generation, engine });
         self.running.store(Arc::clone(&running));
         let status: RaftStatus = running.status();
@@ -521,7 +526,7 @@ fn founding(next: &Generation, mut state: State) -> Result<Content, ExchangeErro
 }
 
 /// Works on the data directory, on a thread that may block.
-async fn with_dir<T, W>(slot: &mut Option<DataDir>, work: W) -> Result<T, ExchangeError>
+pub(crate) async fn with_dir<T, W>(slot: &mut Option<DataDir>, work: W) -> Result<T, ExchangeError>
 where
     T: Send + 'static,
     W: FnOnce(&mut DataDir) -> Result<T, OpenError> + Send + 'static,

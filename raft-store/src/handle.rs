@@ -152,6 +152,8 @@ impl RaftHandle {
             runtime: runtime::Handle::current(),
         };
         let shared = Arc::new(shared);
+        let status = shared.context.status.subscribe();
+        tokio::spawn(crate::restart::after_failures(Arc::downgrade(&shared), status));
         (Self { shared }, state)
     }
 
@@ -300,7 +302,7 @@ impl RaftHandle {
 }
 
 /// The state of the lone time, and the files of the group if there is one. Blocks on the disk.
-fn open_files(dir: &DataDir, base: &State) -> Result<(Arc<State>, Option<Stores>), OpenError> {
+pub(crate) fn open_files(dir: &DataDir, base: &State) -> Result<(Arc<State>, Option<Stores>), OpenError> {
     let generation = dir.generation();
     let lone = lone::settings(&dir.lone_file(), base, generation.raft_id, dir.myid())?;
     let stores = if generation.is_lone() {

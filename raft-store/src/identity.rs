@@ -60,7 +60,7 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 /// How to open a data directory.
 #[derive(Debug, Clone, Default)]
 pub struct DirOptions {
-    /// `sentinel myid` of the configuration: used at first start, compared later. `None` = random at first start.
+    /// `sentinel myid` of the configuration: used at first start, and only warned of later. `None` = random at first start.
     pub myid: Option<SentinelId>,
     /// Accept a directory that was moved to another file system. Only right when the original is gone for good.
     pub accept_moved: bool,
@@ -148,7 +148,11 @@ impl DataDir {
             None => sealed::read_value::<u64>(&boot_file, Kind::Boot)?.unwrap_or(0),
         };
         let boot = boot.wrapping_add(1);
-        sealed::write_value(&boot_file, Kind::Boot, &boot)?;
+        match sealed::write_value(&boot_file, Kind::Boot, &boot) {
+            // The log has its reserve.
+            Err(OpenError::Full { .. }) if !generation.is_lone() => {}
+            written => written?,
+        }
         sealed::create_dir(&path.join(FACTS))?;
         Ok(Self {
             path: path.to_path_buf(),
@@ -255,9 +259,28 @@ impl DataDir {
     pub(crate) fn put_in_force(&mut self, next: Generation) -> Result<(), OpenError> {
         generation::write(&self.path, &next)?;
         self.step("CURRENT")?;
-        self.generation = next;
+        let previous = std::mem::replace(&mut self.generation, next);
+        if previous.number != self.generation.number {
+            // An unjoined node had no log.
+            let _ = crate::reserve::release(&previous.path(&self.path).join(LOG));
+        }
         if let Err(e) = generation::remove_old(&self.path, &self.generation) {
             tracing::warn!(error = %e, "raft: cannot remove old generations");
+        }
+        Ok(())
+    }
+
+    /// Finds out which generation is in force after a failed write. Storing that again shows whether the disk works.
+    ///
+    /// After a failed `fsync`, the kernel may show pages that it will never write. A synced copy of the log has them on the disk.
+    pub(crate) fn reopen(&mut self, has_failed_sync: bool) -> Result<(), OpenError> {
+        let generation = open_generation(&self.path)?;
+        generation::write(&self.path, &generation)?;
+        self.generation = generation;
+        if has_failed_sync {
+            let log = self.generation.path(&self.path).join(LOG);
+            let bytes = fs::read(&log).map_err(|e| OpenError::from_io(&log, e))?;
+            sealed::write_whole(&log, &bytes)?;
         }
         Ok(())
     }
@@ -330,8 +353,10 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, OpenError> {
         return Err(io_error(e.into()));
     }
     let pid = format!("{}\n", std::process::id());
-    lock.rewind().and_then(|()| lock.set_len(0)).map_err(io_error)?;
-    lock.write_all(pid.as_bytes())
+    // In place: on a full disk, a block that is freed may not come back.
+    lock.rewind()
+        .and_then(|()| lock.write_all(pid.as_bytes()))
+        .and_then(|()| lock.set_len(pid.len() as u64))
         .and_then(|()| lock.sync_all())
         .map_err(io_error)?;
     Ok(lock)
@@ -363,14 +388,12 @@ pub(crate) fn check_place(
     here: &Place,
     options: &DirOptions,
 ) -> Result<bool, OpenError> {
-    if let Some(expected) = &options.myid {
-        if expected != myid {
-            return Err(OpenError::ForeignIdentity {
-                dir: path.to_path_buf(),
-                found: myid.to_string(),
-                expected: expected.to_string(),
-            });
-        }
+    if let Some(configured) = options.myid.as_ref().filter(|configured| *configured != myid) {
+        tracing::warn!(
+            "The file says 'sentinel myid {configured}', but the data directory {} belongs to sentinel {myid}, and that ID stays. Correct \
+             the line, or use another 'dir' to start as a new sentinel",
+            path.display()
+        );
     }
     match place::moved(made, here) {
         None => Ok(false),

@@ -15,9 +15,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use sentinel_core::replicated::{ByName, Downtime, Group, Member, Membership, State};
+use sentinel_core::replicated::provenance::Provenance;
+use sentinel_core::replicated::{ByName, Group, Member, Membership, State};
 use sentinel_proto::peer::MAX_FRAME_BYTES;
-use sentinel_proto::types::{HostPort, MasterName, NodeId};
+use sentinel_proto::types::{MasterName, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -39,14 +40,16 @@ const LEDGERS: u32 = 5;
 const RECOVERY: u32 = 6;
 /// The strays of all ledgers.
 const STRAYS: u32 = 7;
+/// [`Group::draining`] of all groups.
+const DRAINING: u32 = 8;
+/// [`Group::stamps`] of all groups.
+const STAMPS: u32 = 9;
+/// [`State::provenance`].
+const PROVENANCE: u32 = 10;
 
-type Strays = BTreeMap<MasterName, sentinel_core::durability::Strays>;
+type Groups = ByName<Arc<Group>>;
 
-type Ledgers = BTreeMap<MasterName, Box<sentinel_core::durability::Ledger>>;
-
-type Protected = BTreeMap<MasterName, BTreeMap<HostPort, sentinel_core::history::Protection>>;
-
-type Downtimes = BTreeMap<MasterName, BTreeMap<HostPort, Downtime>>;
+type Parts = BTreeMap<u32, Vec<u8>>;
 
 /// Of the number and the length of a part.
 const NUMBER_BYTES: usize = 4;
@@ -76,6 +79,7 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         understood,
         audit,
         recovery,
+        provenance,
         unknown,
     } = state;
     let mut bytes = codec::encode(&First {
@@ -95,23 +99,10 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     if audit.entries().next().is_some() {
         parts.insert(AUDIT, codec::encode(&**audit)?);
     }
-    let resting = groups.iter().filter(|(_, group)| !group.downtimes.is_empty());
-    let resting: Downtimes = resting
-        .map(|(name, group)| (name.clone(), group.downtimes.clone()))
-        .collect();
-    if !resting.is_empty() {
-        parts.insert(DOWNTIMES, codec::encode(&resting)?);
+    encode_groups(groups, &mut parts)?;
+    if **provenance != Provenance::default() {
+        parts.insert(PROVENANCE, codec::encode(&**provenance)?);
     }
-    let protected = groups
-        .iter()
-        .filter(|(_, group)| !group.lineage.protected.is_empty());
-    let protected: Protected = protected
-        .map(|(name, group)| (name.clone(), group.lineage.protected.clone()))
-        .collect();
-    if !protected.is_empty() {
-        parts.insert(PROTECTED, codec::encode(&protected)?);
-    }
-    encode_ledgers(groups, &mut parts)?;
     if *recovery != sentinel_core::replicated::Recovery::default() {
         parts.insert(RECOVERY, codec::encode(recovery)?);
     }
@@ -128,20 +119,65 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     }
 }
 
-fn encode_ledgers(groups: &ByName<Arc<Group>>, parts: &mut BTreeMap<u32, Vec<u8>>) -> Result<(), CodecError> {
-    let ledgers: Ledgers = groups
-        .iter()
-        .filter_map(|(name, group)| Some((name.clone(), group.ledger.clone()?)))
-        .collect();
-    let strays: Strays = ledgers
-        .iter()
-        .filter_map(|(name, ledger)| Some((name.clone(), ledger.strays.clone()?)))
-        .collect();
-    if !strays.is_empty() {
-        parts.insert(STRAYS, codec::encode(&strays)?);
+/// The fields of the groups that the first builds did not have.
+fn encode_groups(groups: &Groups, parts: &mut Parts) -> Result<(), CodecError> {
+    fn filled<K, V>(map: &BTreeMap<K, V>) -> Option<&BTreeMap<K, V>> {
+        (!map.is_empty()).then_some(map)
     }
-    if !ledgers.is_empty() {
-        parts.insert(LEDGERS, codec::encode(&ledgers)?);
+    put_each(parts, DOWNTIMES, groups, |group| filled(&group.downtimes))?;
+    put_each(parts, PROTECTED, groups, |group| filled(&group.lineage.protected))?;
+    put_each(parts, LEDGERS, groups, |group| group.ledger.as_ref())?;
+    put_each(parts, STRAYS, groups, |group| {
+        group.ledger.as_ref()?.strays.as_ref()
+    })?;
+    put_each(parts, DRAINING, groups, |group| group.draining.as_ref())?;
+    put_each(parts, STAMPS, groups, |group| filled(&group.stamps))
+}
+
+fn decode_groups(groups: &mut Groups, parts: &mut Parts) -> Result<(), CodecError> {
+    take_each(parts, DOWNTIMES, groups, |group, found| group.downtimes = found)?;
+    take_each(parts, PROTECTED, groups, |group, found| {
+        Arc::make_mut(&mut group.lineage).protected = found
+    })?;
+    take_each(parts, LEDGERS, groups, |group, found| group.ledger = Some(found))?;
+    take_each(parts, STRAYS, groups, |group, found| {
+        if let Some(ledger) = &mut group.ledger {
+            ledger.strays = Some(found);
+        }
+    })?;
+    take_each(parts, DRAINING, groups, |group, found| {
+        group.draining = Some(found)
+    })?;
+    take_each(parts, STAMPS, groups, |group, found| group.stamps = found)
+}
+
+/// A part that maps the names of masters to one field of their groups.
+fn put_each<T: Serialize>(
+    parts: &mut Parts,
+    number: u32,
+    groups: &Groups,
+    field: impl Fn(&Group) -> Option<&T>,
+) -> Result<(), CodecError> {
+    let each = groups
+        .iter()
+        .filter_map(|(name, group)| Some((name, field(group)?)));
+    let each: BTreeMap<&MasterName, &T> = each.collect();
+    if !each.is_empty() {
+        parts.insert(number, codec::encode(&each)?);
+    }
+    Ok(())
+}
+
+fn take_each<T: DeserializeOwned>(
+    parts: &mut Parts,
+    number: u32,
+    groups: &mut Groups,
+    set: impl Fn(&mut Group, T),
+) -> Result<(), CodecError> {
+    for (name, found) in take::<BTreeMap<MasterName, T>>(parts, number)? {
+        if let Some(group) = groups.get_mut(&name) {
+            set(Arc::make_mut(group), found);
+        }
     }
     Ok(())
 }
@@ -165,23 +201,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     let understood = take(&mut unknown, UNDERSTOOD)?;
     let audit = take(&mut unknown, AUDIT)?;
     let mut groups = ByName::from_iter(first.groups);
-    for (name, downtimes) in take::<Downtimes>(&mut unknown, DOWNTIMES)? {
-        if let Some(group) = groups.get_mut(&name) {
-            Arc::make_mut(group).downtimes = downtimes;
-        }
-    }
-    for (name, protected) in take::<Protected>(&mut unknown, PROTECTED)? {
-        if let Some(group) = groups.get_mut(&name) {
-            Arc::make_mut(&mut Arc::make_mut(group).lineage).protected = protected;
-        }
-    }
-    let mut strays: Strays = take(&mut unknown, STRAYS)?;
-    for (name, mut ledger) in take::<Ledgers>(&mut unknown, LEDGERS)? {
-        ledger.strays = strays.remove(&name);
-        if let Some(group) = groups.get_mut(&name) {
-            Arc::make_mut(group).ledger = Some(ledger);
-        }
-    }
+    decode_groups(&mut groups, &mut unknown)?;
     Ok(State {
         last_applied: first.last_applied,
         current_epoch: first.current_epoch,
@@ -191,6 +211,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
         understood,
         audit: Arc::new(audit),
         recovery: take(&mut unknown, RECOVERY)?,
+        provenance: Arc::new(take(&mut unknown, PROVENANCE)?),
         unknown: Arc::new(unknown),
     })
 }
@@ -230,8 +251,8 @@ pub(crate) fn write(path: &Path, kind: Kind, state: &State) -> Result<(), OpenEr
 
 #[cfg(test)]
 mod tests {
-    use sentinel_core::replicated::{Author, Command, GroupOptions, Signature, apply};
-    use sentinel_proto::types::{SentinelId, WallTime};
+    use sentinel_core::replicated::{Author, Command, Downtime, GroupOptions, Signature, apply};
+    use sentinel_proto::types::{HostPort, SentinelId, WallTime};
 
     use super::*;
 
@@ -283,6 +304,22 @@ mod tests {
     }
 
     #[test]
+    fn stamps_and_marks_are_stored() {
+        let mut state = State {
+            understood: sentinel_proto::peer::LOG_VERSION,
+            ..State::default()
+        };
+        Arc::make_mut(&mut state.membership).gid = 7;
+        Arc::make_mut(&mut state.provenance).included.insert(6, 100);
+        apply(&mut state, 1, &monitor());
+        let group = Arc::make_mut(state.groups.values_mut().next().unwrap());
+        let hand_over = Some((group.address.clone(), HostPort::new("10.0.0.2", 6379)));
+        group.draining.get_or_insert_default().hand_over = hand_over;
+        assert_eq!(group.stamps.len(), 1);
+        assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
+    }
+
+    #[test]
     fn protection_is_stored() {
         let mut state = with(&monitor());
         let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());
@@ -297,7 +334,7 @@ mod tests {
     fn parts_survive_and_unknown_ones_are_kept() {
         let mut state = with(&signed(monitor()));
         state.understood = 3;
-        state.unknown = Arc::new([(9, vec![1, 2, 3]), (77, Vec::new())].into());
+        state.unknown = Arc::new([(70, vec![1, 2, 3]), (77, Vec::new())].into());
         let command = Command::SetDowntime {
             master: MasterName::new("m").unwrap(),
             server: HostPort::new("10.0.0.1", 6379),
@@ -322,7 +359,7 @@ mod tests {
     #[test]
     fn damaged_parts_are_errors() {
         let mut state = with(&signed(monitor()));
-        state.unknown = Arc::new([(9, vec![1, 2, 3])].into());
+        state.unknown = Arc::new([(70, vec![1, 2, 3])].into());
         let whole = encode(&state).unwrap();
         let first = encode(&with(&monitor())).unwrap().len();
         for end in first + 1..whole.len() {
@@ -331,10 +368,10 @@ mod tests {
             assert!(cut.is_err() || cut.unwrap().unknown.is_empty(), "cut at {end}");
         }
         let mut twice = whole.clone();
-        twice.extend_from_slice(&[9, 0, 0, 0, 0, 0, 0, 0]);
+        twice.extend_from_slice(&[70, 0, 0, 0, 0, 0, 0, 0]);
         assert!(matches!(decode(&twice), Err(CodecError::Malformed(_))));
         let mut vast = whole;
-        vast.extend_from_slice(&[10, 0, 0, 0, 255, 255, 255, 255]);
+        vast.extend_from_slice(&[71, 0, 0, 0, 255, 255, 255, 255]);
         assert_eq!(decode(&vast), Err(CodecError::Trailing { left: 8 }));
     }
 

@@ -10,7 +10,7 @@
 //! and leaving exchange the engine inside the handle while the process runs: see [`generation`] and [`exchange`].
 //!
 //! * This is the only crate that names openraft, and none of its types appears in the public API.
-//! * Nothing is acknowledged before it is durable on a majority; a storage error stops the node from voting.
+//! * Nothing is acknowledged before it is durable on a majority; after a storage error the node does not vote until its disk works again.
 //! * The state machine is `sentinel_core::replicated::apply` and nothing else.
 //!
 //! References: Raft sections 5 and 6 (log, elections), Ongaro's thesis 6.4 (ReadIndex, lease), 9.6 (Pre-Vote).
@@ -44,6 +44,8 @@ mod offline;
 pub mod outlet;
 mod place;
 mod propose;
+mod reserve;
+mod restart;
 mod rpc;
 mod sealed;
 mod serve;

@@ -13,6 +13,7 @@ use std::io::{self, Read as _};
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use redb::backends::InMemoryBackend;
@@ -27,6 +28,7 @@ use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::legacy::OldEntry;
 use crate::mirror::{Mirror, Packed};
+use crate::reserve::ReservedFile;
 use crate::sealed;
 use crate::tail::Tail;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
@@ -47,6 +49,7 @@ pub(crate) struct LogStore {
     writer: Writer,
     committed_file: Arc<CommittedFile>,
     pub(crate) disk: Disk,
+    has_failed_sync: Arc<AtomicBool>,
     /// True while a vote is being written.
     pub(crate) saving_vote: watch::Sender<bool>,
 }
@@ -67,8 +70,18 @@ impl LogStore {
     /// Opens the log at `path`. Blocks on the disk.
     pub(crate) fn open(path: &Path, committed_path: &Path, owner: u64) -> Result<(Self, Found), OpenError> {
         check_present(path)?;
-        let db = builder().open(path).map_err(|e| redb_error(path, e.into()))?;
-        Self::start(path, committed_path, owner, db)
+        let has_failed_sync = Arc::default();
+        let db = ReservedFile::open(path, Arc::clone(&has_failed_sync))
+            .and_then(|file| Ok(builder().create_with_backend(file)?))
+            .map_err(|e| redb_error(path, e))?;
+        let (log, found) = Self::start(path, committed_path, owner, db)?;
+        Ok((
+            Self {
+                has_failed_sync,
+                ..log
+            },
+            found,
+        ))
     }
 
     fn start(
@@ -100,6 +113,7 @@ impl LogStore {
                 writer,
                 committed_file: Arc::new(committed_file),
                 disk,
+                has_failed_sync: Arc::default(),
                 saving_vote: watch::Sender::default(),
             },
             found,
@@ -121,6 +135,11 @@ impl LogStore {
     /// The first error of writing; nothing was written after it.
     pub(crate) fn failed(&self) -> watch::Receiver<Option<String>> {
         self.writer.failed()
+    }
+
+    /// Whether the page cache may hold data that is not on the disk, and will never be written.
+    pub(crate) fn has_failed_sync(&self) -> bool {
+        self.has_failed_sync.load(Ordering::Acquire)
     }
 
     /// Tests the disk while the log is idle, until the future is dropped.

@@ -183,7 +183,14 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             .await
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
-        self.snapshots.save(&self.meta, &bytes).await?;
+        if let Err(error) = self.snapshots.save(&self.meta, &bytes).await {
+            tracing::warn!(%error, "raft: the snapshot is postponed, and the log grows meanwhile");
+            // An error would stop openraft. It ignores a snapshot that contains nothing, and asks again later.
+            return Ok(Snapshot {
+                meta: SnapshotMeta::default(),
+                snapshot: SnapshotBytes::new(),
+            });
+        }
         Ok(Snapshot {
             meta: self.meta.clone(),
             snapshot: bytes,

@@ -115,9 +115,9 @@ impl Observer {
                 || tail.after(applied).any(|n| *n == Notable::Dissolve),
             has_unapplied_sync: tail.after(applied).any(|n| *n == Notable::Sync),
             unapplied_voters: tail.after(applied).filter_map(Notable::voters).collect(),
+            is_disk_stalled: self.disk.is_stalled() || failed.is_some(),
             failed,
             fsync_us: u64::try_from(self.disk.fsync_time().as_micros()).unwrap_or(u64::MAX),
-            is_disk_stalled: self.disk.is_stalled(),
             has_majority,
             is_reverted: self.peers.is_reverted.load(Ordering::Acquire),
         }

@@ -7,7 +7,7 @@
 //! Invariants:
 //! * requests take effect in the order of the queue; a callback reports success only after the sync;
 //! * after the first error nothing is written any more and every later request fails: a failed fsync says
-//!   nothing about what is on the disk, so it is never retried (the page may be marked clean already).
+//!   nothing about what is on the disk, so it is never retried (the page may be marked clean already). [`crate::restart`] opens the log anew.
 //!
 //! Records carry their own checksum over key and value: redb verifies its pages when it opens, not at each read.
 
@@ -125,7 +125,7 @@ fn run(db: Database, disk: &Disk, mut requests: mpsc::Receiver<Op>, failure: &wa
         }
         if failure.borrow().is_none() && !group.is_empty() {
             if let Err(e) = disk.timed(|| write(&db, &group)) {
-                tracing::error!(error = %e, "raft log: write failed, this node stops voting and storing");
+                tracing::error!(error = %e, "raft log: write failed");
                 failure.send_replace(Some(e.to_string()));
             }
         }

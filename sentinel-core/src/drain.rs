@@ -4,14 +4,16 @@
 //! master, a good replica is there ----> hand over ---> replica ---> another one follows the master ---> may be stopped
 //! ```
 //!
-//! Each question is answered from what is the case: whoever asks until the answer is "may be stopped" needs no memory, and neither do
-//! the sentinels.
+//! The caller asks until the answer is "may be stopped". Each request marks its server in the log for a minute, so that
+//! servers which drain at once do not rely on each other.
 
 use std::fmt;
 
 use sentinel_proto::types::{HostPort, WallTime};
 
-use crate::replicated::Group;
+use smol_str::SmolStr;
+
+use crate::replicated::{Command, Drain, DrainMark, Group};
 
 /// What stands between a server and its stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +67,7 @@ impl fmt::Display for Drained {
             Self::HandOver => "it is the master; a switchover is starting",
             Self::FailingOver => "a failover is under way",
             Self::NoSuccessor => {
-                "it is the master and no replica can take over: start one, or run 'sentinel-node why'"
+                "it is the master and no replica can take over, or all are draining: start one, or run 'sentinel-node why'"
             }
             Self::OnlyServer => "it is the only server, so stopping it causes an outage: add a replica first",
             Self::MasterAway => {
@@ -73,7 +75,7 @@ impl fmt::Display for Drained {
             }
             Self::NoOther => {
                 "no other replica could take over: start another one, or wait until one has caught up and \
-                 is out of downtime"
+                 is neither draining nor in downtime"
             }
         })
     }
@@ -83,6 +85,10 @@ impl fmt::Display for Drained {
 const LEAST_LAG_BYTES: u64 = 1024 * 1024;
 /// ... or what is written in so many seconds: it and its master are not asked at the same moment.
 const LAG_S: u64 = 2;
+/// A mark lasts at least this long after the last request.
+const MARK_MS: u64 = 60_000;
+/// It is written for this much longer, so that a caller who polls does not fill the log.
+const RENEW_MS: u64 = 5_000;
 
 /// What is seen of the group's servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -93,19 +99,72 @@ pub struct Seen {
     pub rate: u64,
     /// Replicas that answer, follow the master with a link that is up, and have a priority above 0; with the bytes that each lacks.
     pub followers: Vec<(HostPort, u64)>,
+    /// The process at each address.
+    pub run_ids: std::collections::BTreeMap<HostPort, SmolStr>,
+}
+
+impl Seen {
+    fn run_id(&self, server: &HostPort) -> SmolStr {
+        self.run_ids.get(server).cloned().unwrap_or_default()
+    }
+
+    fn mark<'a>(&self, group: &'a Group, server: &HostPort, now: WallTime) -> Option<&'a DrainMark> {
+        group.draining.as_ref()?.mark(server, &self.run_id(server), now)
+    }
+}
+
+/// The replicas that could do a server's work, the most complete first. A replica may rely on one that began to drain after it.
+#[must_use]
+pub fn successors<'a>(group: &Group, server: &HostPort, seen: &'a Seen, now: WallTime) -> Vec<&'a HostPort> {
+    let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
+    let own = seen.mark(group, server, now).filter(|_| *server != group.address);
+    let stays = |replica: &HostPort| {
+        let is_later = |mark: &DrainMark| own.is_some_and(|own| own.since < mark.since);
+        // A replica in downtime is not promoted, and may be stopped at any moment.
+        group.downtime(replica, now).is_none() && seen.mark(group, replica, now).is_none_or(is_later)
+    };
+    let mut found: Vec<&(HostPort, u64)> = seen.followers.iter().collect();
+    found.retain(|(replica, lacks)| replica != server && *lacks <= tolerated && stays(replica));
+    found.sort_by_key(|(_, lacks)| *lacks);
+    found.into_iter().map(|(replica, _)| replica).collect()
+}
+
+/// The entry that marks a server and names its successor; `None` if the log has that already.
+#[must_use]
+pub fn marking(
+    group: &Group,
+    server: &HostPort,
+    successor: Option<&HostPort>,
+    seen: &Seen,
+    now: WallTime,
+) -> Option<Command> {
+    let lasts = seen
+        .mark(group, server, now)
+        .is_some_and(|mark| mark.until.ms_since(now) >= MARK_MS);
+    let is_named = *server != group.address || chosen(group, seen, now) == successor;
+    let drain = Drain {
+        server: server.clone(),
+        run_id: seen.run_id(server),
+        successor: successor.map(|successor| (successor.clone(), seen.run_id(successor))),
+        at: now,
+        until: WallTime(now.0.saturating_add(MARK_MS + RENEW_MS)),
+    };
+    (!lasts || !is_named).then(|| Command::Drain(group.name.clone(), Box::new(drain)))
+}
+
+/// The replica to which the master is about to hand over.
+fn chosen<'a>(group: &'a Group, seen: &Seen, now: WallTime) -> Option<&'a HostPort> {
+    let (master, successor) = group.draining.as_ref()?.hand_over.as_ref()?;
+    (*master == group.address && seen.mark(group, master, now).is_some()).then_some(successor)
 }
 
 /// Judges the stop of one server of the group. Total.
 #[must_use]
 pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> Drained {
     let others = group.replicas.keys().any(|replica| replica != server);
-    let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
-    // One on which somebody works is not promoted, and may be stopped at any moment.
-    let successor = seen.followers.iter().any(|(replica, lacks)| {
-        replica != server && *lacks <= tolerated && group.downtime(replica, now).is_none()
-    });
+    let successor = !successors(group, server, seen, now).is_empty();
     match *server == group.address {
-        _ if group.plan.is_some() => Drained::FailingOver,
+        _ if group.plan.is_some() || chosen(group, seen, now) == Some(server) => Drained::FailingOver,
         true if successor => Drained::HandOver,
         true if others => Drained::NoSuccessor,
         true => Drained::OnlyServer,
@@ -135,6 +194,7 @@ mod tests {
             master,
             rate: 0,
             followers: ports.iter().map(|port| (at(*port), 0)).collect(),
+            ..Seen::default()
         };
         for (group, server, seen, expected) in [
             (&three, 6379, seen(true, &[6381]), Drained::HandOver),
@@ -154,6 +214,50 @@ mod tests {
     }
 
     #[test]
+    fn servers_that_drain_at_once_do_not_rely_on_each_other() {
+        use crate::replicated::{Outcome, State, apply};
+        let mut seen = Seen {
+            master: true,
+            followers: vec![(at(6380), 0), (at(6381), 0)],
+            ..Seen::default()
+        };
+        let mark = |state: &mut State, server, successor: Option<u16>| {
+            let group = state.groups.get(&name()).unwrap();
+            let command = marking(group, &at(server), successor.map(at).as_ref(), &seen, WallTime(1));
+            apply(state, state.last_applied + 1, &command.unwrap()).0
+        };
+        let judged = |state: &State, seen: &Seen, now| {
+            [6379, 6380, 6381].map(|server| {
+                drained(
+                    state.groups.get(&name()).unwrap(),
+                    &at(server),
+                    seen,
+                    WallTime(now),
+                )
+            })
+        };
+
+        let mut state = State::clone(&three_nodes(options()));
+        mark(&mut state, 6379, Some(6380));
+        mark(&mut state, 6380, None);
+        assert_eq!(
+            judged(&state, &seen, 1)[1],
+            Drained::FailingOver,
+            "it was chosen first"
+        );
+
+        let mut state = State::clone(&three_nodes(options()));
+        mark(&mut state, 6381, None);
+        mark(&mut state, 6380, None);
+        assert!(matches!(mark(&mut state, 6379, Some(6380)), Outcome::Rejected(_)));
+        let marked = [Drained::NoSuccessor, Drained::NoOther, Drained::Yes];
+        assert_eq!(judged(&state, &seen, MARK_MS), marked);
+        assert_eq!(judged(&state, &seen, 2 * MARK_MS)[0], Drained::HandOver);
+        seen.run_ids.insert(at(6381), "restarted".into());
+        assert_eq!(judged(&state, &seen, 1)[0], Drained::HandOver);
+    }
+
+    #[test]
     fn who_is_far_behind_or_worked_on_does_nobodys_work() {
         let mut group = (**three_nodes(options()).groups.get(&name()).unwrap()).clone();
         let judged = |group: &Group, rate, lacks, now| {
@@ -161,6 +265,7 @@ mod tests {
                 master: true,
                 rate,
                 followers: vec![(at(6380), 0), (at(6381), lacks)],
+                ..Seen::default()
             };
             drained(group, &at(6380), &seen, WallTime(now))
         };

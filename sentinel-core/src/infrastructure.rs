@@ -66,7 +66,11 @@ impl fmt::Display for Trouble {
         match self {
             Self::StalledDisks(at) => {
                 let at: Vec<String> = at.iter().map(ToString::to_string).collect();
-                write!(f, "the disk of sentinel {} has stalled", at.join(" and of "))
+                write!(
+                    f,
+                    "the disk of sentinel {} is full, read-only or has stalled",
+                    at.join(" and of ")
+                )
             }
             Self::SlowLink(ms) => write!(f, "a round trip between the sentinels takes {ms} ms"),
             Self::SlowDisk(ms) => write!(f, "an fsync on a sentinel takes {ms} ms"),

@@ -41,7 +41,7 @@ pub fn unknown_server(server: &HostPort) -> Denial {
 /// It is suspended for another cluster, which `PAUSE` and `RESUME` must not change.
 pub fn is_paused(state: &State, master: &MasterName) -> Result<bool, Denial> {
     match state.membership.suspended.get(master) {
-        None => Ok(false),
+        None | Some(&crate::replicated::FOR_MERGE) => Ok(false),
         Some(&BY_OPERATOR) => Ok(true),
         Some(other) => refuse(format!(
             "{master} is suspended because sentinel cluster {} manages it: run SENTINEL RAFT RESUME {master} \

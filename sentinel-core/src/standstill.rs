@@ -5,7 +5,7 @@
 //! | of a lone node | it observes and answers, and sends no order to any server |
 //! | of a group that was dissolved | its members leave it |
 //! | a group that has not settled the name | somebody else may still be about to act on it |
-//! | a group that is suspended for the name | another settled group acts on it, or an operator paused it |
+//! | a group that is suspended for the name | another settled group acts on it, an operator paused it, or a merge is under way |
 //! | anything else | [`State::may_act`] |
 
 use std::fmt;
@@ -13,7 +13,7 @@ use std::fmt;
 use sentinel_proto::types::MasterName;
 
 pub use crate::replicated::BY_OPERATOR;
-use crate::replicated::State;
+use crate::replicated::{FOR_MERGE, State};
 
 /// What stands in the way of every order, repair and failover of one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +28,8 @@ pub enum Standstill {
     Suspended(u64),
     /// An operator paused this name.
     Paused,
+    /// The state of another cluster is about to be merged.
+    Merging,
 }
 
 /// Why nothing may be done about this name; `None` = it may.
@@ -42,6 +44,7 @@ pub fn standstill(state: &State, master: &MasterName) -> Option<Standstill> {
         _ if state.is_lone() => Standstill::Lone,
         (Some(into), _) => Standstill::Dissolved(into),
         (None, Some(&BY_OPERATOR)) => Standstill::Paused,
+        (None, Some(&FOR_MERGE)) => Standstill::Merging,
         (None, Some(other)) => Standstill::Suspended(*other),
         (None, None) => Standstill::NotSettled,
     })
@@ -63,6 +66,7 @@ impl fmt::Display for Standstill {
             Self::Paused => f.write_str(
                 "paused by an operator: no failover or repair until SENTINEL RESUME <master-name>",
             ),
+            Self::Merging => f.write_str("the state of another sentinel cluster is being merged into this one"),
             Self::Suspended(other) => {
                 write!(
                     f,

@@ -279,6 +279,12 @@ impl HostPort {
         self.host.parse().ok()
     }
 
+    /// Whether it means "this machine" wherever it is used.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.ip().is_some_and(|ip| ip.is_loopback())
+    }
+
     /// The socket address, or `None` when the host is a name.
     #[must_use]
     pub fn socket_addr(&self) -> Option<SocketAddr> {

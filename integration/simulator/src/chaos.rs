@@ -9,7 +9,7 @@ use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::types::{HostPort, KeyHash, NodeId, PublicKey, WallTime};
 
 use super::disk::{Disk, Storage};
-use super::node::Node;
+use super::node::{Node, Note};
 use super::raft_log::Payload;
 use super::schedule::{Chaos, File, NodePlan, PLACES};
 use super::servers::{Directory, myid};
@@ -297,9 +297,17 @@ impl Node {
         let Some(group) = group.filter(|group| group.plan.is_none()) else {
             return;
         };
-        let Some(replica) = group.replicas.keys().next().cloned() else {
+        let roles = cx.replication.map(|servers| servers.roles(cx.net, self.place));
+        let is_fit = |replica: &&HostPort| {
+            roles
+                .as_ref()
+                .is_none_or(|roles| roles.get(*replica).is_some_and(Option::is_some))
+        };
+        let Some(replica) = group.replicas.keys().find(is_fit).cloned() else {
             return;
         };
+        cx.notes
+            .push(Note::Promotes((group.address.clone(), replica.clone())));
         let (master, failover_epoch, at) = (group.name.clone(), state.current_epoch + 1, WallTime(cx.now));
         let commands = [
             Command::OpenFailover {

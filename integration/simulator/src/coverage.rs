@@ -68,6 +68,8 @@ impl Coverage {
             Effect::AnnounceSwitch(_) => "effect announce-switch",
             Effect::Back(_, backing) if backing.objects => "effect object",
             Effect::Back(..) => "effect back",
+            Effect::Offer(..) => "effect offer",
+            Effect::Take(..) => "effect take",
             Effect::Propose(..) => "effect propose",
             Effect::Change(change, _) => match change {
                 ConfigChange::AddLearner(_) => "change add-learner",
@@ -105,6 +107,7 @@ impl Coverage {
             Reason::Refused { .. } => "reason refused",
             Reason::Refusing { .. } => "reason refusing",
             Reason::GroupNotReached { .. } => "reason group-not-reached",
+            Reason::NotReached { .. } => "reason not-reached",
             Reason::WaitsForFounder(_) => "reason waits-for-founder",
             Reason::WaitsForExpected(_) => "reason waits-for-expected",
             Reason::Alone { .. } => "reason alone",
@@ -215,8 +218,13 @@ const MUST: [&str; 67] = [
     "end: a reason",
 ];
 
-const EVICTIONS: [&str; 7] = [
+const EVICTIONS: [&str; 12] = [
     "automatic recovery",
+    "merge holds",
+    "merge adopts a master",
+    "merge takes an option",
+    "merge protects a server",
+    "merge loses a change",
     "effect object",
     "change replace",
     "suspend applied",

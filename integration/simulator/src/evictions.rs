@@ -6,10 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_core::replicated::{Command, OptionChange};
-
+use crate::branches::Order;
 use crate::mutants::AnyMutant;
-use crate::node::{Context, Node};
+use crate::node::Node;
 use crate::raft_log::Payload;
 use crate::rng::Rng;
 use crate::schedule::{Bits, Chaos, NAMES, Schedule};
@@ -86,10 +85,35 @@ fn incident(count: u8, room: &mut u8, rng: &mut Rng) -> Events {
             rng.chance(5_000),
         ))),
         16..18 => events.extend([(Chaos::NetOk, 1), (Chaos::ServersOk, 1)]),
-        18 => events.extend((0..count).map(|node| (Chaos::Failover { node }, 1))),
-        _ => events.push(step(Step::EnableSync)),
+        18 => events.extend(fail_over(Bits::MAX)),
+        _ => events.push(step(Step::Order(Bits::MAX, Order::EnableSync))),
     }
     events.push(wait(rng.pick(&[300, 4_000, 11_000, 14_000, 25_000, 45_000])));
+    events.extend((0..rng.pick(&[0, 0, 1, 2, 5])).flat_map(|_| change(rng)));
+    events
+}
+
+fn fail_over(nodes: Bits) -> Events {
+    let chosen = (0..9).filter(|node| nodes >> node & 1 == 1);
+    chosen.map(|node| (Chaos::Failover { node }, 1)).collect()
+}
+
+/// A change by the Raft leaders among a random half of the sentinels, so by one branch, by several, or by none.
+fn change(rng: &mut Rng) -> Events {
+    let nodes = Bits::try_from(rng.range(0, 512)).unwrap_or(0);
+    let orders = [
+        Order::SetDownAfter,
+        Order::SetDownAfter,
+        Order::SetFailoverTimeout,
+        Order::Monitor,
+        Order::Monitor,
+        Order::Remove,
+    ];
+    let mut events = match rng.chance(4_000) {
+        true => fail_over(nodes),
+        false => vec![step(Step::Order(nodes, rng.pick(&orders)))],
+    };
+    events.push(wait(rng.pick(&[1, 600, 2_000])));
     events
 }
 
@@ -134,6 +158,10 @@ pub enum Script {
     Partition,
     /// Two are cut off with their own servers and replaced. Then the network heals.
     SplitAndReturn,
+    /// The same, but the successor changes an option and adds a master, and every side that has a replica fails over.
+    Divergence,
+    /// The same, but one of the two that were cut off is lost just before the network heals.
+    LateMerge,
 }
 
 /// Runs a script, and returns the number of automatic recoveries.
@@ -150,12 +178,28 @@ pub fn run(script: Script, seed: u64, mutant: Option<AnyMutant>) -> Result<u32, 
             wait(60_000),
         ]
     };
+    let divergence = || {
+        let orders = [Order::SetDownAfter, Order::Monitor].map(|order| step(Step::Order(!0b110, order)));
+        [
+            replacement(true),
+            orders.to_vec(),
+            fail_over(Bits::MAX),
+            vec![wait(6_000)],
+        ]
+        .concat()
+    };
     let events = match script {
         Script::Eviction => eviction.to_vec(),
-        Script::EvictionUnderSync => [&[step(Step::EnableSync), wait(5_000)][..], &eviction].concat(),
+        Script::EvictionUnderSync => [
+            &[step(Step::Order(Bits::MAX, Order::EnableSync)), wait(5_000)][..],
+            &eviction,
+        ]
+        .concat(),
         Script::Outage => vec![crash(1, 40_000), crash(2, 40_000), wait(45_000)],
         Script::Partition => replacement(false),
         Script::SplitAndReturn => replacement(true),
+        Script::Divergence => divergence(),
+        Script::LateMerge => [divergence(), vec![(Chaos::Die { node: 1 }, 1)]].concat(),
     };
     let mut world = World::new(schedule(seed, 3, events), mutant, false);
     world.run();
@@ -171,30 +215,24 @@ impl World {
         self.net
             .partition(chosen.fold(0, |places, node| places | 1 << node.place), split);
         self.net.cut_off = [0; NAMES];
+        self.net.split_servers = self.rng.pick(&[0b001, 0b010, 0b100, 0b011, 0b101, 0b110]);
     }
 
     /// Judges a history that has not ended in one cluster that acts.
     pub(crate) fn judge_evictions(&mut self, acting: usize) {
-        let states = self
-            .nodes
-            .iter()
-            .filter_map(|node| Some(&node.memory.as_ref()?.raft.state));
-        // A cluster stays suspended under R8 even if the unrelated one has lost its last member since.
-        let rivals = states.flat_map(|state| state.membership.suspended.values().copied());
-        let clusters: BTreeSet<u64> = self
+        let clusters = self
             .nodes
             .iter()
             .map(|node| node.storage.disk.gid)
-            .chain(rivals)
-            .filter(|gid| *gid != 0)
-            .collect();
+            .filter(|gid| *gid != 0);
         let origins: BTreeSet<u64> = clusters
-            .iter()
-            .map(|gid| self.invariants.succession.origin(*gid))
+            .map(|gid| self.invariants.succession.origin(gid))
             .collect();
         let has_sync = self.nodes.iter().any(Node::has_sync);
         if acting > 1 {
             self.fail(format!("{acting} clusters act{}", self.describe()));
+        } else if origins.len() > 1 && acting == 0 && !has_sync && self.nodes.iter().any(Node::has_settled) {
+            self.fail(format!("none of several clusters acts{}", self.describe()));
         } else if origins.len() > 1 {
             self.coverage.note("end: unrelated clusters");
         } else if !self.nodes.iter().any(Node::has_settled) {
@@ -208,25 +246,6 @@ impl World {
 }
 
 impl Node {
-    /// `SENTINEL SET durability sync`, if this node is the Raft leader.
-    pub(crate) fn enable_sync(&mut self, cx: &mut Context<'_>) {
-        let t = self.mono(cx.now).0;
-        let Some(memory) = self.memory.as_mut().filter(|memory| memory.exchange.is_none()) else {
-            return;
-        };
-        if memory.raft.leads(&self.storage, t) {
-            let (master, changes) = (
-                cx.directory.names[0].clone(),
-                vec![OptionChange::Durability(true)],
-            );
-            let payload = Payload::Command(Command::SetOptions { master, changes });
-            memory
-                .raft
-                .append(payload, 0, &mut self.storage, t, cx.world_mutant());
-            self.step(None, cx);
-        }
-    }
-
     fn has_sync(&self) -> bool {
         self.storage.disk.log.iter().any(|entry| match &entry.payload {
             Payload::Command(command) => command.enables_sync(),

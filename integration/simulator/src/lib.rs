@@ -12,6 +12,7 @@
 //!
 //! The data and the failovers of Redis servers are a world of their own, [`data`]. docs/BENCHMARKS.md has figures.
 
+mod branches;
 mod chaos;
 mod coverage;
 pub mod data;
@@ -24,6 +25,7 @@ mod net;
 mod node;
 mod raft_log;
 mod raft_model;
+mod replication;
 mod rng;
 mod run;
 mod schedule;

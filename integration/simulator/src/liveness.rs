@@ -93,6 +93,9 @@ impl World {
         if let Some(broken) = self.invariants.broken() {
             self.fail(broken);
         }
+        if let Some(Err(broken)) = self.schedule.is_evicting.then(|| self.check_branches(&actors)) {
+            self.fail(broken);
+        }
         if self.broken.is_none() {
             self.sample_reasons();
             if let Some(healed_at) = self.healed_at {

@@ -17,6 +17,8 @@ pub(crate) struct Net {
     pub(crate) cut_off: [Bits; NAMES],
     /// Places on different sides are not on the same servers.
     split: Option<Bits>,
+    /// The first master's servers that are on the side whose bits are set, during a split.
+    pub(crate) split_servers: u8,
     loss: u32,
     duplicates: u32,
     slow: u32,
@@ -28,6 +30,7 @@ impl Net {
             cut: [0; PLACES],
             cut_off: [0; NAMES],
             split: None,
+            split_servers: 0,
             loss: schedule.loss,
             duplicates: schedule.duplicates,
             slow: schedule.slow,
@@ -45,6 +48,12 @@ impl Net {
 
     pub(crate) fn reaches_servers(&self, place: usize, name: usize) -> bool {
         self.cut_off[name] & (1 << place) == 0
+    }
+
+    /// Whether a place reaches one server of the first master.
+    pub(crate) fn reaches_server(&self, place: usize, server: u8) -> bool {
+        let is_near = |sides: Bits| sides >> place & 1 == Bits::from(self.split_servers >> server & 1);
+        self.reaches_servers(place, 0) && self.split.is_none_or(is_near)
     }
 
     /// Both are on the same servers, where they reach any.
@@ -82,6 +91,7 @@ impl Net {
             cut: [0; PLACES],
             cut_off: [0; NAMES],
             split: None,
+            split_servers: 0,
             loss: 0,
             duplicates: 0,
             slow: 0,

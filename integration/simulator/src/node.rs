@@ -1,14 +1,15 @@
 //! One node: its disk, and, while it runs, the real core, the model of Raft, and its ends of connections.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use sentinel_core::membership::recovery::Roles;
 use sentinel_core::membership::{Dialled, Effect, Input, Local, MembershipCore, Topic};
-use sentinel_core::replicated::Command;
+use sentinel_core::replicated::{Command, State};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::{JoinAnswer, Statement};
-use sentinel_proto::types::{MasterName, NodeId, PublicKey};
+use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
 use super::coverage::Coverage;
 use super::disk::Storage;
@@ -17,6 +18,7 @@ use super::mutants::{AnyMutant, WorldMutant};
 use super::net::Net;
 use super::raft_log::{Envelope, Payload};
 use super::raft_model::{Applied, Raft};
+use super::replication::Replication;
 use super::rng::Rng;
 use super::schedule::{File, PLACES};
 use super::servers::Directory;
@@ -71,7 +73,8 @@ pub(crate) struct Memory {
     pub(crate) exchange: Option<Effect>,
     /// From when on it is connected with the servers.
     pub(crate) servers_at: u64,
-    pub(crate) knows_masters: bool,
+    /// The masters that the core was last told of.
+    masters: BTreeMap<MasterName, Vec<HostPort>>,
 }
 
 #[derive(Debug)]
@@ -115,6 +118,8 @@ pub(crate) enum Item {
     Ask(u64),
     Answer(u64, JoinAnswer),
     Back(sentinel_proto::peer::Backing),
+    Offer(sentinel_core::membership::Offer),
+    Take(u32),
     Statement(u64, Arc<Statement>),
 }
 
@@ -144,6 +149,8 @@ pub(crate) enum Note {
     Deserts(u64),
     /// Files were waited for.
     Settles(Settles),
+    /// A failover replaces the first server with the second.
+    Promotes((HostPort, HostPort)),
     Broken(String),
 }
 
@@ -152,6 +159,8 @@ pub(crate) struct Context<'a> {
     pub(crate) now: u64,
     pub(crate) net: &'a Net,
     pub(crate) directory: &'a Directory,
+    /// The servers, in histories that model them.
+    pub(crate) replication: Option<&'a Replication>,
     pub(crate) refused: u16,
     pub(crate) rivals: u16,
     pub(crate) auto_recover: bool,
@@ -210,6 +219,41 @@ impl Node {
         self.file.watch & (1 << name) != 0
     }
 
+    /// The roles of the servers that it reaches. Those that are not modelled confirm the master in `state`.
+    pub(crate) fn roles(&self, state: &State, cx: &Context<'_>) -> BTreeMap<MasterName, Roles> {
+        let confirmed = state
+            .groups
+            .values()
+            .map(|group| (group.name.clone(), [(group.address.clone(), None)].into()));
+        let modelled = cx
+            .replication
+            .map(|servers| (cx.directory.names[0].clone(), servers.roles(cx.net, self.place)));
+        confirmed.chain(modelled).collect()
+    }
+
+    /// What the node learns of its servers before a tick.
+    pub(crate) fn observe(&mut self, cx: &Context<'_>) -> Vec<Input> {
+        let Some(memory) = self.memory.as_ref().filter(|memory| memory.servers_at <= cx.now) else {
+            return Vec::new();
+        };
+        let mut masters = cx.directory.masters(cx.rivals);
+        if let Some(servers) = cx.replication {
+            let roles = servers.roles(cx.net, self.place).into_iter();
+            let running = roles.filter_map(|(server, source)| source.is_none().then_some(server));
+            masters.insert(cx.directory.names[0].clone(), running.collect());
+        }
+        let roles = memory
+            .core
+            .wants_roles()
+            .then(|| Input::Roles(self.roles(&memory.raft.state, cx)));
+        let mut inputs = Vec::from_iter(roles);
+        if let Some(memory) = self.memory.as_mut().filter(|memory| memory.masters != masters) {
+            memory.masters.clone_from(&masters);
+            inputs.push(Input::Masters(masters));
+        }
+        inputs
+    }
+
     /// Starts its process, from what is durable only.
     pub(crate) fn start(&mut self, servers_at: u64, nodes: usize, cx: &mut Context<'_>) {
         let now = self.mono(cx.now);
@@ -260,7 +304,7 @@ impl Node {
             change: None,
             exchange: None,
             servers_at,
-            knows_masters: false,
+            masters: BTreeMap::new(),
         }));
     }
 

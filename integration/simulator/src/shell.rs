@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
-use sentinel_core::replicated::founding::{founded, refounded};
+use sentinel_core::replicated::founding::{departed, founded, refounded};
 use sentinel_core::replicated::{Command, Member, Outcome, State};
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::{Left, LeftBecause};
@@ -102,6 +102,8 @@ impl Node {
                 self.storage.wrote(Write::Lines);
             }
             Effect::Back(key, backing) => self.send(memory, key, Item::Back(backing), cx),
+            Effect::Offer(key, offer) => self.send(memory, key, Item::Offer(offer), cx),
+            Effect::Take(key, part) => self.send(memory, key, Item::Take(part), cx),
             Effect::AnnounceSwitch(_) | Effect::Log(_) => {}
         }
     }
@@ -393,6 +395,13 @@ impl Node {
                 self.begin(gid, rank, raft_id, None, cx);
             }
             Effect::Leave { why, others } => {
+                if why == LeftBecause::SuccessorMet {
+                    let (settings, held) = (
+                        State::clone(&self.storage.disk.settings),
+                        self.with_tail(applied, cx).0,
+                    );
+                    self.storage.disk.settings = Arc::new(departed(settings, (&held, applied.last_applied)));
+                }
                 self.note_left(why, others, cx);
                 let raft_id = self.fresh_raft_id(cx);
                 self.begin(0, 0, raft_id, None, cx);
@@ -406,6 +415,20 @@ impl Node {
         }
     }
 
+    /// The state after all entries of the log, committed or not, and their IDs.
+    fn with_tail(&self, applied: &State, cx: &Context<'_>) -> (State, Vec<u64>) {
+        let (mut held, log) = (applied.clone(), &self.storage.disk.log);
+        let from = usize::try_from(held.last_applied).unwrap_or(usize::MAX);
+        let mut kept: Vec<u64> = log.iter().take(from).map(|entry| entry.id).collect();
+        if cx.world_mutant() != Some(WorldMutant::RefoundDropsTail) {
+            for (entry, index) in log.iter().zip(1..).skip(from) {
+                mutants::apply(&mut held, index, &entry.payload, cx.world_mutant());
+                kept.push(entry.id);
+            }
+        }
+        (held, kept)
+    }
+
     fn refound(
         &mut self,
         member: &Member,
@@ -414,19 +437,10 @@ impl Node {
         applied: &Arc<State>,
         cx: &mut Context<'_>,
     ) {
-        let mut held = State::clone(applied);
-        let from = usize::try_from(held.last_applied).unwrap_or(usize::MAX);
-        let log = self.storage.disk.log.clone();
-        let mut kept: Vec<u64> = log.iter().take(from).map(|entry| entry.id).collect();
-        if log.len() > from {
+        if self.storage.disk.log.len() as u64 > applied.last_applied {
             cx.coverage.note("refound with an uncommitted tail");
         }
-        if cx.world_mutant() != Some(WorldMutant::RefoundDropsTail) {
-            for (entry, index) in log.iter().zip(1..).skip(from) {
-                mutants::apply(&mut held, index, &entry.payload, cx.world_mutant());
-                kept.push(entry.id);
-            }
-        }
+        let (held, kept) = self.with_tail(applied, cx);
         let (old, survivor, gid) = (
             self.storage.disk.gid,
             self.storage.disk.raft_id,
@@ -440,17 +454,12 @@ impl Node {
         };
         self.note_left(why, others, cx);
         let raft_id = self.fresh_raft_id(cx);
-        let mut state = refounded(&held, gid, raft_id, member);
-        let roles = held
-            .groups
-            .values()
-            .map(|group| (group.name.clone(), [(group.address.clone(), None)].into()));
+        let mut state = refounded((&held, applied.last_applied), gid, raft_id, member);
+        let roles = self.roles(&held, cx);
         let at = sentinel_proto::WallTime(cx.now);
         match cause {
-            RebuildCause::Operator => recovery::correct(&mut state, &roles.collect(), at),
-            RebuildCause::Automatic => {
-                recovery::resume(&mut state, &roles.collect(), &recovery::Reports::new(), at)
-            }
+            RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
+            RebuildCause::Automatic => recovery::resume(&mut state, &roles, &recovery::Reports::new(), at),
             RebuildCause::PartnerGone => cx.notes.push(Note::Refounds { old, new: gid, kept }),
         }
         cx.notes

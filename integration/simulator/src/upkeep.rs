@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sentinel_core::membership::{Effect, Input, Request};
 use sentinel_proto::peer::LeftBecause;
 
+use super::branches::Order;
 use super::node::Node;
 use super::rng::Rng;
 use super::schedule::{Chaos, File, Files, Kind, NAMES, NodePlan, PLACES, Schedule};
@@ -19,7 +20,8 @@ pub(crate) enum Step {
     RollBack(u8),
     Recover,
     Wait,
-    EnableSync,
+    /// Sends a command to the nodes with these numbers.
+    Order(crate::schedule::Bits, Order),
     /// A node's Raft messages are lost for so many milliseconds, while its connections stay up.
     MuteRaft(u8, u64),
     /// Cuts off the nodes with these numbers, and with `true` also their servers.
@@ -163,7 +165,12 @@ impl World {
             Step::Recover => self.with(i, |node, cx| node.step([Input::Operator(Request::Recover)], cx)),
             Step::MuteRaft(_, ms) => self.nodes[i].raft_muted_until = self.now + ms,
             Step::Wait => {}
-            Step::EnableSync => (0..self.nodes.len()).for_each(|i| self.with(i, Node::enable_sync)),
+            Step::Order(nodes, order) => {
+                self.invariants.merged.has_removal |= order == Order::Remove;
+                for i in (0..self.nodes.len()).filter(|i| nodes >> i & 1 == 1) {
+                    self.with(i, |node, cx| node.obey(order, cx));
+                }
+            }
             Step::Isolate(nodes, split) => self.isolate(nodes, split),
             Step::Verify(learners) => self.verify(learners),
         }

@@ -20,6 +20,7 @@ use super::liveness::Watch;
 use super::mutants::AnyMutant;
 use super::net::{BREAKS_MS, Net, RESEND_MS};
 use super::node::{Context, Digest, Item, Link, Node, Note, Out};
+use super::replication::Replication;
 use super::rng::Rng;
 use super::schedule::{PLACES, Schedule};
 use super::servers::Directory;
@@ -79,6 +80,7 @@ pub(crate) struct World {
     pub(crate) at: [Option<usize>; PLACES],
     pub(crate) net: Net,
     pub(crate) directory: Directory,
+    pub(crate) replication: Replication,
     pub(crate) rng: Rng,
     pub(crate) mutant: Option<AnyMutant>,
     pub(crate) trace: bool,
@@ -109,6 +111,7 @@ impl World {
             at: [None; PLACES],
             net: Net::new(&schedule),
             directory: Directory::new(),
+            replication: Replication::new(),
             rng: rng.fork(),
             mutant,
             trace,
@@ -269,6 +272,7 @@ impl World {
             now: self.now,
             net: &self.net,
             directory: &self.directory,
+            replication: self.schedule.is_evicting.then_some(&self.replication),
             refused: self.schedule.refused,
             rivals: self.schedule.rivals,
             auto_recover: self.schedule.auto_recover,
@@ -288,6 +292,10 @@ impl World {
                 if let Err(broken) = self.check_files(settles) {
                     self.fail(broken);
                 }
+            }
+            if let Note::Promotes(server) = &note {
+                let by = (self.nodes[i].place, self.nodes[i].storage.disk.gid);
+                self.replication.promote(&self.net, by, server);
             }
             self.invariants.note(i, note, &self.schedule, &mut self.coverage);
         }
@@ -332,7 +340,7 @@ impl World {
             Note::Enters { gid, .. } | Note::Refounds { new: gid, .. } => *gid == disk.gid,
             Note::Leaves { raft_id, .. } => disk.left.iter().any(|left| left.raft_id == *raft_id),
             Note::Succeeds(event) => event.new == disk.gid,
-            Note::Settles(_) | Note::Deserts(_) | Note::Broken(_) => true,
+            Note::Settles(_) | Note::Deserts(_) | Note::Promotes(_) | Note::Broken(_) => true,
         });
         self.kill(i);
         let at = self.now + self.rng.range(200, 15_000);
@@ -391,11 +399,8 @@ impl World {
                 if memory.exchange.is_none() {
                     memory.raft.tick(&mut node.storage, t, cx.world_mutant());
                 }
-                if !memory.knows_masters && memory.servers_at <= now {
-                    memory.knows_masters = true;
-                    inputs.push(Input::Masters(cx.directory.masters(cx.rivals)));
-                }
             }
+            inputs.extend(node.observe(cx));
             inputs.push(Input::Tick);
             node.step(inputs, cx);
         });
@@ -524,6 +529,8 @@ impl World {
         match item {
             Item::Statement(number, said) => self.stated(from, to, number, said),
             Item::Back(backing) => self.told(from, to, |key| Input::Backed(key, backing)),
+            Item::Offer(offer) => self.told(from, to, |key| Input::Offered(key, offer)),
+            Item::Take(part) => self.told(from, to, |key| Input::Taken(key, part)),
             Item::Ask(gid) => self.told(from, to, |key| Input::AskedJoin(key, gid)),
             Item::Answer(gid, answer) => self.told(from, to, |key| Input::JoinAnswer(key, gid, answer)),
             Item::Raft(envelope) => self.with(to, |node, cx| {

@@ -86,6 +86,8 @@ pub enum Block {
     Drop,
     /// It answers with an error.
     Reject,
+    /// It discards the packets of new connections, and keeps the open ones.
+    DropNew,
 }
 
 /// The hosts of one test, and the router between them.
@@ -179,6 +181,11 @@ impl Hosts {
         let action = match block {
             Block::Drop => "blackhole",
             Block::Reject => "prohibit",
+            Block::DropNew => {
+                // New connections can then be told by their source port.
+                self.hosts[from].run("echo 61000 65000 >/proc/sys/net/ipv4/ip_local_port_range")?;
+                "sport 61000-65000 blackhole"
+            }
         };
         self.add_rule(format!(
             "from {} to {} ipproto tcp dport {port} {action}",

@@ -36,6 +36,11 @@ fn redis_ha_keeps_its_data_when_two_pods_crash() -> Result<()> {
 }
 
 #[test]
+fn redis_ha_starts_in_order_after_a_failover() -> Result<()> {
+    recovers_unattended("sidecars: scaled to zero after a failover")
+}
+
+#[test]
 fn bitnami_pods_start_without_a_majority() -> Result<()> {
     recovers_unattended("sidecars: two pods restart with their files")
 }

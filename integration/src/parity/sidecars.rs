@@ -244,6 +244,13 @@ pub(super) fn restart_all_after_failover(d: &mut Topology) -> Result<()> {
     d.replace_pods(&ALL, false)
 }
 
+/// After a failover all pods stop at once, so pod 0 starts alone while the log names another master.
+pub(super) fn stop_all_after_failover(d: &mut Topology) -> Result<()> {
+    sentinel_failover(d)?;
+    d.settle();
+    d.replace_pods(&ALL, true)
+}
+
 fn scale_to_zero(d: &mut Topology) -> Result<()> {
     ALL.into_iter()
         .rev()

@@ -100,6 +100,29 @@ fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
     })
 }
 
+/// As in `docker compose down`.
+#[test]
+fn servers_that_drain_at_once_do_not_pass_the_master_around() {
+    scenario("servers_that_drain_at_once", options(), |cluster| {
+        cluster.require_ours();
+        let (master, cluster) = (cluster.master_port()?, &*cluster);
+        let ports = [cluster.ports_but(master), vec![master]].concat();
+        std::thread::scope(|scope| {
+            let drain = |(node, port): (usize, u16)| {
+                scope.spawn(move || cli(cluster, node, &["drain", &address(port), "--timeout", "8"], ""))
+            };
+            let drains: Vec<_> = ports.into_iter().enumerate().map(drain).collect();
+            drains
+                .into_iter()
+                .try_for_each(|drain| drain.join().unwrap().map(drop))
+        })?;
+        // The master may hand over before the others are marked, and so may its successor.
+        let switches = cluster.node(0)?.logged("+switch-master");
+        ensure!(switches <= 2, "{switches} switchovers");
+        Ok(())
+    });
+}
+
 fn stop_a_replica(cluster: &mut Cluster) -> Result<u16> {
     let master = cluster.master_port()?;
     let port = *cluster.ports_but(master).first().unwrap();

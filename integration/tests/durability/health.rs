@@ -169,3 +169,36 @@ fn the_guarantee_returns_after_a_recovery_without_one_server() {
         )
     });
 }
+
+#[test]
+fn after_a_restart_of_all_servers_why_does_not_ask_for_a_missing_one() {
+    with_sync(|group, servers| {
+        for server in servers {
+            group.tell(server, "CONFIG SET shutdown-on-sigterm save shutdown-timeout 1")?;
+        }
+        for server in servers.into_iter().rev() {
+            group.world.servers[server].stop()?;
+        }
+        // Each takes its role from its own file.
+        group.start(servers[0], None, "")?;
+        servers[1..]
+            .iter()
+            .try_for_each(|replica| group.start(*replica, Some(servers[0]), ""))?;
+        wait("why knows that all answer", || {
+            let why = group.why(0)?;
+            contains(&why["obstacle"]["remedy"], "all servers answer")?;
+            let text = why.to_string();
+            ensure!(
+                !text.contains("unrelated") && !text.contains("bring back"),
+                "{why}"
+            );
+            Ok(())
+        })?;
+        println!("{:#}", group.why(0)?);
+        group.expect_cli(&format!("accept-loss {GROUP} --yes"), 0, "")?;
+        wait("the alarm is cleared", || {
+            group.ask("SET", "durability sync")?.text()
+        })?;
+        group.start_writers()
+    });
+}

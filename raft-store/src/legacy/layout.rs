@@ -238,6 +238,8 @@ impl From<OldGroup> for Group {
             lineage: Arc::new(lineage),
             downtimes: BTreeMap::new(),
             ledger: None,
+            draining: None,
+            stamps: Default::default(),
         }
     }
 }

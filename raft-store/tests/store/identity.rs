@@ -73,10 +73,8 @@ fn a_configured_myid_is_used_at_first_start_and_compared_later() {
     let dir = DataDir::open(&path, &with(7)).unwrap();
     assert_eq!(*dir.myid(), SentinelId::from_bytes([7; 20]));
     drop(dir);
-    assert!(matches!(
-        DataDir::open(&path, &with(8)),
-        Err(OpenError::ForeignIdentity { .. })
-    ));
+    let kept = DataDir::open(&path, &with(8)).unwrap().myid().clone();
+    assert_eq!(Some(kept), with(7).myid);
     assert!(DataDir::open(&path, &with(7)).is_ok());
 }
 

@@ -21,6 +21,8 @@ const STALE_PING_MS: u64 = 5_000;
 const LATE_PROBE_MS: u64 = 2_000;
 /// ... and `INFO` this recently.
 const LATE_INFO_MS: u64 = 15_000;
+/// A master pings its replicas every ten seconds by default. A link to a host that has vanished stays up for a minute.
+const SILENT_LINK_S: u64 = 12;
 
 /// What a selection depends on besides the group.
 #[derive(Debug, Clone, Copy)]
@@ -157,7 +159,7 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
         .as_ref()
         .is_some_and(|master| !group.has_server(master));
     refuse_if(
-        follows_outsider && report.link == ReplicationLink::Up,
+        follows_outsider && report.link == ReplicationLink::Up || follows_newer_decision(view, address),
         Reason::ForeignMaster,
     )?;
     refuse_if(is_unrelated(view, address), Reason::ForeignLineage)?;
@@ -185,6 +187,22 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
         .map_or(0, |since| view.now.ms_since(since));
     let tolerated = tolerated_link_down_ms(master_down_ms, group.options.down_after_ms);
     refuse_if(report.link_down_ms > Some(tolerated), Reason::LinkDownTooLong)
+}
+
+/// Whether a server receives data from a server of the group other than the recorded master. Somebody has then decided on another
+/// master, as the successor of a cluster that was thought lost does. A chain of replicas is no such evidence.
+fn follows_newer_decision(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let report = view.instances.get(server).and_then(|facts| facts.report.as_ref());
+    let receiving = report.filter(|report| {
+        report.link == ReplicationLink::Up
+            && report.last_io_s.is_none_or(|silent_s| silent_s <= SILENT_LINK_S)
+    });
+    let source = receiving.and_then(|report| report.follows.as_ref());
+    source.is_some_and(|source| {
+        let seen = view.instances.get(source).filter(|facts| facts.connected);
+        view.group.replicas.contains_key(source)
+            && seen.and_then(InstanceFacts::role) != Some(ReportedRole::Replica)
+    })
 }
 
 /// How long Sentinel lets a candidate's link be down.
@@ -335,7 +353,8 @@ pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate
 pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> bool {
     let master = &view.group.address;
     let followed = view.shown(master).and_then(|shown| shown.follows.as_ref());
-    if view.is_classic() || !followed.is_some_and(|other| view.group.replicas.contains_key(other)) {
+    let follows_replica = followed.is_some_and(|other| view.group.replicas.contains_key(other));
+    if view.is_classic() || !follows_replica || follows_newer_decision(view, master) {
         return false;
     }
     let Some(chosen) = &selection.chosen else {

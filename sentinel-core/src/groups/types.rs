@@ -251,6 +251,11 @@ impl GroupSoft {
         self.executing
     }
 
+    /// The servers that data rule 5 has found to be unrelated.
+    pub fn unrelated(&self) -> impl Iterator<Item = &HostPort> {
+        self.unrelated.keys()
+    }
+
     /// Something is suspected, or a plan is open.
     pub(crate) fn is_suspect(&self) -> bool {
         self.attention > Attention::Calm

@@ -173,9 +173,9 @@ fn unrelated_master(known: &Knowledge, statement: &Statement) -> Option<JoinRefu
 }
 
 fn shares_servers(known: &Knowledge, ours: &Group, theirs: &NameStatement) -> bool {
-    let same = |a: &HostPort, b: &HostPort| known.names.same(a, b) == Some(true);
-    ours.servers().any(|server| same(server, &theirs.address))
-        || theirs.replicas.iter().any(|replica| same(replica, &ours.address))
+    let is_our_master = |replica: &HostPort| known.names.same(replica, &ours.address) == Some(true);
+    known.has_server(ours, &theirs.address)
+        || theirs.replicas.iter().any(is_our_master) && known.has_server(ours, &ours.address)
 }
 
 /// The Raft ID under which `key` may send Raft messages to a node with status `own`, if any.

@@ -20,7 +20,8 @@ const MS_PER_MASTER: u64 = 2;
 #[derive(Debug, Default)]
 pub(super) struct Announcer {
     sent_at: BTreeMap<MasterName, MonoTime>,
-    answered_at: BTreeMap<MasterName, MonoTime>,
+    /// When each master's present run of answers began, and when the last one was.
+    answered_at: BTreeMap<MasterName, (MonoTime, MonoTime)>,
     /// The config epoch that was last announced to Redis Sentinels, and when.
     switches: BTreeMap<MasterName, (u64, MonoTime)>,
     /// When a round takes more than a second, the last master that had its turn.
@@ -143,9 +144,16 @@ impl Announcer {
     ) -> Option<Effect> {
         let is_older = |at: Option<&MonoTime>, ms| at.is_none_or(|at| now.ms_since(*at) >= ms);
         let is_due = interval_ms(known, name, now).is_some_and(|ms| is_older(self.sent_at.get(name), ms));
-        let is_answer = answers && is_older(self.answered_at.get(name), HELLO_MS);
+        let is_answer = answers && is_older(self.answered_at.get(name).map(|(_, last)| last), HELLO_MS);
+        let mut is_unheard = known.raft.gid == 0 && now.ms_since(known.started) >= STARTUP_MS;
         if is_answer {
-            self.answered_at.insert(name.clone(), now);
+            let run = self
+                .answered_at
+                .get(name)
+                .filter(|(_, last)| now.ms_since(*last) < STARTUP_MS);
+            let since = run.map_or(now, |(since, _)| *since);
+            self.answered_at.insert(name.clone(), (since, now));
+            is_unheard |= now.ms_since(since) >= STARTUP_MS;
         }
         if is_due {
             self.sent_at.insert(name.clone(), now);
@@ -159,6 +167,8 @@ impl Announcer {
                 .get(name)
                 .is_none_or(|group| group.plan.is_none()),
             everywhere: is_answer || is_discovering(known, name, now),
+            // Sentinels that do not find each other may know different replicas.
+            on_master: is_unheard,
         })
     }
 }

@@ -117,6 +117,17 @@ impl MembershipCore {
                 known.peers.update(key, new, now);
                 return is_urgent;
             }
+            Input::Offered(key, offer) => known.peers.record_offer(&key, Some(offer), now),
+            Input::Taken(key, part) => {
+                if let Phase::Unjoined(unjoined) = &mut self.phase {
+                    unjoined.offering.taken(key, part);
+                }
+            }
+            Input::Proposed(Topic::Merged(key, part), true) => {
+                self.pending.proposals.remove(&Topic::Merged(key, part));
+                known.peers.record_offer(&key, None, now);
+                effects.push(Effect::Take(key, part));
+            }
             Input::Proposed(topic, is_applied) => return self.record_proposal(&topic, is_applied),
             Input::Changed(is_committed) => {
                 self.pending.change = None;
@@ -146,6 +157,8 @@ impl MembershipCore {
             Input::Address(address) => known.address = address,
             Input::Names(names) => known.set_names(names),
             Input::Masters(masters) => known.masters = masters,
+            Input::Foreign(servers) => known.foreign = servers,
+            Input::Roles(roles) => known.roles = roles,
             Input::Replicates(name, replica, master) if !is_leaving => {
                 follow::replica(known, name, replica, master, out)
             }
@@ -155,7 +168,10 @@ impl MembershipCore {
             }
             Input::Dialled(address, result) => known.peers.record_dial(address, result),
             Input::Heard(name, hello) if hello.master_name == name => {
-                effects.extend(self.record_hello(&hello, now))
+                effects.extend(self.record_hello(&hello, true, now))
+            }
+            Input::HeardOnForeign(name, hello) if hello.master_name == name => {
+                drop(self.record_hello(&hello, false, now))
             }
             Input::Classic(name, hello) if known.watches(&name) => {
                 if !is_leaving {
@@ -171,10 +187,10 @@ impl MembershipCore {
                 self.begin(transition, now, effects);
             }
             Input::ExchangeFailed(why) => {
-                known.store_error = Some(why);
+                known.store_error = Some((why, now));
                 self.phase = take(&mut self.phase).stay();
             }
-            Input::Copied(address) => known.copy_at = Some(address),
+            Input::Copied(address) => known.copy_at = Some((address, now)),
             Input::Measured(measured) => {
                 effects.extend(explain::new_trouble(known, &measured).map(Effect::Log));
                 known.measured = measured;
@@ -183,6 +199,7 @@ impl MembershipCore {
             Input::Hellos
             | Input::Replicates(..)
             | Input::Heard(..)
+            | Input::HeardOnForeign(..)
             | Input::Classic(..)
             | Input::JoinAnswer(..) => {}
             // Handled by `record`.
@@ -190,6 +207,8 @@ impl MembershipCore {
             | Input::Raft(_)
             | Input::Met(_)
             | Input::Stated(..)
+            | Input::Offered(..)
+            | Input::Taken(..)
             | Input::Proposed(..)
             | Input::Changed(_)
             | Input::Operator(_) => {}
@@ -220,10 +239,11 @@ impl MembershipCore {
         if is_applied || !is_settle {
             self.pending.proposals.remove(topic);
         }
-        is_applied && !is_settle
+        // A rejected merge counts as applied, and must not be repeated before the next tick.
+        is_applied && !is_settle && *topic != Topic::Merge
     }
 
-    fn record_hello(&mut self, hello: &GroupHello, now: MonoTime) -> Option<Effect> {
+    fn record_hello(&mut self, hello: &GroupHello, is_shared: bool, now: MonoTime) -> Option<Effect> {
         let known = &mut self.known;
         if hello.key == known.local.key.fingerprint() {
             known.hellos.record_echo(&hello.master_name, now);
@@ -233,6 +253,8 @@ impl MembershipCore {
         let sender = Sender {
             address: hello.address.clone(),
             gid: hello.gid,
+            is_settled: hello.settled,
+            is_shared,
             at: now,
         };
         known.hellos.record(&hello.master_name, hello.key, sender);
@@ -246,6 +268,7 @@ impl MembershipCore {
             || !raft.config.learners.is_empty()
             || self.phase.has_surplus_voter(raft)
             || raft.state.recovery.unstored_sync.is_some()
+            || self.known.peers.has_offer()
             || !self.reasons.is_empty();
         self.pace.rest(raft, has_timers, took_ms)
     }
@@ -287,6 +310,12 @@ impl MembershipCore {
     #[must_use]
     pub fn statement(&self, now: MonoTime) -> Statement {
         statement::of(&self.known, now)
+    }
+
+    /// Whether a merge needs [`Input::Roles`].
+    #[must_use]
+    pub fn wants_roles(&self) -> bool {
+        self.known.peers.has_offer()
     }
 
     /// Whether a key is connected and trusted.

@@ -77,8 +77,8 @@ pub(super) fn new_trouble(known: &Knowledge, measured: &Measurements) -> Option<
 }
 
 fn local_fault(known: &Knowledge) -> Option<Reason> {
-    let copied = known.copy_at.clone().map(Reason::Copied);
-    copied.or_else(|| known.store_error.clone().map(Reason::Exchange))
+    let copied = known.copy_at.clone().map(|(at, _)| Reason::Copied(at));
+    copied.or_else(|| known.store_error.clone().map(|(why, _)| Reason::Exchange(why)))
 }
 
 fn hello_refused(known: &Knowledge, name: &MasterName) -> Option<Reason> {
@@ -127,6 +127,17 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
             true => Reason::WaitsForFounder(first.address.clone()),
             false => Reason::Founding,
         });
+    }
+    let heard = known
+        .hellos
+        .senders()
+        .filter(|(_, key, _)| known.peers.find(**key).is_none());
+    let mut unreached = heard.filter_map(|(_, _, sender)| match known.peers.dialled(&sender.address)? {
+        Dialled::Nobody(why) => Some(Reason::NotReached(sender.address.clone(), why.clone())),
+        Dialled::Myself | Dialled::Key(_) => None,
+    });
+    if let Some(reason) = unreached.next() {
+        return Some(reason);
     }
     let missing: BTreeSet<HostPort> = known
         .expected_addresses()

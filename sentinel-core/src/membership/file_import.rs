@@ -129,7 +129,12 @@ fn commands(known: &Knowledge, out: &mut Output<'_>) -> Vec<Command> {
 
 fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
     let (state, current_epoch) = (&known.raft.state, known.local.settings.current_epoch);
+    let departure = known.local.settings.provenance.departure.as_ref();
+    let is_unread =
+        departure.is_some_and(|left| left.own.contains(&own.name) && left.gid != known.local.imported_by);
     match state.groups.get(&own.name) {
+        // The merge has left out the masters that either cluster removed.
+        _ if state.has_merged(&known.local.settings) && !is_unread => None,
         Some(group)
             if !is_news(
                 state,
@@ -182,7 +187,7 @@ fn merge_options(known: &Knowledge, own: &Group, out: &mut Output<'_>) -> Option
     let base = known.local.file_options.get(&own.name).unwrap_or(&defaults);
     let mut changes = Vec::new();
     for (option, [base, ours, theirs]) in three_ways([base, &own.options, &group.options]) {
-        if ours != base && theirs == base {
+        if ours != base && theirs == base || is_lower_quorum(known, own, group, &ours) {
             changes.push(ours);
         } else if ours != base && ours != theirs {
             out.log(format!("{}: {option} was set on this sentinel before it joined, but the cluster's value stays. Use SENTINEL SET to change it", own.name));
@@ -192,6 +197,26 @@ fn merge_options(known: &Knowledge, own: &Group, out: &mut Output<'_>) -> Option
         master: own.name.clone(),
         changes,
     })
+}
+
+/// Where files disagree about the quorum before failover is enabled, the lowest one counts, whichever file came first. Under
+/// Redis Sentinel, too, the sentinel with the lowest quorum starts the failover.
+fn is_lower_quorum(known: &Knowledge, own: &Group, group: &Group, option: &OptionChange) -> bool {
+    let mut altered = known
+        .raft
+        .state
+        .audit
+        .entries()
+        .filter(|entry| entry.master.as_ref() == Some(&group.name));
+    matches!(option, OptionChange::OdownQuorum(_))
+        && !known.is_settled(&group.name)
+        && own.options.odown_quorum < group.options.odown_quorum
+        && !altered.any(|entry| {
+            entry
+                .options
+                .iter()
+                .any(|altered| matches!(altered.after, OptionChange::OdownQuorum(_)))
+        })
 }
 
 /// Each option by name, with its value in three versions.

@@ -20,6 +20,10 @@ const REFUSED_MS: u64 = 5_000;
 pub(super) struct Sender {
     pub(super) address: HostPort,
     pub(super) gid: u64,
+    /// Its cluster has enabled failover for the master.
+    pub(super) is_settled: bool,
+    /// It was heard on a server of this group, and not on a foreign one.
+    pub(super) is_shared: bool,
     pub(super) at: MonoTime,
 }
 
@@ -115,12 +119,23 @@ impl Hellos {
         self.refused.get(name).map(|(_, why)| why.as_str())
     }
 
-    /// Whether a cluster other than `own` has just published about a master.
-    pub(super) fn hears_other_cluster(&self, name: &MasterName, own: u64, now: MonoTime) -> bool {
-        let mut recent = self
-            .senders_of(name)
-            .filter(|sender| now.ms_since(sender.at) < RECENT_MS);
-        recent.any(|sender| sender.gid != 0 && sender.gid != own)
+    /// The members of clusters other than `own` that have just published about a master.
+    pub(super) fn other_members(
+        &self,
+        name: &MasterName,
+        own: u64,
+        now: MonoTime,
+    ) -> impl Iterator<Item = (&KeyHash, &Sender)> {
+        let senders = self.senders.get(name).into_iter().flatten();
+        senders.filter(move |(_, sender)| {
+            now.ms_since(sender.at) < RECENT_MS && sender.is_shared && ![0, own].contains(&sender.gid)
+        })
+    }
+
+    /// Whether this cluster publishes on the group's servers.
+    pub(super) fn hears_cluster(&self, name: &MasterName, gid: u64) -> bool {
+        self.senders_of(name)
+            .any(|sender| sender.gid == gid && sender.is_shared)
     }
 
     /// Whether any other sentinel, of either kind, has published about a master within this time.

@@ -34,26 +34,10 @@ pub(super) struct JoinRequest {
 }
 
 impl JoinRequest {
-    /// Asks the best cluster: a settled one first, then the smallest rank.
-    pub(super) fn ask(&mut self, known: &Knowledge, out: &mut Output<'_>) {
-        if !self.is_due(ASK_MS, out.now) {
-            return;
-        }
-        let members = known.trusted(out.now).filter(|(key, peer)| {
-            let is_dissolved = peer
-                .statement
-                .group
-                .as_ref()
-                .is_some_and(|cluster| cluster.dissolved);
-            peer.statement.gid != 0 && !is_dissolved && known.is_related(*key, peer)
-        });
-        let best = members.min_by_key(|(_, peer)| {
-            let statement = &peer.statement;
-            let is_settled = statement.names.values().any(|about| about.settled);
-            (!is_settled, statement.rank, statement.gid, !leads(statement))
-        });
-        if let Some((key, peer)) = best {
-            self.send(known, peer.statement.gid, Some(key), out);
+    /// Asks a member of the cluster that [`best_cluster`] has chosen.
+    pub(super) fn ask(&mut self, known: &Knowledge, (key, gid): (PublicKey, u64), out: &mut Output<'_>) {
+        if self.is_due(ASK_MS, out.now) {
+            self.send(known, gid, Some(key), out);
         }
     }
 
@@ -152,6 +136,38 @@ impl JoinRequest {
             .map(|referral| &referral.address)
             .chain(admitted.map(|(address, _)| address))
     }
+}
+
+/// A member of the cluster to join: a settled one first, then the smallest rank. One that has refused this node comes last, unless it
+/// manages this node's servers.
+pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, &Statement)> {
+    let members = known.trusted(now).filter(|(key, peer)| {
+        let is_dissolved = peer
+            .statement
+            .group
+            .as_ref()
+            .is_some_and(|cluster| cluster.dissolved);
+        peer.statement.gid != 0 && !is_dissolved && known.is_related(*key, peer)
+    });
+    let members = members.map(|(key, peer)| (key, &*peer.statement));
+    members.min_by_key(|(_, statement)| {
+        let is_settled = statement.names.values().any(|about| about.settled);
+        let is_vain =
+            known.refusals.is_refused_by(statement.gid, now) && !manages_our_servers(known, statement);
+        (
+            is_vain,
+            !is_settled,
+            statement.rank,
+            statement.gid,
+            !leads(statement),
+        )
+    })
+}
+
+/// Whether a peer's cluster has enabled failover for servers that this node monitors.
+pub(super) fn manages_our_servers(known: &Knowledge, statement: &Statement) -> bool {
+    let mut names = statement.names.iter();
+    names.any(|(name, about)| about.settled && known.watches(name) && known.shares_servers(name, statement))
 }
 
 fn leads(statement: &Statement) -> bool {

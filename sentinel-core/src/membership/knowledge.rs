@@ -8,12 +8,13 @@ use sentinel_proto::peer::{
 };
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
-use super::ECHO_GAP_MS;
 use super::admission::Refusals;
 use super::hellos::Hellos;
 use super::mutants::Mutants;
 use super::peers::Peers;
+use super::recovery::Roles;
 use super::types::{Dialled, Local, RaftFacts};
+use super::{ECHO_GAP_MS, HEARD_MS};
 use crate::history::Lineage;
 use crate::infrastructure::{Measured, Measurements};
 use crate::names::Names;
@@ -51,14 +52,18 @@ pub(super) struct Knowledge {
     pub(super) listed: BTreeSet<HostPort>,
     /// The servers that report the master role.
     pub(super) masters: BTreeMap<MasterName, Vec<HostPort>>,
+    /// The servers at a group's addresses that belong to another deployment.
+    pub(super) foreign: BTreeSet<(MasterName, HostPort)>,
+    /// The roles of the reachable servers. They are known only during a merge.
+    pub(super) roles: BTreeMap<MasterName, Roles>,
     pub(super) peers: Peers,
     pub(super) hellos: Hellos,
     pub(super) refusals: Refusals,
     pub(super) measured: Arc<Measurements>,
-    /// The address of another process with our key. This node then does nothing more.
-    pub(super) copy_at: Option<HostPort>,
-    /// Why the store could not change its cluster.
-    pub(super) store_error: Option<String>,
+    /// The address of another process with our key, and when it was last met. This node does nothing meanwhile.
+    pub(super) copy_at: Option<(HostPort, MonoTime)>,
+    /// Why the store could not change its cluster, and when.
+    pub(super) store_error: Option<(String, MonoTime)>,
     pub(super) mutants: Mutants,
 }
 
@@ -78,6 +83,8 @@ impl Knowledge {
             config_since: (0, now),
             names: Arc::default(),
             masters: BTreeMap::new(),
+            foreign: BTreeSet::new(),
+            roles: BTreeMap::new(),
             peers: Peers::default(),
             hellos: Hellos::default(),
             refusals: Refusals::default(),
@@ -124,6 +131,12 @@ impl Knowledge {
         self.hellos.expire(now);
         self.peers.expire(now);
         self.refusals.expire(now);
+        self.remember_heard(now);
+        self.copy_at.take_if(|(_, at)| now.ms_since(*at) >= HEARD_MS);
+        self.store_error.take_if(|(_, at)| now.ms_since(*at) >= HEARD_MS);
+        if !self.peers.has_offer() {
+            self.roles.clear();
+        }
     }
 
     /// This node's member record.

@@ -12,7 +12,7 @@
 //! waits for its store. What the phases have in common is `Knowledge`: the configuration file, Raft's status, the connected
 //! peers and the hellos. The Raft leader's duties are in `leadership/`.
 //!
-//! * An unjoined node never bootstraps while it hears of a cluster, and sends no command to any server.
+//! * An unjoined node never bootstraps while it hears of a cluster that has enabled failover, and sends no command to any server.
 //! * Anybody may publish a hello, so a hello can only delay a decision. Decisions rest on statements from authenticated peers.
 //! * A Raft ID never has two logs: a node takes a new ID whenever it leaves or rebuilds a cluster.
 //! * Precedence between clusters depends on rank and ID, never on time or size.
@@ -34,7 +34,9 @@ mod join_request;
 mod knowledge;
 mod leadership;
 pub mod liveness;
+mod merge;
 mod mutants;
+mod offer;
 mod output;
 mod overlap;
 mod pace;
@@ -53,6 +55,7 @@ mod types;
 pub use self::core::MembershipCore;
 pub use admission::may_speak_raft;
 pub use mutants::Mutant;
+pub use offer::Offer;
 pub use pace::{Rest, rest_after_look_ms};
 pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
@@ -76,6 +79,10 @@ const RECENT_MS: u64 = 1_500;
 const ECHO_GAP_MS: u64 = 2_500;
 /// The silence after which a member counts as gone, and the leaderless time after which a half-formed cluster is left.
 pub const GONE_MS: u64 = 30_000;
+/// A sentinel that cannot take part delays the bootstrap, and the first `Settle`, for about this long.
+const PATIENCE_MS: u64 = 8_000;
+/// The longest that either side waits for a merge.
+const MERGE_MS: u64 = 30_000;
 /// A node that was not scheduled for this long restarts its waits, because it may have missed something.
 pub const LOOKS_MS: u64 = 1_000;
 /// After this long without a Raft leader, every member publishes hellos.

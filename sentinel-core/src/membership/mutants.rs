@@ -47,6 +47,14 @@ pub enum Mutant {
     SuccessorDisplaces,
     /// Branches of a cluster never merge.
     BranchesStay,
+    /// A departed sentinel does not hand over its state.
+    NoMerge,
+    /// The cluster that remains goes on acting before a merge.
+    MergeWithoutHold,
+    /// A merge does not raise the config epoch of a master that stays.
+    MergeKeepsEpoch,
+    /// A merge does not protect the other master.
+    MergeUnprotected,
 }
 
 /// The active mutation.

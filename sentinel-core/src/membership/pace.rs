@@ -66,10 +66,12 @@ impl Pace {
                 Infrastructure::of(measured).stalled != Infrastructure::of(&known.measured).stalled
             }
             Input::Heard(_, hello) => hello.gid != known.raft.gid,
-            other => !matches!(
-                other,
-                Input::Tick | Input::Hellos | Input::Masters(_) | Input::Published(_, Published::Sent)
-            ),
+            Input::Foreign(servers) => *servers != known.foreign,
+            Input::Tick | Input::Hellos | Input::Masters(_) | Input::Roles(_) | Input::HeardOnForeign(..) => {
+                false
+            }
+            Input::Published(_, result) => *result != Published::Sent,
+            _ => true,
         };
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sentinel_proto::peer::{Backing, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 
+use super::offer::{Offer, REPEAT_MS};
 use super::types::{Dialled, Met};
 use super::{GONE_MS, HEARD_MS};
 use crate::time::MonoTime;
@@ -24,6 +25,17 @@ pub(super) struct Peer {
     pub(super) statement: Arc<Statement>,
     /// Its last backing of this node, and when it arrived.
     pub(super) backing: Option<(Backing, MonoTime)>,
+    /// Its hello was received while it was connected.
+    pub(super) was_heard: bool,
+    pub(super) offer: Option<Received>,
+}
+
+/// An offer that has not been taken.
+#[derive(Debug, Clone)]
+pub(super) struct Received {
+    pub(super) offer: Offer,
+    pub(super) since: MonoTime,
+    repeated_at: MonoTime,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +87,8 @@ impl Peers {
                     since: now,
                     statement: met.statement,
                     backing: None,
+                    was_heard: false,
+                    offer: None,
                 };
                 self.connected.insert(met.key, peer);
             }
@@ -85,6 +99,30 @@ impl Peers {
         if let Some(peer) = self.connected.get_mut(key) {
             peer.backing = Some((backing, now));
         }
+    }
+
+    pub(super) fn mark_heard(&mut self, key: &PublicKey) {
+        if let Some(peer) = self.connected.get_mut(key) {
+            peer.was_heard = true;
+        }
+    }
+
+    /// `None` forgets the peer's offer.
+    pub(super) fn record_offer(&mut self, key: &PublicKey, offer: Option<Offer>, now: MonoTime) {
+        if let Some(peer) = self.connected.get_mut(key) {
+            let before = peer.offer.take();
+            peer.offer = offer.map(|offer| Received {
+                since: before
+                    .filter(|before| before.offer.part == offer.part)
+                    .map_or(now, |before| before.since),
+                offer,
+                repeated_at: now,
+            });
+        }
+    }
+
+    pub(super) fn has_offer(&self) -> bool {
+        self.connected.values().any(|peer| peer.offer.is_some())
     }
 
     pub(super) fn disconnect(&mut self, key: &PublicKey) {
@@ -136,6 +174,10 @@ impl Peers {
     pub(super) fn expire(&mut self, now: MonoTime) {
         self.referred_at.retain(|_, at| now.ms_since(*at) < HEARD_MS);
         self.heard_at.retain(|_, at| now.ms_since(*at) < 10 * GONE_MS);
+        for peer in self.connected.values_mut() {
+            peer.offer
+                .take_if(|received| now.ms_since(received.repeated_at) >= 3 * REPEAT_MS);
+        }
         let connected: Vec<KeyHash> = self.connected.keys().map(PublicKey::fingerprint).collect();
         connected.into_iter().for_each(|key| self.hear(key, now));
     }

@@ -7,7 +7,8 @@ use sentinel_proto::types::HostPort;
 
 use super::recovery::NO_MAJORITY_REMEDY;
 use crate::infrastructure::Trouble;
-use crate::standstill::BY_OPERATOR;
+use crate::replicated::{BY_OPERATOR, FOR_MERGE};
+use crate::standstill::Standstill;
 
 /// Why failover is not enabled for a master, or for the whole cluster. The text names the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub enum Reason {
         /// The result of connecting.
         why: String,
     },
+    /// The sentinel at this address publishes hellos, but connecting to it has this result.
+    NotReached(HostPort, String),
     /// The sentinel at this address will bootstrap the cluster.
     WaitsForFounder(HostPort),
     /// These sentinels are in the file but not connected.
@@ -190,6 +193,10 @@ impl fmt::Display for Reason {
                 f,
                 "a sentinel cluster ({gid:016x}) announces itself at {at} but is unreachable: {why}. Open the ports between the sentinels, and give them all the same requirepass (or sentinel-pass)"
             ),
+            Self::NotReached(at, why) => write!(
+                f,
+                "the sentinel at {at} is running, but cannot be reached: {why}. All sentinels need their own myid, the same requirepass, and open ports"
+            ),
             Self::WaitsForFounder(at) => write!(f, "waiting for the sentinel at {at} to bootstrap the cluster"),
             Self::WaitsForExpected(who) => write!(
                 f,
@@ -232,9 +239,10 @@ impl fmt::Display for Reason {
             Self::Suspended { other: BY_OPERATOR } => f.write_str(
                 "paused by an operator: run SENTINEL RESUME <name> to end the pause",
             ),
+            Self::Suspended { other: FOR_MERGE } => Standstill::Merging.fmt(f),
             Self::Suspended { other } => write!(
                 f,
-                "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories, or let this one continue with SENTINEL RAFT RESUME <name>"
+                "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME <name>"
             ),
             Self::NoRaftLeader(away) if away.is_empty() => f.write_str("no Raft leader at the moment"),
             Self::NoRaftLeader(away) => write!(f, "no majority; not connected: {}; {NO_MAJORITY_REMEDY}", list(away)),

@@ -7,6 +7,7 @@ use sentinel_proto::types::{KeyHash, MasterName};
 
 use super::RECENT_MS;
 use super::knowledge::Knowledge;
+use super::succession::{has_leader, is_branch};
 use crate::time::MonoTime;
 
 pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
@@ -45,6 +46,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
             let name = &group.name;
             // Once a master is settled, its hellos no longer matter. Reporting them would resend the whole statement for each.
             let settled = known.is_settled(name);
+            let others = || hellos.other_members(name, raft.gid, now);
             let about = NameStatement {
                 watched: known.watches(name),
                 settled,
@@ -59,9 +61,9 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
                     .get(name)
                     .is_some_and(|masters| masters.contains(&group.address)),
                 hears_itself: !settled && known.hears_itself(name, now),
-                hears_group: hellos.hears_other_cluster(name, raft.gid, now),
+                hears_group: others().any(|(_, sender)| sender.is_settled),
                 hears_anybody: !settled && hellos.hears_anybody(name, RECENT_MS, now),
-                meets_lone: of_unjoined.contains(name),
+                meets_lone: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_settled),
                 classic: hellos.classics(name),
             };
             (name.clone(), about)
@@ -96,24 +98,38 @@ fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
 }
 
 /// The other clusters that trusted, related peers belong to.
+///
+/// One without a Raft leader has no precedence, because it can neither act nor admit anybody. It counts only if it may have enabled
+/// failover and is not a branch of ours, so that a cluster which is still forming dissolves and helps it to recover.
 fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
     let members = known.trusted(now).filter(|(key, peer)| {
         let statement = &peer.statement;
-        let is_alive = statement.group.as_ref().is_some_and(|cluster| !cluster.dissolved)
-            && !super::succession::is_remnant(known, statement);
-        ![0, known.raft.gid].contains(&statement.gid) && is_alive && known.is_related(*key, peer)
+        let is_alive = statement.group.as_ref().is_some_and(|cluster| {
+            !cluster.dissolved
+                && (has_leader(statement) || cluster.settle_in_log && !is_branch(known, statement))
+        });
+        ![0, known.raft.gid].contains(&statement.gid)
+            && is_alive
+            && known.is_related(*key, peer)
+            && !known.is_other_deployment(statement, now)
     });
-    let clusters = members.map(|(key, peer)| MetGroup {
-        joinable: known.is_related_by_file(key, peer)
-            && !known.refusals.is_refused_by(peer.statement.gid, now),
-        rank: peer.statement.rank,
-        gid: peer.statement.gid,
-        names: peer
-            .statement
+    let clusters = members.map(|(key, peer)| {
+        let statement = &peer.statement;
+        let is_branch = is_branch(known, statement);
+        // R8 suspends a master only for a cluster that really manages it.
+        let conflicts =
+            |name: &MasterName| has_leader(statement) && (is_branch || known.shares_servers(name, statement));
+        let names = statement
             .names
             .iter()
-            .map(|(name, about)| (name.clone(), about.settled))
-            .collect(),
+            .filter(|(name, _)| !known.is_settled(name) || conflicts(name));
+        MetGroup {
+            joinable: known.is_related_by_file(key, peer)
+                && !known.refusals.is_refused_by(statement.gid, now),
+            rank: statement.rank,
+            gid: statement.gid,
+            names: names.map(|(name, about)| (name.clone(), about.settled)).collect(),
+        }
     });
     clusters.collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -5,21 +5,21 @@
 //!
 //! The old cluster may only be unreachable, so the successor takes the next rank and has no precedence. If the two meet, the
 //! one without a Raft leader gives up its members. If both have one, the successor is suspended under R8 and then gives up its own.
+//! They bring their state with them: see R20.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use sentinel_proto::peer::{Backing, LeftBecause, MetGroup, RECOVERY_SINCE, Statement};
-use sentinel_proto::types::{HostPort, MasterName, PublicKey, SentinelId};
+use sentinel_proto::peer::{Backing, LeftBecause, NameStatement, RECOVERY_SINCE, Statement};
+use sentinel_proto::types::{HostPort, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
 use super::mutants::Mutant;
-use super::output::Output;
 use super::peers::Peer;
 use super::phase::Transition;
-use super::types::{Effect, Topic};
+use super::types::Effect;
 use super::{HELLO_MS, HELLO_SETTLED_MS, RECENT_MS, admission};
-use crate::replicated::{BY_OPERATOR, Command};
+use crate::replicated::BY_OPERATOR;
 use crate::time::MonoTime;
 
 /// All conditions must hold for this long.
@@ -59,13 +59,13 @@ impl Backer {
 
 /// Measures for how long a condition has held.
 #[derive(Debug, Default)]
-struct Hold {
+pub(super) struct Hold {
     since: Option<MonoTime>,
     checked_at: MonoTime,
 }
 
 impl Hold {
-    fn has_lasted(&mut self, holds: bool, now: MonoTime) -> bool {
+    pub(super) fn has_lasted(&mut self, holds: bool, now: MonoTime) -> bool {
         let unbroken = self
             .since
             .filter(|_| now.ms_since(self.checked_at) < BACKING_LASTS_MS);
@@ -101,35 +101,6 @@ impl Succession {
     }
 }
 
-/// Ends the suspensions of an automatic successor whose rival has disappeared, usually by merging into it.
-#[derive(Debug, Default)]
-pub(super) struct Resumption(Hold);
-
-impl Resumption {
-    /// `clusters` are those that any member is connected to.
-    pub(super) fn step(&mut self, known: &Knowledge, clusters: &BTreeSet<MetGroup>, out: &mut Output<'_>) {
-        let state = &known.raft.state;
-        let suspended = state
-            .membership
-            .suspended
-            .iter()
-            .filter(|_| state.recovery.recovered_at.is_some());
-        let orphaned = suspended
-            .filter(|(_, gid)| **gid != BY_OPERATOR && clusters.iter().all(|other| other.gid != **gid));
-        let orphaned: Vec<&MasterName> = orphaned.map(|(master, _)| master).collect();
-        if self.0.has_lasted(!orphaned.is_empty(), out.now) {
-            for master in orphaned {
-                out.propose(
-                    Topic::Suspend(master.clone()),
-                    vec![Command::Resume {
-                        master: master.clone(),
-                    }],
-                );
-            }
-        }
-    }
-}
-
 fn has_lost_majority(known: &Knowledge, now: MonoTime) -> bool {
     !known.has_working_leader()
         && !known.raft.config.is_majority(&known.connected_members())
@@ -143,7 +114,7 @@ pub(super) fn fellow_has_leader(known: &Knowledge, now: MonoTime) -> bool {
         .any(|(_, peer)| peer.statement.gid == known.raft.gid && has_leader(&peer.statement))
 }
 
-fn has_leader(statement: &Statement) -> bool {
+pub(super) fn has_leader(statement: &Statement) -> bool {
     statement
         .group
         .as_ref()
@@ -157,15 +128,14 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
         return None;
     }
     let is_rival = |statement: &Statement| {
-        statement
-            .names
-            .iter()
-            .any(|(name, about)| about.settled && known.watches(name))
+        let mut names = statement.names.iter();
+        names.any(|(name, about)| about.settled && known.watches(name))
     };
     let members = || {
         known
             .trusted(now)
             .filter(|(key, peer)| peer.statement.gid != 0 && known.is_related(*key, peer))
+            .filter(|(_, peer)| !known.is_other_deployment(&peer.statement, now))
     };
     if members().any(|(_, peer)| {
         has_leader(&peer.statement) && (peer.statement.gid == raft.gid || is_rival(&peer.statement))
@@ -199,7 +169,8 @@ fn objects(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
     let raft = &known.raft;
     let has_sync = raft.has_unapplied_sync || raft.state.has_sync() || known.local.has_sync;
     let hears_unreachable_member = known.hellos.senders().any(|(_, key, sender)| {
-        sender.gid != 0 && now.ms_since(sender.at) < hello_window_ms && known.peers.find(*key).is_none()
+        let is_member = sender.gid != 0 && (sender.is_shared || sender.gid == raft.gid);
+        is_member && now.ms_since(sender.at) < hello_window_ms && known.peers.find(*key).is_none()
     });
     !known.local.auto_recover
         || has_sync && !known.mutants.has(Mutant::RecoverUnderSync)
@@ -208,12 +179,18 @@ fn objects(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
 
 fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
     let raft = &known.raft;
-    // Silence is evidence only if this node receives its own hellos.
+    // Silence is evidence only if this node or a backer receives its own hellos. The backers may know newer replicas.
     let receives_hellos = || {
-        known
-            .watched()
-            .iter()
-            .any(|name| known.hellos.echoed_within(name, BACKING_LASTS_MS, now))
+        let backers = || {
+            known
+                .trusted(now)
+                .filter(|(_, peer)| backing(known, peer, now).is_some())
+        };
+        known.watched().iter().any(|name| {
+            let hears = |about: &NameStatement| about.hears_itself && known.hellos.refusal(name).is_none();
+            known.hellos.echoed_within(name, BACKING_LASTS_MS, now)
+                || backers().any(|(_, peer)| peer.statement.names.get(name).is_some_and(hears))
+        })
     };
     survivor(known, now).is_some_and(|(key, _)| key == known.local.key)
         && raft.state.understood >= RECOVERY_SINCE
@@ -316,10 +293,9 @@ fn seats<'a>(
             });
         }
     }
-    for (key, peer) in known
-        .trusted(now)
-        .filter(|(key, peer)| known.is_related(*key, peer))
-    {
+    for (key, peer) in known.trusted(now).filter(|(key, peer)| {
+        known.is_related(*key, peer) && !known.is_other_deployment(&peer.statement, now)
+    }) {
         let myid = Some(&peer.statement.myid);
         if seats
             .iter()
@@ -344,7 +320,7 @@ fn seats<'a>(
 }
 
 /// Whether a peer's cluster and ours descend from the same one, through at least one automatic recovery.
-fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
+pub(super) fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
     let (raft, ours) = (&known.raft, &known.raft.state.membership.predecessors);
     let is_related = statement.group.as_ref().is_some_and(|cluster| {
         let theirs = &cluster.predecessors;
@@ -355,25 +331,32 @@ fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
         && (statement.rank != raft.rank || raft.state.recovery.recovered_at.is_some())
 }
 
-/// Whether a peer is what is left of another branch. It has no precedence, because it will join a branch that has a Raft leader.
-pub(super) fn is_remnant(known: &Knowledge, statement: &Statement) -> bool {
-    is_branch(known, statement) && !has_leader(statement)
-}
-
 /// Whether this node leaves its cluster for another branch of it.
 fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
     let raft = &known.raft;
     let prevails = |other: &Statement| {
         let membership = &raft.state.membership;
+        // A master that an operator has paused is never suspended.
+        let is_paused = |name: &_| membership.suspended.get(name) == Some(&BY_OPERATOR);
+        let is_all_paused = !membership.settled.is_empty() && membership.settled.iter().all(is_paused);
         let has_suspended_us = raft.state.recovery.recovered_at.is_some()
-            && membership.suspended.values().any(|gid| *gid == other.gid);
+            && (membership.suspended.values().any(|gid| *gid == other.gid)
+                || is_all_paused && (other.rank, other.gid) < (raft.rank, raft.gid));
         // Of two branches without a Raft leader the later one remains, and can recover with the other's members.
         let is_later =
             (other.rank, other.gid) > (raft.rank, raft.gid) && !membership.predecessors.contains(&other.gid);
         has_leader(other) && has_suspended_us || (has_leader(other) || is_later) && is_stranded
     };
-    let mut branches = known
-        .trusted(now)
-        .filter(|(_, peer)| is_branch(known, &peer.statement));
+    // What is left of two clusters on the same servers can recover only together.
+    let is_other_remnant = |other: &Statement| {
+        let shares = |(name, about): (_, &NameStatement)| about.settled && known.shares_servers(name, other);
+        ![0, raft.gid].contains(&other.gid)
+            && !has_leader(other)
+            && other.names.iter().any(shares)
+            && !objects(known, RECENT_MS, now)
+    };
+    let mut branches = known.trusted(now).filter(|(_, peer)| {
+        is_branch(known, &peer.statement) || is_stranded && is_other_remnant(&peer.statement)
+    });
     branches.any(|(_, peer)| prevails(&peer.statement)) && !known.mutants.has(Mutant::BranchesStay)
 }

@@ -2,18 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::types::{MasterName, PublicKey};
+use sentinel_proto::peer::Statement;
+use sentinel_proto::types::{HostPort, MasterName, PublicKey};
 
 use super::knowledge::Knowledge;
 use super::peers::Peer;
 use super::types::Dialled;
+use crate::replicated::Group;
 use crate::time::MonoTime;
 
 impl Knowledge {
     /// A peer is trusted if it has the password, is known by its key, or a known peer vouches for it.
     pub(super) fn is_trusted(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
         !self.raft.state.membership.removed.contains(&key)
-            && (peer.secret || self.is_known(key, peer, now) || self.is_vouched_for(key, peer, now))
+            && (peer.secret
+                || peer.was_heard
+                || self.is_known(key, peer, now)
+                || self.is_vouched_for(key, peer, now))
     }
 
     pub(super) fn trusted(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, &Peer)> {
@@ -28,14 +33,28 @@ impl Knowledge {
             .filter(|(key, peer)| peer.statement.gid == 0 && self.is_related(*key, peer))
     }
 
+    /// Keeps trusting the peers that were heard, until they disconnect. Their hellos end when the last shared server dies.
+    pub(super) fn remember_heard(&mut self, now: MonoTime) {
+        let heard = self
+            .peers
+            .iter()
+            .filter(|(key, peer)| !peer.was_heard && self.is_heard(*key, peer, now));
+        let heard: Vec<PublicKey> = heard.map(|(key, _)| key).collect();
+        heard.iter().for_each(|key| self.peers.mark_heard(key));
+    }
+
+    fn is_heard(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
+        let (hash, mut names) = (key.fingerprint(), peer.statement.names.iter());
+        names.any(|(name, about)| {
+            about.watched && self.hellos.has_heard(hash, name, now) && self.watches(name)
+        })
+    }
+
     /// The key is a member's, or was in a hello about a master that both monitor, or a member referred us to it.
     fn is_known(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
-        let hash = key.fingerprint();
-        let is_heard = |name: &MasterName| self.hellos.has_heard(hash, name, now) && self.watches(name);
-        let watched = peer.statement.names.iter().filter(|(_, about)| about.watched);
         self.raft.state.members.values().any(|member| member.key == key)
-            || watched.map(|(name, _)| name).any(is_heard)
-            || self.peers.was_referred_to(hash, now)
+            || self.is_heard(key, peer, now)
+            || self.peers.was_referred_to(key.fingerprint(), now)
             || self.is_listed_where_hellos_are_refused(key, peer)
     }
 
@@ -79,6 +98,38 @@ impl Knowledge {
             .keys()
             .any(|name| self.raft.state.groups.contains_key(name) || self.watches(name))
             || (names.is_empty() || self.watched().is_empty()) && self.is_listed(key, peer)
+    }
+
+    /// Whether another cluster's master of this name has the same data as ours: that cluster publishes on our servers, or its
+    /// master is one of them. An equal name or a reused address is not enough.
+    pub(super) fn shares_servers(&self, name: &MasterName, other: &Statement) -> bool {
+        let ours = self
+            .raft
+            .state
+            .groups
+            .get(name)
+            .or(self.local.settings.groups.get(name));
+        ours.zip(other.names.get(name)).is_some_and(|(ours, theirs)| {
+            self.has_server(ours, &theirs.address) || self.hellos.hears_cluster(name, other.gid)
+        })
+    }
+
+    /// Whether an address leads to a server of the group, and not to a foreign one that has taken its place.
+    pub(super) fn has_server(&self, group: &Group, address: &HostPort) -> bool {
+        group.servers().any(|server| {
+            self.names.same(server, address) == Some(true)
+                && !self.foreign.contains(&(group.name.clone(), server.clone()))
+        })
+    }
+
+    /// Whether a member of another cluster has nothing but names in common with this node. An unjoined node may know only a dead
+    /// server, so it leaves that judgement to the cluster.
+    pub(super) fn is_other_deployment(&self, other: &Statement, now: MonoTime) -> bool {
+        let is_judged = self.raft.settle_in_log || self.refusals.is_refused_by(other.gid, now);
+        ![0, self.raft.gid].contains(&other.gid)
+            && is_judged
+            && !super::succession::is_branch(self, other)
+            && !other.names.keys().any(|name| self.shares_servers(name, other))
     }
 
     /// Whether the peer would still be related if this node left its cluster.

@@ -7,6 +7,7 @@ use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::peer::{Backing, JoinAnswer, Left, LeftBecause, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
+use super::offer::Offer;
 use crate::names::Names;
 use crate::replicated::{Command, Member, State};
 
@@ -186,6 +187,10 @@ pub enum Input {
     Names(Arc<Names>),
     /// The servers of each group that report the master role.
     Masters(BTreeMap<MasterName, Vec<HostPort>>),
+    /// The servers at a group's addresses that belong to another deployment.
+    Foreign(BTreeSet<(MasterName, HostPort)>),
+    /// The roles of all reachable servers, while [`super::MembershipCore::wants_roles`].
+    Roles(BTreeMap<MasterName, super::recovery::Roles>),
     /// The supposed master (the first address) replicates from another server (the second).
     Replicates(MasterName, HostPort, HostPort),
     /// A peer has connected.
@@ -198,6 +203,8 @@ pub enum Input {
     Dialled(HostPort, Dialled),
     /// A server of this group delivered one of our hellos.
     Heard(MasterName, GroupHello),
+    /// The same from a foreign server, which does not show that the sender monitors the same data.
+    HeardOnForeign(MasterName, GroupHello),
     /// A server of this group delivered a Redis Sentinel's hello.
     Classic(MasterName, Hello),
     /// A hello was published on a server of this group.
@@ -208,6 +215,10 @@ pub enum Input {
     JoinAnswer(PublicKey, u64, JoinAnswer),
     /// A peer backs this node as the survivor of its cluster, or objects.
     Backed(PublicKey, Backing),
+    /// A peer hands over part of the state of the cluster that it has left.
+    Offered(PublicKey, Offer),
+    /// A peer has merged the part with this number.
+    Taken(PublicKey, u32),
     /// A proposal has ended, and was applied or not.
     Proposed(Topic, bool),
     /// A configuration change has ended, and was committed or not.
@@ -243,6 +254,12 @@ pub enum Topic {
     Understand,
     /// All voters have stored `durability sync`.
     SyncStored,
+    /// Holding masters for a merge, or releasing them.
+    Hold,
+    /// Taking over another cluster's changes.
+    Merge,
+    /// Concluding this part of a peer's offer.
+    Merged(PublicKey, u32),
 }
 
 /// Why a successor cluster is started.
@@ -321,11 +338,17 @@ pub enum Effect {
         allow_master: bool,
         /// Use all replicas instead of one in turn.
         everywhere: bool,
+        /// Use the master as well, whose replicas may be unknown here.
+        on_master: bool,
     },
     /// Tell the Redis Sentinels of a group about its new master.
     AnnounceSwitch(Hello),
     /// Back a peer as the survivor of its cluster, or object.
     Back(PublicKey, Backing),
+    /// Hand part of this node's former state to a Raft leader.
+    Offer(PublicKey, Offer),
+    /// Tell a peer that the part with this number is merged.
+    Take(PublicKey, u32),
     /// Send this statement on all connections, including future ones.
     Say(Arc<Statement>),
     /// Keep a connection to each of these addresses.

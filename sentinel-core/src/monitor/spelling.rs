@@ -1,5 +1,6 @@
 //! Bringing the addresses that the instance reports into the spelling of the log.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use sentinel_proto::info::ReportedRole;
@@ -75,10 +76,15 @@ impl MonitorCore {
             return;
         }
         let mut listed: Vec<HostPort> = Vec::with_capacity(replicas.len());
+        let mut misnamed = None;
         for replica in &replicas {
             let Some(spelled) = self.spelled(replica) else {
                 continue;
             };
+            if self.is_misnamed(&spelled) {
+                misnamed = Some(replica.clone());
+                continue;
+            }
             let is_known = self.assignment.group.contains(&spelled);
             let resolves = || self.names.ips(&spelled.host).is_some_and(|ips| !ips.is_empty());
             let again = listed
@@ -94,6 +100,7 @@ impl MonitorCore {
         let listing = Listing {
             replicas: listed,
             aliases,
+            misnamed,
         };
         // That the last one is gone is news, too.
         let some = Some(&listing).filter(|listing| **listing != Listing::default());
@@ -101,6 +108,16 @@ impl MonitorCore {
             self.listed = some.cloned().map(Box::new);
             effects.push(MonitorEffect::ReplicasListed(listing));
         }
+    }
+
+    /// Whether a listed address leads to the master itself. Behind a mesh's proxy, every replica seems to connect from loopback.
+    fn is_misnamed(&self, replica: &HostPort) -> bool {
+        let master = &self.assignment.master_address;
+        let is_elsewhere = |ips: Vec<IpAddr>| !ips.is_empty() && !ips.iter().any(IpAddr::is_loopback);
+        replica == master
+            || replica.is_loopback()
+                && replica.port == master.port
+                && self.names.ips(&master.host).is_some_and(is_elsewhere)
     }
 
     /// Replicas of the log that are this master, or one and the same server, under other names. Of several names for a

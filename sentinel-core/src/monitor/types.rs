@@ -225,6 +225,8 @@ pub struct Listing {
     pub replicas: Vec<HostPort>,
     /// Replicas of the log that are other names of a server that it has already.
     pub aliases: Vec<HostPort>,
+    /// An address that it lists, but which cannot be that replica's own.
+    pub misnamed: Option<HostPort>,
 }
 
 impl From<Vec<HostPort>> for Listing {

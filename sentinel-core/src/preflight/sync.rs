@@ -94,6 +94,9 @@ pub fn faults(group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
 pub(crate) const DEGRADED: &str = "sync-degraded";
 /// The code of the finding that a master must be replaced because it cannot confirm.
 pub(crate) const UNCONFIRMED: &str = "sync-unconfirmed";
+/// The findings about a server that only the monitors' old connections reach.
+pub(crate) const NO_CONNECTION: &str = "it accepts no new connections from this sentinel";
+pub(crate) const NO_LOGIN: &str = "it rejects new logins of the sentinels";
 /// A replica acknowledges once a second. This leaves time for a server that stalls.
 pub const SILENT_S: i64 = 5;
 
@@ -121,11 +124,18 @@ pub fn weaknesses(group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
         if matches!(access, Access::Denied(_)) {
             found.push(weakness(
                 address,
-                "it rejects new logins of the sentinels",
+                NO_LOGIN,
                 format!(
                     "correct its password, or auth-user and auth-pass with SENTINEL SET {}",
                     group.name
                 ),
+            ));
+        }
+        if matches!(access, Access::Failed(_)) && *address != group.address {
+            found.push(weakness(
+                address,
+                NO_CONNECTION,
+                "check the firewall and its maxclients",
             ));
         }
         if Defects::of(report).cannot_save && *address != group.address {

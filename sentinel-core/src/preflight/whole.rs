@@ -114,15 +114,11 @@ pub fn no_recovery_token(state: &State, group: &Group) -> Option<Finding> {
 /// The hosts, without those that are this machine: there everything is for a trial.
 fn by_host<'a>(addresses: impl Iterator<Item = &'a HostPort>) -> BTreeMap<&'a str, usize> {
     let mut hosts: BTreeMap<&str, usize> = BTreeMap::new();
-    for address in addresses.filter(|address| !is_loopback(address)) {
+    for address in addresses.filter(|address| !address.is_loopback()) {
         let count = hosts.entry(address.host.as_str()).or_default();
         *count = count.saturating_add(1);
     }
     hosts
-}
-
-fn is_loopback(address: &HostPort) -> bool {
-    address.host == "localhost" || address.ip().is_some_and(|ip| ip.is_loopback())
 }
 
 fn majority_on_one_host(state: &State, group: &Group) -> Option<Finding> {
@@ -183,7 +179,7 @@ fn data_on_one_host(group: &Group) -> Option<Finding> {
 fn address_of_this_machine(group: &Group) -> Option<Finding> {
     let servers: Vec<&HostPort> = group.servers().collect();
     let (here, elsewhere): (Vec<&HostPort>, Vec<&HostPort>) =
-        servers.into_iter().partition(|address| is_loopback(address));
+        servers.into_iter().partition(|address| address.is_loopback());
     let first = here.first().filter(|_| !elsewhere.is_empty())?;
     Some(Finding::new(
         "loopback-address",

@@ -4,6 +4,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use super::guarantee::Level;
 use super::why::{Explanation, Obstacle, Stage};
+use crate::durability::Blocker;
 use crate::groups::Hold;
 use crate::replicated::RefusalReason;
 use crate::standstill::Standstill;
@@ -50,7 +51,8 @@ impl Obstacle {
             Self::NoRaftLeader => "no-raft-leader",
             Self::Infrastructure(_) => "infrastructure",
             Self::TooFewSentinels { .. } => "too-few-sentinels",
-            Self::NoReplica => "no-replica",
+            Self::NoReplica | Self::MisnamedReplicas(_) => "no-replica",
+            Self::NoneProven(_) => "sync-unproven",
             Self::Held(hold) => match hold {
                 Hold::Witness(_) => "replica-witness",
                 Hold::NoGoodReplica => "no-good-replica",
@@ -59,7 +61,7 @@ impl Obstacle {
                 Hold::Unproven(_) => "sync-unproven",
                 Hold::NoMajority => "no-majority",
                 Hold::NotSettled(Standstill::Lone) => "lone",
-                Hold::NotSettled(Standstill::Dissolved(_)) => "dissolved",
+                Hold::NotSettled(Standstill::Dissolved(_) | Standstill::Merging) => "dissolved",
                 Hold::NotSettled(Standstill::NotSettled) => "not-settled",
                 Hold::NotSettled(Standstill::Suspended(_)) => "suspended",
                 Hold::NotSettled(Standstill::Paused) => "paused",
@@ -83,6 +85,10 @@ impl Obstacle {
                 odown_quorum,
             } => format!("only {present} of its sentinels are reachable, and the quorum is {odown_quorum}"),
             Self::NoReplica => "it has no replica".to_owned(),
+            Self::MisnamedReplicas(address) => {
+                format!("it lists its replicas as {address}, which is not their address")
+            }
+            Self::NoneProven(blocker) => Hold::Unproven(blocker.clone()).to_string(),
             Self::Held(hold) => hold.to_string(),
         }
     }
@@ -101,6 +107,8 @@ impl Obstacle {
                 );
             }
             Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
+            Self::MisnamedReplicas(_) => "set replica-announce-ip on each replica to its own address",
+            Self::NoneProven(_) => return super::guarantee::remedy_when_all_answer(master),
             Self::Held(hold) => return remedy_of_hold(hold, master),
         };
         fixed.to_owned()
@@ -125,6 +133,9 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
         Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
             "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
              waiting with SENTINEL SET {master} data-grace 0"
+        ),
+        Hold::Unproven(Blocker::Unreachable(server)) => format!(
+            "make {server} reachable. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
         ),
         Hold::Unproven(_) => format!(
             "bring back the missing server. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
@@ -153,10 +164,11 @@ fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
                 .to_owned()
         }
         Standstill::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
+        Standstill::Merging => "wait a moment".to_owned(),
         Standstill::NotSettled => "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned(),
         Standstill::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
         Standstill::Suspended(_) => format!(
-            "stop one of the two clusters, or let this one continue with SENTINEL RAFT RESUME {master}"
+            "stop one of the two clusters. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME {master}"
         ),
     }
 }
@@ -172,10 +184,12 @@ pub fn refusal_text(reason: RefusalReason) -> &'static str {
         RefusalReason::StalePing => "it does not answer: check whether it hangs",
         RefusalReason::PriorityZero => "its replica-priority is 0",
         RefusalReason::StaleReport => "it has not reported its offset recently",
-        RefusalReason::LinkDownTooLong => "its replication link has been down for too long",
+        RefusalReason::LinkDownTooLong => {
+            "its replication link has been down for too long: check its masterauth and its log"
+        }
         RefusalReason::Syncing => "it is synchronising with the master",
         RefusalReason::NotAReplica => "it reports that it is a master: attach it with REPLICAOF",
-        RefusalReason::ForeignMaster => "it replicates from a server outside this group",
+        RefusalReason::ForeignMaster => "it receives data from a server other than the master",
         RefusalReason::RankedLower => "another replica ranks higher",
         RefusalReason::PromotionFailed => "its promotion already failed in this failover",
         RefusalReason::Blank => "it is empty, and another server has data",

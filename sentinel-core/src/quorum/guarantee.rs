@@ -1,13 +1,13 @@
 //! Whether a `sync` group can fail over, and whether its guarantee holds.
 
 use sentinel_proto::event::{Event, InstanceRef};
-use sentinel_proto::types::{HostPort, WallTime};
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::data::{GroupView, sync};
 use crate::durability::{Blocker, Ledger};
 use crate::groups::{GroupSoft, GroupsEffect, Hold};
 use crate::preflight::Finding;
-use crate::preflight::sync::{DEGRADED, SILENT_S, UNCONFIRMED, weakness};
+use crate::preflight::sync::{DEGRADED, NO_CONNECTION, NO_LOGIN, SILENT_S, UNCONFIRMED, weakness};
 use crate::replicated::Group;
 use crate::time::MonoTime;
 use crate::watching::{best_sighted, counts};
@@ -28,6 +28,29 @@ pub(super) fn cannot_confirm(group: &Group, soft: &GroupSoft, now: MonoTime, wal
             .history
             .back()
             .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
+}
+
+/// A sync replica that accepted no new login in the last survey. Parking it needs one.
+pub(super) fn shut_replica<'a>(group: &'a Group, soft: &GroupSoft) -> Option<&'a HostPort> {
+    let is_shut = |server: &&HostPort| {
+        let mut findings = soft.surveyed.1.iter();
+        findings.any(|found| {
+            [NO_CONNECTION, NO_LOGIN].contains(&&*found.what) && found.about == server.to_string()
+        })
+    };
+    group.ledger.as_ref()?.replicas.keys().find(is_shut)
+}
+
+/// Whether no server is left to bring back.
+pub(super) fn all_answer(group: &Group, view: &GroupView<'_>, blocker: &Blocker) -> bool {
+    !matches!(blocker, Blocker::Unreachable(_)) && group.servers().all(|server| view.shown(server).is_some())
+}
+
+pub(super) fn remedy_when_all_answer(master: &MasterName) -> String {
+    format!(
+        "all servers answer, so waiting will not help. Continue from the server with the most data, which may lack confirmed writes: \
+         sentinel-node accept-loss {master}"
+    )
 }
 
 /// Whether a replica has received from the master too recently for its link to count as silent.
@@ -177,6 +200,13 @@ pub(super) fn guarantee(
         .iter()
         .any(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
     let view = soft.view(group, now, wall);
+    // A server that the monitor has lost too is reported below.
+    let is_lost = |about: &str| {
+        group
+            .servers()
+            .any(|server| server.to_string() == about && view.shown(server).is_none())
+    };
+    findings.retain(|found| found.what != NO_CONNECTION || !is_lost(&found.about));
     let is_down = soft.odown_since.is_some() && !group.is_replacing_master();
     let blocker = is_down.then(|| sync::forecast(&view, ledger).err()).flatten();
     findings.extend(without_master(&view, group, ledger, blocker.as_ref()));
@@ -233,14 +263,13 @@ fn without_master(
             Some("wait for the failover, or start it"),
         ),
     };
-    let remedy = remedy.map_or_else(
-        || {
-            format!(
-                "bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {name}"
-            )
-        },
-        str::to_owned,
-    );
+    let remedy = match (remedy, blocker) {
+        (Some(remedy), _) => remedy.to_owned(),
+        (None, Some(blocker)) if all_answer(group, view, blocker) => remedy_when_all_answer(name),
+        (None, _) => format!(
+            "bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {name}"
+        ),
+    };
     Some(weakness(master, what, remedy))
 }
 

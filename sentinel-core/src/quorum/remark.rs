@@ -6,6 +6,7 @@ use crate::data::protection::{Overwrite, overwrite};
 use crate::data::selection::better_than_master;
 use crate::data::unrelated::is_unrelated;
 use crate::groups::GroupSoft;
+use crate::instance::ReplicationLink;
 use crate::replicated::Group;
 use crate::time::MonoTime;
 
@@ -28,6 +29,25 @@ enum Matter {
     Foreign,
     /// In the master's place, and nobody is there to take it.
     ForeignMaster,
+    /// Under `durability sync`, a new process in the master's place whose history cannot be traced.
+    RestartedMaster,
+    /// A replica that cannot connect to a running master.
+    LinkDown,
+}
+
+/// A replica tries to connect once a second.
+const LINK_DOWN_MS: u64 = 5_000;
+
+fn is_link_down(group: &Group, soft: &GroupSoft, server: &HostPort, now: MonoTime) -> bool {
+    let facts = soft.instances.get(server).filter(|facts| facts.connected);
+    facts
+        .and_then(|facts| facts.report.as_ref())
+        .is_some_and(|report| {
+            let down_ms = report.link_down_ms.unwrap_or(now.ms_since(report.role_since));
+            report.follows.as_ref() == Some(&group.address)
+                && report.link == ReplicationLink::Down
+                && down_ms >= LINK_DOWN_MS
+        })
 }
 
 pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Vec<Remark> {
@@ -60,13 +80,25 @@ pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: Wall
     let is_foreign = master.is_some() && is_unrelated(&view, &group.address);
     let foreign = is_foreign.then(|| Remark {
         server: group.address.clone(),
-        matter: Matter::ForeignMaster,
+        matter: match group.ledger {
+            Some(_) => Matter::RestartedMaster,
+            None => Matter::ForeignMaster,
+        },
+    });
+    let unlinked = group
+        .replicas
+        .keys()
+        .filter(|server| view.is_master(&group.address) && is_link_down(group, soft, server, now));
+    let unlinked = unlinked.map(|server| Remark {
+        server: server.clone(),
+        matter: Matter::LinkDown,
     });
     parked
         .into_iter()
         .chain(foreign)
         .chain(stuck)
         .chain(alone)
+        .chain(unlinked)
         .collect()
 }
 
@@ -78,7 +110,8 @@ impl Remark {
             Matter::Parked(_) => "data-parked",
             Matter::Held(_) => "data-held",
             Matter::HandingOver => "master-failover-state",
-            Matter::Foreign | Matter::ForeignMaster => "foreign-instance",
+            Matter::Foreign | Matter::ForeignMaster | Matter::RestartedMaster => "foreign-instance",
+            Matter::LinkDown => "link-down",
         }
     }
 
@@ -95,6 +128,12 @@ impl Remark {
             Matter::HandingOver => format!(
                 "{server} blocks writes: its master_failover_state shows a FAILOVER command in progress"
             ),
+            Matter::RestartedMaster => {
+                format!(
+                    "{server} has restarted since it was the master, and its data cannot be compared with the confirmed writes"
+                )
+            }
+            Matter::LinkDown => format!("{server} cannot connect to the master"),
             Matter::Foreign => format!("{server} is ignored because it holds unrelated data"),
             Matter::ForeignMaster => {
                 format!(
@@ -125,6 +164,10 @@ impl Remark {
             Matter::HandingOver => format!(
                 "if it does not finish, send FAILOVER ABORT to that server, or run SENTINEL FAILOVER {master}"
             ),
+            Matter::RestartedMaster => {
+                "check that it has loaded its own files, and start it through boot-role".to_owned()
+            }
+            Matter::LinkDown => "check its masterauth and masteruser, and its log".to_owned(),
             Matter::Foreign => {
                 "move that server to another address, and start the original server there".to_owned()
             }

@@ -523,6 +523,7 @@ fn without_auto_failover_only_an_operator_replaces_a_master() {
 fn a_second_name_of_a_server_is_proposed_to_be_forgotten_once() {
     let mut world = World::new();
     let listing = Listing {
+        misnamed: None,
         replicas: vec![at(6380)],
         aliases: vec![at(6381)],
     };

@@ -22,6 +22,13 @@ pub(super) fn warn(
         .servers()
         .filter(|server| is_unrelated(&view, server))
         .collect();
+    if unrelated.len() != soft.unrelated.len()
+        || unrelated
+            .iter()
+            .any(|server| !soft.unrelated.contains_key(*server))
+    {
+        effects.push(GroupsEffect::Changed(group.name.clone()));
+    }
     soft.unrelated.retain(|server, _| unrelated.contains(&server));
     for server in unrelated {
         let due = soft

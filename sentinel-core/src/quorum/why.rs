@@ -16,6 +16,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use super::open::{self, Council, REPORT_PATIENCE_MS};
 use super::remark::{Remark, remarks};
+use crate::durability::Blocker;
 use crate::groups::GroupSoft;
 use crate::groups::GroupsCore;
 use crate::groups::Hold;
@@ -57,6 +58,10 @@ pub enum Obstacle {
     },
     /// The log knows no replica.
     NoReplica,
+    /// The log knows no replica, because the master lists them under this address.
+    MisnamedReplicas(HostPort),
+    /// Under `durability sync`, all servers answer and none is proven to have every confirmed write.
+    NoneProven(Blocker),
     /// A rule.
     Held(Hold),
 }
@@ -223,7 +228,11 @@ impl GroupsCore {
             });
         }
         if group.replicas.is_empty() {
-            return Some(Obstacle::NoReplica);
+            let misnamed = soft
+                .listed
+                .as_ref()
+                .and_then(|(_, listing)| listing.misnamed.clone());
+            return Some(misnamed.map_or(Obstacle::NoReplica, Obstacle::MisnamedReplicas));
         }
         let council = Council {
             state: &self.state,
@@ -237,7 +246,18 @@ impl GroupsCore {
         let said = soft.hold.clone().filter(|_| soft.odown_since.is_some());
         let odown_since = subject.odown_since.unwrap_or(now);
         let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
-        said.or_else(asked).map(Obstacle::Held)
+        let shut = || {
+            super::guarantee::shut_replica(group, soft)
+                .map(|server| Hold::Unproven(Blocker::Unreachable(server.clone())))
+        };
+        Some(match said.or_else(asked).or_else(shut)? {
+            Hold::Unproven(blocker)
+                if super::guarantee::all_answer(group, &subject.view(group, now, wall), &blocker) =>
+            {
+                Obstacle::NoneProven(blocker)
+            }
+            hold => Obstacle::Held(hold),
+        })
     }
 
     /// When a rule that ends by itself does so.

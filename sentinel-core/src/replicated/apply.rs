@@ -26,6 +26,9 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<
     if may_enable_sync && state.has_sync() {
         state.recovery.unstored_sync = Some(index);
     }
+    if let (Ok(changes), false) = (&applied, matches!(command, Command::Merge(_))) {
+        super::provenance::stamp(state, index, changes);
+    }
     match applied {
         Ok(changes) => (Outcome::Done, changes),
         Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),
@@ -99,6 +102,10 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         }
         Command::Conclude { .. } => conclude(state, command),
         Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
+        Command::Drain(master, drain) => {
+            super::draining::mark(state, index, master, drain).map(|()| Vec::new())
+        }
+        Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Signed { by, command } => super::signed::apply_signed(state, index, by, command),
     }
 }
@@ -363,7 +370,7 @@ fn reassign(
     }])
 }
 
-fn close(
+pub(super) fn close(
     state: &mut State,
     master: &MasterName,
     failover_epoch: u64,

@@ -94,6 +94,8 @@ fn monitor(
         lineage: Default::default(),
         downtimes: Default::default(),
         ledger: None,
+        draining: None,
+        stamps: Default::default(),
     });
     state.groups.insert(master.clone(), Arc::clone(&group));
     Ok(vec![Change::Monitored(group)])

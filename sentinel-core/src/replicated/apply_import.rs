@@ -122,6 +122,8 @@ pub(super) fn apply_import(
                 lineage: Default::default(),
                 downtimes: Default::default(),
                 ledger: None,
+                draining: None,
+                stamps: Default::default(),
             });
             changes.push(Change::Monitored(Arc::clone(&group)));
             changes.extend(

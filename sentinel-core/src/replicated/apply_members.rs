@@ -7,7 +7,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 
 use super::change::Change;
 use super::command::{Command, Rejection};
-use super::state::{Expected, HISTORY_OF_VOTERS, Member, Membership, REMOVED_KEPT, State};
+use super::state::{Expected, FOR_MERGE, HISTORY_OF_VOTERS, Member, Membership, REMOVED_KEPT, State};
 
 /// See [`super::apply`].
 pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
@@ -92,7 +92,7 @@ fn settle(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejecti
     Ok(vec![Change::Settled(master.clone())])
 }
 
-fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Change>, Rejection> {
+pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Change>, Rejection> {
     if !state.membership.settled.contains(master) {
         return Err(Rejection::NotSettled);
     }
@@ -104,14 +104,20 @@ fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Cha
             "cluster {other:016x} is this cluster or its predecessor"
         )));
     }
-    if state.membership.suspended.contains_key(master) {
+    // A pause or a suspension outlasts the wait for a merge.
+    if state
+        .membership
+        .suspended
+        .get(master)
+        .is_some_and(|held| *held != FOR_MERGE)
+    {
         return Ok(Vec::new());
     }
     of(state).suspended.insert(master.clone(), other);
     Ok(vec![Change::Suspended(master.clone(), other)])
 }
 
-fn resume(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejection> {
+pub(super) fn resume(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejection> {
     if !state.membership.suspended.contains_key(master) {
         return Err(Rejection::WrongPhase);
     }

@@ -1,11 +1,13 @@
-//! The state that a group of one begins with.
+//! The state that a group of one begins with, and the settings of a sentinel that leaves its group.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sentinel_proto::types::NodeId;
+use sentinel_proto::types::{MasterName, NodeId};
 
 use super::apply_members::admit;
-use super::state::{Member, Membership, State};
+use super::provenance::{Departure, Provenance, Stamp};
+use super::state::{BY_OPERATOR, Member, Membership, State};
 
 /// Groups that one was made anew from, remembered.
 const PREDECESSORS_KEPT: usize = 64;
@@ -16,6 +18,7 @@ pub fn founded(settings: &State, gid: u64, node: NodeId, member: &Member) -> Sta
     let lone = &settings.membership;
     let mut state = settings.clone();
     state.members.clear();
+    state.provenance = Arc::default();
     state.membership = Arc::new(Membership {
         gid,
         expected: lone.expected.clone(),
@@ -28,11 +31,30 @@ pub fn founded(settings: &State, gid: u64, node: NodeId, member: &Member) -> Sta
 
 /// The first state of a group that is made anew by one of its two voters: everything that it held, also what is not known to
 /// be committed, with that node under its new raft id as the only member. What was settled and suspended stays so.
+///
+/// `committed` is the last index that is known to be committed. The old cluster may replace the entries after it.
 #[must_use]
-pub fn refounded(held: &State, gid: u64, node: NodeId, member: &Member) -> State {
+pub fn refounded((held, committed): (&State, u64), gid: u64, node: NodeId, member: &Member) -> State {
     let mut state = held.clone();
     state.members.clear();
     state.recovery.unstored_sync = None;
+    if held.understood >= sentinel_proto::peer::MERGE_SINCE {
+        Arc::make_mut(&mut state.provenance)
+            .included
+            .insert(held.membership.gid, committed);
+    }
+    // The changes that the old cluster may never commit count as the new one's.
+    let is_uncommitted = |stamp: &Stamp| stamp.gid == held.membership.gid && stamp.index > committed;
+    for group in state
+        .groups
+        .values_mut()
+        .filter(|group| group.stamps.values().any(is_uncommitted))
+    {
+        let stamps = Arc::make_mut(group).stamps.values_mut();
+        stamps
+            .filter(|stamp| is_uncommitted(stamp))
+            .for_each(|stamp| *stamp = Stamp { gid, index: 0 });
+    }
     let membership = Arc::make_mut(&mut state.membership);
     membership.predecessors.push(membership.gid);
     if membership.predecessors.len() > PREDECESSORS_KEPT {
@@ -64,5 +86,58 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
                 .insert(group.name.clone());
         }
     }
+    settings
+}
+
+/// The settings of a sentinel that leaves its cluster for another branch of it. They keep that cluster's masters, so that the
+/// sentinel goes on naming them, and can hand them over even after a restart.
+#[must_use]
+pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State {
+    let (membership, groups) = (&left.membership, || left.groups.values());
+    if left.is_lone() {
+        return settings;
+    }
+    let unjoined = |group: &Arc<super::Group>| super::Group {
+        plan: None,
+        ledger: None,
+        ..super::Group::clone(group)
+    };
+    // The cluster may not have imported this sentinel's file yet.
+    let is_own = |own: &&Arc<super::Group>| {
+        let is_newer = |group: &Arc<super::Group>| {
+            own.config_epoch > group.config_epoch && !membership.settled.contains(&own.name)
+        };
+        left.groups.get(&own.name).is_none_or(is_newer)
+    };
+    let own: BTreeSet<MasterName> = settings
+        .groups
+        .values()
+        .filter(is_own)
+        .map(|group| group.name.clone())
+        .collect();
+    for group in groups().filter(|group| !own.contains(&group.name)) {
+        settings
+            .groups
+            .insert(group.name.clone(), Arc::new(unjoined(group)));
+    }
+    settings.current_epoch = left.current_epoch;
+    Arc::make_mut(&mut settings.membership).watched_by_all = membership.watched_by_all.clone();
+    let mut included: BTreeMap<u64, u64> = membership.predecessors.iter().map(|gid| (*gid, 0)).collect();
+    included.extend(&left.provenance.included);
+    included.insert(membership.gid, committed);
+    let paused = membership
+        .suspended
+        .iter()
+        .filter(|(_, held)| **held == BY_OPERATOR);
+    let departure = Some(Departure {
+        gid: membership.gid,
+        own,
+        ledgers: groups()
+            .filter(|group| group.ledger.is_some())
+            .map(|group| group.name.clone())
+            .collect(),
+        paused: paused.map(|(name, _)| name.clone()).collect(),
+    });
+    settings.provenance = Arc::new(Provenance { included, departure });
     settings
 }

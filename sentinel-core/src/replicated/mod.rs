@@ -30,11 +30,14 @@ mod by_name;
 pub mod change;
 pub mod command;
 pub mod downtime;
+mod draining;
 pub mod founding;
 pub mod limits;
+pub mod merge;
 pub mod options;
 pub mod plan;
 mod positions;
+pub mod provenance;
 pub mod rollback;
 mod signed;
 pub mod state;
@@ -48,9 +51,11 @@ pub use by_name::{ByName, NameSet};
 pub use change::Change;
 pub use command::{Command, Conclusion, Outcome, Rejection};
 pub use downtime::Downtime;
+pub use draining::{Drain, DrainMark, Draining};
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{Advance, MAX_POSITIONS, Positions};
 pub use state::{
-    BY_OPERATOR, Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery, State,
+    BY_OPERATOR, Expected, FOR_MERGE, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery,
+    State, is_cluster,
 };

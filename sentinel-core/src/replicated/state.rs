@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::audit::Audit;
 use super::by_name::{ByName, NameSet};
 use super::downtime::Downtime;
+use super::draining::Draining;
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
+use super::provenance::{Provenance, Stamps};
 use crate::history::Lineage;
 use crate::route::Mode;
 
@@ -40,6 +42,8 @@ pub struct State {
     pub audit: Arc<Audit>,
     /// What automatic recovery depends on, and when it ran.
     pub recovery: Recovery,
+    /// Which other clusters' changes this state contains.
+    pub provenance: Arc<Provenance>,
     /// What later builds keep here, by number, as they wrote it.
     pub unknown: Arc<BTreeMap<u32, Vec<u8>>>,
 }
@@ -252,6 +256,12 @@ pub struct Group {
     /// Present while `durability sync` is in force. Stored apart from the group.
     #[serde(skip)]
     pub ledger: Option<Box<crate::durability::Ledger>>,
+    /// The servers that are draining. Stored apart from the group.
+    #[serde(skip)]
+    pub draining: Option<Box<Draining>>,
+    /// Which entry last changed each setting. Stored apart from the group.
+    #[serde(skip)]
+    pub stamps: Stamps,
 }
 
 /// What is replicated about a replica.
@@ -315,3 +325,12 @@ impl Group {
 /// In the place of a gid: an operator paused the name (`SENTINEL PAUSE`), for no other group. It is recorded as a suspension, so that
 /// sentinels of earlier builds keep to it, and read and write the same log.
 pub const BY_OPERATOR: u64 = u64::MAX;
+
+/// In the place of a gid: nothing is reconfigured until the state of another cluster has been merged.
+pub const FOR_MERGE: u64 = u64::MAX - 1;
+
+/// Whether a suspension is for the cluster with this ID, rather than a pause or a merge.
+#[must_use]
+pub fn is_cluster(suspended_for: u64) -> bool {
+    suspended_for < FOR_MERGE
+}

@@ -89,6 +89,8 @@ pub enum ToSupervisor {
         allow_master: bool,
         /// On all of them, else on one in turn.
         everywhere: bool,
+        /// On the master as well.
+        on_master: bool,
     },
     /// Show a reconf flag at a replica.
     ReplicaFlag(MasterName, HostPort, Option<Reconf>),

@@ -305,6 +305,7 @@ impl Quorum {
                 executing: soft.executing(),
                 opinions: soft.opinions.clone(),
                 chronicle: soft.chronicle.clone(),
+                unrelated: soft.unrelated().cloned().collect(),
             });
             let is_new = || known.get(name).is_none_or(|cell| cell.load().hold != view.hold);
             if let Some(hold) = soft.hold.as_ref().filter(|_| is_new()) {

@@ -270,13 +270,23 @@ impl Supervisor {
         self.listeners.insert(name.clone(), listener);
     }
 
-    fn publish(&mut self, group: &Group, payload: &Arc<str>, allow_master: bool, everywhere: bool) {
+    fn publish(
+        &mut self,
+        group: &Group,
+        payload: &Arc<str>,
+        allow_master: bool,
+        (everywhere, on_master): (bool, bool),
+    ) {
         let everywhere = everywhere && self.conditions.says_hellos_everywhere();
-        let places = self.places(group);
+        let mut places = self.places(group);
+        // The sentinels of another deployment would take the hello for a claim to their servers.
+        places.retain(|place| !self.parts.view.is_foreign(&group.name, &place.address));
+        let is_added = |place: &&Place| place.is_isolated || on_master && place.is_master;
         let mut all: Vec<&Place> = publishes_on(&places, allow_master).collect();
         for place in places
             .iter()
-            .filter(|place| everywhere && allow_master && place.connected && place.is_isolated)
+            .filter(|place| everywhere && allow_master && place.connected)
+            .filter(is_added)
         {
             if all.iter().all(|other| other.address != place.address) {
                 all.push(place);
@@ -538,9 +548,10 @@ impl Handler<ToSupervisor> for Supervisor {
                 payload,
                 allow_master,
                 everywhere,
+                on_master,
             } => {
                 if let Some(group) = self.state.groups.get(&master).cloned() {
-                    self.publish(&group, &payload, allow_master, everywhere);
+                    self.publish(&group, &payload, allow_master, (everywhere, on_master));
                 }
             }
             ToSupervisor::ReplicaFlag(name, address, flag) => {

@@ -135,7 +135,11 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
                     about: group.name.to_string(),
                     what: obstacle.text(),
                     why: "the master would not be replaced if it failed now".to_owned(),
-                    remedy: obstacle.remedy(&group.name),
+                    remedy: super::members::remedy(
+                        &super::snapshot::reader(context).view.members.load(),
+                        &group.name,
+                        obstacle,
+                    ),
                 }),
         );
         let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use sentinel_core::groups::Hold;
 use sentinel_core::membership::{MemberShown, MembersShown, NameShown};
-use sentinel_core::standstill::BY_OPERATOR;
+use sentinel_core::quorum::Obstacle;
+use sentinel_core::standstill::{BY_OPERATOR, Standstill};
 use sentinel_proto::MasterName;
 use sentinel_proto::reply::members::gid_text;
 
@@ -57,7 +59,7 @@ fn member(shown: &MemberShown) -> model::Member {
 pub(super) fn other_group(shown: &NameShown) -> Option<String> {
     shown
         .suspended_for
-        .filter(|gid| *gid != BY_OPERATOR)
+        .filter(|gid| sentinel_core::replicated::is_cluster(*gid))
         .map(gid_text)
 }
 
@@ -69,6 +71,20 @@ pub(super) fn is_paused(shown: &NameShown) -> bool {
 /// Names by name, for those who look up many.
 pub(super) fn by_name(shown: &MembersShown) -> BTreeMap<&MasterName, &NameShown> {
     shown.names.iter().map(|shown| (&shown.name, shown)).collect()
+}
+
+/// What to do about an obstacle. Only membership knows why failover has not been enabled.
+pub(super) fn remedy(shown: &MembersShown, master: &MasterName, obstacle: &Obstacle) -> String {
+    let own = shown.names.iter().find(|name| name.name == *master);
+    let reason = own
+        .and_then(|name| name.reason.as_ref())
+        .or(shown.reason.as_ref());
+    match (obstacle, reason) {
+        (Obstacle::Held(Hold::NotSettled(Standstill::Lone | Standstill::NotSettled)), Some(reason)) => {
+            reason.clone()
+        }
+        _ => obstacle.remedy(master),
+    }
 }
 
 /// Why the group does not act on a name; `None` = it acts. A name that is not shown was added a moment ago.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
+use sentinel_core::membership::MembersShown;
 use sentinel_core::quorum::{Explanation, refusal_text};
 use sentinel_proto::MasterName;
 use serde::{Deserialize, Serialize};
@@ -61,7 +62,7 @@ pub struct Durability {
 /// A parked master, or a server that is left alone until somebody decides.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Remark {
-    /// `data-parked`, `data-held`, `foreign-instance`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `divided-sentinels` or `dependent-sentinels`.
+    /// `data-parked`, `data-held`, `foreign-instance`, `link-down`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `divided-sentinels` or `dependent-sentinels`.
     pub reason: String,
     /// Its address.
     pub server: String,
@@ -114,7 +115,7 @@ pub struct Refusal {
 /// Follows the summary.
 const OVERLOADED: &str = " This sentinel gets too little CPU: detecting a hang can take 25% longer.";
 
-fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
+fn why(explained: &Explanation, members: &MembersShown, opinions: Vec<model::Opinion>) -> Why {
     let forecast = &explained.forecast;
     let remarks = explained.remarks.iter().map(|remark| Remark {
         reason: remark.name().to_owned(),
@@ -141,7 +142,7 @@ fn why(explained: &Explanation, opinions: Vec<model::Opinion>) -> Why {
         obstacle: explained.obstacle.as_ref().map(|obstacle| Obstacle {
             reason: obstacle.name().to_owned(),
             text: obstacle.text(),
-            remedy: obstacle.remedy(&explained.master),
+            remedy: super::members::remedy(members, &explained.master, obstacle),
             until_ms: explained.until_ms,
         }),
         forecast: Forecast {
@@ -188,7 +189,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
     let each = explained.iter().map(|explained| {
         let group = reader.group(explained.master.as_str());
         let opinions = group.map(|group| snapshot::opinions(&reader, group));
-        let mut why = why(explained, opinions.unwrap_or_default());
+        let mut why = why(explained, &members, opinions.unwrap_or_default());
         if reader.view.is_overloaded.load(Ordering::Relaxed) {
             why.summary.push_str(OVERLOADED);
         }

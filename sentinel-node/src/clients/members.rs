@@ -1,7 +1,6 @@
 //! From the snapshot of the group to the description that RAFT MEMBERS answers.
 
 use sentinel_core::membership::{MemberShown, NameShown};
-use sentinel_core::standstill::BY_OPERATOR;
 use sentinel_proto::reply::members::{MemberDescription, MembersDescription, NameDescription};
 
 use crate::read::view::NodeView;
@@ -23,7 +22,9 @@ fn name(shown: &NameShown) -> NameDescription {
         name: shown.name.clone(),
         settled: shown.settled,
         // Of a pause the reason tells.
-        suspended_for: shown.suspended_for.filter(|gid| *gid != BY_OPERATOR),
+        suspended_for: shown
+            .suspended_for
+            .filter(|gid| sentinel_core::replicated::is_cluster(*gid)),
         classic_sentinels: shown.classic,
         reason: shown.reason.clone(),
     }

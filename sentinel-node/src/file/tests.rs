@@ -332,6 +332,8 @@ fn state_of(masters: &[MasterConfig]) -> State {
             lineage: Default::default(),
             downtimes: Default::default(),
             ledger: None,
+            draining: None,
+            stamps: Default::default(),
             history: std::collections::VecDeque::new(),
         };
         state.groups.insert(master.name.clone(), Arc::new(group));

@@ -1,6 +1,6 @@
 //! What Raft says, in the words of the core. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use raft_store::{Generation, RaftRole, RaftStatus};
@@ -76,6 +76,16 @@ pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
         }
     }
     masters
+}
+
+/// The servers that belong to another deployment.
+pub(super) fn foreign(view: &NodeView) -> BTreeSet<(MasterName, HostPort)> {
+    let instances = view.instances.load();
+    instances
+        .keys()
+        .filter(|(name, server)| view.is_foreign(name, server))
+        .cloned()
+        .collect()
 }
 
 /// The roles of all reachable servers.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use sentinel_core::membership::{Dialled, Input, Met, Published};
 use sentinel_proto::hello::{GroupHello, Hello};
-use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
+use sentinel_proto::peer::{Digest, JoinAnswer, MergeMessage, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::mpsc;
 
@@ -31,6 +31,10 @@ pub(super) enum News {
     Myself(HostPort),
     /// One of our addresses, from the side of a connection.
     Local(IpAddr),
+    /// One of our hellos, with the server that delivered it.
+    Heard(sentinel_proto::MasterName, HostPort, Box<GroupHello>),
+    /// A message of a merge, not yet decoded.
+    Merge(PublicKey, MergeMessage),
     /// A word of an operator.
     Ask(super::handle::Ask),
 }
@@ -83,12 +87,15 @@ impl Inputs {
             HelloNews::Heard(heard) => {
                 let (name, payload) = (heard.master.clone(), heard.payload.as_str());
                 if let Ok(hello) = payload.parse::<GroupHello>() {
-                    Input::Heard(name, hello)
-                } else if let Ok(hello) = payload.parse::<Hello>() {
-                    Input::Classic(name, hello)
-                } else {
+                    let _ = self
+                        .queue
+                        .try_send(News::Heard(name, heard.on.clone(), Box::new(hello)));
                     return;
                 }
+                let Ok(hello) = payload.parse::<Hello>() else {
+                    return;
+                };
+                Input::Classic(name, hello)
             }
             HelloNews::Published { master, result, .. } => {
                 let published = match result {
@@ -169,6 +176,10 @@ impl PeerPorts for Listener {
 
     fn backed(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {
         self.inputs.input(Input::Backed(key, backing));
+    }
+
+    fn merge(&self, key: PublicKey, message: MergeMessage) {
+        self.inputs.tell(News::Merge(key, message));
     }
 
     fn copied(&self, address: HostPort) {

@@ -16,6 +16,7 @@
 mod facts;
 mod handle;
 mod inputs;
+mod merging;
 mod proposing;
 mod roll;
 mod task;

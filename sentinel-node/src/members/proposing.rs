@@ -5,6 +5,7 @@ use std::mem::discriminant;
 use futures::{StreamExt, stream};
 use raft_store::{Authority, Proposal, RaftHandle};
 use sentinel_core::replicated::Command;
+use sentinel_core::replicated::merge::MergeStep;
 use sentinel_core::time::WallTime;
 
 use crate::deadlines::NO_MAJORITY;
@@ -50,8 +51,14 @@ async fn propose_one(raft: &RaftHandle, command: Command) -> bool {
 
 /// The core knows no wall clock.
 fn stamped(mut command: Command, now: WallTime) -> Command {
-    if let Command::Import { at, .. } = &mut command {
-        *at = now;
+    match &mut command {
+        Command::Import { at, .. } | Command::AddReplicas { at, .. } => *at = now,
+        Command::Merge(step) => match &mut **step {
+            MergeStep::Master(merged) => merged.by.at = now,
+            MergeStep::Lost(by, ..) | MergeStep::Done { by, .. } => by.at = now,
+            MergeStep::Hold(_) | MergeStep::Release => {}
+        },
+        _ => {}
     }
     command
 }

@@ -16,7 +16,7 @@ use sentinel_core::names::Names;
 use sentinel_core::replicated::founding::{founded, refounded};
 use sentinel_core::replicated::{Command, Member, State};
 use sentinel_core::time::MonoTime;
-use sentinel_proto::peer::{LeftBecause, Statement};
+use sentinel_proto::peer::{LeftBecause, MergeMessage, Statement};
 use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
@@ -24,7 +24,7 @@ use tokio::time::MissedTickBehavior;
 use super::handle::MembersHandle;
 use super::inputs::{Inputs, News, Received};
 use super::proposing::propose_all;
-use super::{facts, roll};
+use super::{facts, merging, roll};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
 use crate::deadlines::{NO_MAJORITY, STEP};
@@ -233,6 +233,16 @@ impl Task {
                     self.reached_at(address);
                 }
             }
+            News::Heard(name, server, hello) => self.step(match self.parts.view.is_foreign(&name, &server) {
+                true => Input::HeardOnForeign(name, *hello),
+                false => Input::Heard(name, *hello),
+            }),
+            News::Merge(key, message) => {
+                let is_trusted = self.core.trusts(key, self.parts.clock.mono());
+                if let Some(input) = is_trusted.then(|| merging::decode(key, message)).flatten() {
+                    self.step(input);
+                }
+            }
             News::Myself(address) => self.reached_at(address),
             News::Local(ip) => {
                 if self.address.local_ips.len() < MAX_ADDRESSES && self.address.local_ips.insert(ip) {
@@ -273,6 +283,10 @@ impl Task {
             return shown.store(Arc::new(self.core.shown_again(&shown.load(), now)));
         }
         self.step(Input::Masters(facts::masters(&self.parts.view)));
+        self.step(Input::Foreign(facts::foreign(&self.parts.view)));
+        if self.core.wants_roles() {
+            self.step(Input::Roles(facts::roles(&self.parts.view)));
+        }
         self.look_at_raft();
         for input in facts::replicating(&self.parts.view) {
             self.step(input);
@@ -346,12 +360,22 @@ impl Task {
                 hello,
                 allow_master,
                 everywhere,
-            } => self.publish(&hello.master_name, hello.to_string(), allow_master, everywhere),
+                on_master,
+            } => self.publish(
+                &hello.master_name,
+                hello.to_string(),
+                allow_master,
+                (everywhere, on_master),
+            ),
             Effect::AnnounceSwitch(mut hello) => {
                 hello.master = self.parts.view.names.shown(&hello.master);
-                self.publish(&hello.master_name, hello.announcement(), true, true);
+                self.publish(&hello.master_name, hello.announcement(), true, (true, false));
             }
             Effect::Back(key, backing) => peers.back(key, backing),
+            Effect::Offer(key, offer) => merging::encode(&offer)
+                .into_iter()
+                .for_each(|offer| peers.merge(key, offer)),
+            Effect::Take(key, part) => peers.merge(key, MergeMessage::Taken(part)),
             Effect::Say(statement) => self.say(statement),
             Effect::Dial(targets) => peers.dial(targets),
             Effect::Close(key, why) => peers.close(key, &why),
@@ -377,9 +401,16 @@ impl Task {
         }
     }
 
-    fn publish(&self, master: &MasterName, payload: String, allow_master: bool, everywhere: bool) {
+    fn publish(
+        &self,
+        master: &MasterName,
+        payload: String,
+        allow_master: bool,
+        (everywhere, on_master): (bool, bool),
+    ) {
         let message = ToSupervisor::Publish {
             everywhere,
+            on_master,
             master: master.clone(),
             payload: payload.into(),
             allow_master,
@@ -458,7 +489,7 @@ impl Task {
             if held.config.voters() != voters || is_automatic && held.state.has_sync() {
                 return Err("the cluster's log has changed".to_owned());
             }
-            let mut state = refounded(&held.state, gid, raft_id, &member);
+            let mut state = refounded((&held.state, held.applied), gid, raft_id, &member);
             match cause {
                 RebuildCause::PartnerGone => {}
                 RebuildCause::Operator => recovery::correct(&mut state, &roles, at),

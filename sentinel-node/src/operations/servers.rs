@@ -1,10 +1,13 @@
 //! Operations on one Redis server: stopping it safely, and announcing maintenance.
 
-use sentinel_core::drain::{Drained, Seen, drained};
+use std::sync::Arc;
+
+use sentinel_core::drain::{Drained, Seen, drained, marking, successors};
 use sentinel_core::preflight::sync::SILENT_S;
-use sentinel_core::replicated::{Group, Signature};
+use sentinel_core::replicated::{Group, Rejection, Signature};
 use sentinel_core::requests;
 use sentinel_proto::command::FailoverKind;
+use sentinel_proto::peer::DRAIN_MARKS_SINCE;
 use sentinel_proto::{HostPort, MasterName};
 
 use super::{Operations, Result};
@@ -13,43 +16,80 @@ use crate::read::view::ReportedRole;
 use crate::write::control::{ControlError, Write};
 
 impl Operations {
-    /// Says whether the server may be stopped. If it is the master, starts a failover, unless this is a `dry_run`. The caller asks
-    /// again until it may.
+    /// Says whether the server may be stopped. Unless this is a `dry_run`, marks it as draining, and starts a failover if it is the
+    /// master. The caller asks again until it may stop.
     pub(crate) async fn drain(
         &self,
         by: Signature,
         server: &HostPort,
         dry_run: bool,
     ) -> Result<(MasterName, Drained)> {
-        let (master, state) = {
-            let reader = self.reader();
-            if reader.state.is_lone() || !reader.has_majority() {
-                return Err(ControlError::NoMajority(
-                    "no failover is possible now: SENTINEL RAFT MEMBERS shows which sentinels are missing"
-                        .to_owned(),
-                ));
-            }
-            let (group, address) = reader
-                .of_server(server)
-                .ok_or_else(|| requests::unknown_server(server))?;
-            (
-                group.name.clone(),
-                drained(group, &address, &seen(&reader, group), self.clock.wall()),
-            )
-        };
-        if state != Drained::HandOver || dry_run {
+        let (group, server, seen) = self.observe(server)?;
+        let (master, now) = (group.name.clone(), self.clock.wall());
+        let state = drained(&group, &server, &seen, now);
+        if dry_run {
             return Ok((master, state));
         }
-        // The plain kind pauses writes for the shortest time, and loses none.
-        match self
-            .change(by, Write::Failover(master.clone(), FailoverKind::Plain))
-            .await
-        {
-            Ok(()) => Ok((master, state)),
-            Err(ControlError::InProgress) => Ok((master, Drained::FailingOver)),
-            Err(ControlError::NoGoodReplica) => Ok((master, Drained::NoSuccessor)),
-            Err(error) => Err(error),
+        let state = match self.mark_and_hand_over(by, (&group, &server, &seen), state).await {
+            Ok(state) => state,
+            Err(ControlError::InProgress) => Drained::FailingOver,
+            // The successor has begun to drain, or has dropped out.
+            Err(ControlError::NoGoodReplica | ControlError::Rejected(Rejection::Stale(_))) => {
+                Drained::NoSuccessor
+            }
+            Err(error) => return Err(error),
+        };
+        Ok((master, state))
+    }
+
+    async fn mark_and_hand_over(
+        &self,
+        by: Signature,
+        (group, server, seen): (&Group, &HostPort, &Seen),
+        state: Drained,
+    ) -> Result<Drained> {
+        let (master, now) = (&group.name, self.clock.wall());
+        let mut successor = None;
+        if state == Drained::HandOver {
+            let best = self
+                .control
+                .would_promote(master.clone(), FailoverKind::Plain)
+                .await?;
+            let free = successors(group, server, seen, now);
+            successor = best
+                .filter(|best| free.contains(&best))
+                .or(free.first().copied().cloned());
         }
+        let takes_marks = self.view.state.load().understood >= DRAIN_MARKS_SINCE;
+        if let Some(mark) = marking(group, server, successor.as_ref(), seen, now).filter(|_| takes_marks) {
+            self.change(by.clone(), mark).await?;
+        }
+        let Some(target) = successor else {
+            // Only now are the marks known that precede this one.
+            let (group, server, seen) = self.observe(server)?;
+            return Ok(drained(&group, &server, &seen, now));
+        };
+        let kind = FailoverKind::To {
+            target,
+            accept_loss: false,
+        };
+        self.change(by, Write::Failover(master.clone(), kind)).await?;
+        Ok(Drained::HandOver)
+    }
+
+    /// A server's group, its address as the log spells it, and what the monitors see.
+    fn observe(&self, server: &HostPort) -> Result<(Arc<Group>, HostPort, Seen)> {
+        let reader = self.reader();
+        if reader.state.is_lone() || !reader.has_majority() {
+            return Err(ControlError::NoMajority(
+                "no failover is possible now: SENTINEL RAFT MEMBERS shows which sentinels are missing"
+                    .to_owned(),
+            ));
+        }
+        let (group, address) = reader
+            .of_server(server)
+            .ok_or_else(|| requests::unknown_server(server))?;
+        Ok((Arc::clone(group), address, seen(&reader, group)))
     }
 
     /// Announces maintenance on a server for so many seconds; 0 ends it.
@@ -96,11 +136,13 @@ fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
         let lacks = written.saturating_sub(view.offset());
         (answers && is_linked && view.priority > 0 && !is_silent(replica)).then(|| (replica.clone(), lacks))
     };
+    let process = |server: &HostPort| Some((server.clone(), reader.instance(group, server)?.run_id.clone()));
     Seen {
         rate: master.as_ref().map_or(0, |view| view.rate),
         master: master.is_some_and(|view| {
             view.connected && view.sdown_since.is_none() && view.role == ReportedRole::Master
         }),
         followers: group.replicas.keys().filter_map(follower).collect(),
+        run_ids: group.servers().filter_map(process).collect(),
     }
 }

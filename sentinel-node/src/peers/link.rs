@@ -586,6 +586,7 @@ impl Core {
             }
             PeerBody::Join { gid } => Note::AskedJoin { connection, gid },
             PeerBody::Back(backing) => Note::Backed { connection, backing },
+            PeerBody::Merge(message) => Note::Merge { connection, message },
             PeerBody::JoinAnswer { gid, answer } => Note::JoinAnswer {
                 connection,
                 gid,

@@ -60,6 +60,10 @@ pub(super) enum Note {
     },
     /// It asks to be let in.
     AskedJoin { connection: u64, gid: u64 },
+    Merge {
+        connection: u64,
+        message: sentinel_proto::peer::MergeMessage,
+    },
     /// It answers that.
     Backed {
         connection: u64,
@@ -183,6 +187,11 @@ impl Roster {
             Note::Backed { connection, backing } => {
                 if let Some(key) = self.key(connection) {
                     self.shared.ports.backed(key, backing);
+                }
+            }
+            Note::Merge { connection, message } => {
+                if let Some(key) = self.key(connection) {
+                    self.shared.ports.merge(key, message);
                 }
             }
             Note::AskedJoin { connection, gid } => {

@@ -229,6 +229,11 @@ impl Peers {
         self.tell(&key, PeerBody::Back(backing));
     }
 
+    /// Sends a message of a merge, if the peer is connected.
+    pub fn merge(&self, key: PublicKey, message: sentinel_proto::peer::MergeMessage) {
+        self.tell(&key, PeerBody::Merge(message));
+    }
+
     fn tell(&self, key: &PublicKey, body: PeerBody) {
         if let Some(link) = self.shared.route(key) {
             link.tell(body);

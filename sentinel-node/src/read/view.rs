@@ -97,6 +97,35 @@ impl NodeView {
         self.freshness.has_majority() && !self.members.load().is_stalled()
     }
 
+    /// Whether the server at one of a group's addresses belongs to another deployment: it is unrelated under data rule 5, or it
+    /// replicates from an outside server and shows nothing of the group's history.
+    #[must_use]
+    pub fn is_foreign(&self, name: &MasterName, server: &HostPort) -> bool {
+        let (state, instance) = (self.state.load(), self.instance(name, server));
+        let Some((group, instance)) = state.groups.get(name).zip(instance) else {
+            return false;
+        };
+        let follows_outsider = instance
+            .follows
+            .as_ref()
+            .is_some_and(|master| !group.has_server(master));
+        let has_other_history = || {
+            let report = instance
+                .info_text
+                .as_ref()
+                .map(InfoText::report)
+                .unwrap_or_default();
+            let mut ids = [report.replid, report.replid2].into_iter().flatten();
+            !group.lineage.line.is_empty() && !ids.any(|id| group.lineage.knows(&id))
+        };
+        follows_outsider && *server != group.address && has_other_history()
+            || self
+                .groups
+                .load()
+                .get(name)
+                .is_some_and(|view| view.load().unrelated.contains(server))
+    }
+
     /// Whether a member's disk has stalled.
     #[must_use]
     pub fn is_stalled(&self, node: NodeId) -> bool {
@@ -326,6 +355,8 @@ pub struct GroupView {
     pub opinions: Opinions,
     /// What this node saw of the failovers.
     pub chronicle: Chronicle,
+    /// The servers that data rule 5 has found to be unrelated.
+    pub unrelated: Vec<HostPort>,
 }
 
 /// Another sentinel.

@@ -451,9 +451,11 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
         .is_seeding
         .store(false, std::sync::atomic::Ordering::Release);
     let facts = requests.is_none().then(|| lines.facts.clone());
+    let logins = seeding::correct_logins(lines.config.masters.clone(), &raft, via, by);
     let rewriting = futures::future::OptionFuture::from(requests.map(|requests| lines.run(requests)));
     tokio::join!(
         rewriting,
+        logins,
         seeding::apply_withheld(withheld, facts, &raft, via, by)
     );
 }
@@ -461,10 +463,14 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
 /// A node whose disk failed neither votes nor acts any more, but goes on observing and answering: it says so.
 async fn say_storage_failure(raft: RaftHandle) {
     let mut status = raft.watch();
-    if let Ok(failed) = status.wait_for(|s| s.failed.is_some()).await {
-        let why = failed.failed.clone().unwrap_or_default();
+    loop {
+        let failed = status.wait_for(|s| s.failed.is_some()).await;
+        let Some(why) = failed.ok().and_then(|status| status.failed.clone()) else {
+            return;
+        };
         tracing::error!(
-            "The log cannot be written any more: {why}. This sentinel no longer votes; free or repair the disk of 'dir' and restart it."
+            "The log cannot be written: {why}. This sentinel does not vote until the disk of 'dir' has been freed or repaired."
         );
+        let _ = status.wait_for(|s| s.failed.is_none()).await;
     }
 }

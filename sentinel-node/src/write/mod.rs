@@ -14,4 +14,4 @@ pub mod reset;
 pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;
-pub mod server_login;
+pub mod withheld;

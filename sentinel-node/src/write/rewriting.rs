@@ -33,7 +33,7 @@ use crate::write::seeding::Remembered;
 /// Entries that come in quick succession are written together.
 const PAUSE: Duration = Duration::from_millis(250);
 /// A write that failed is tried again so often.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_secs(5);
 /// A write fails if another program interrupts it more often than this.
 const RESTARTS: u8 = 3;
 

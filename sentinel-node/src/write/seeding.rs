@@ -14,7 +14,7 @@ use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::is_master;
 use crate::write::control::signed;
-use crate::write::server_login::{Withheld, few_at_once, withhold};
+use crate::write::withheld::{AGAIN_AFTER, Withheld, corrected_login, few_at_once, withhold};
 
 use crate::file::authorship::{Comparison, compare, nearer};
 
@@ -28,8 +28,6 @@ const FIRST: &str = "config-lines-first";
 const OPERATOR: &str = "config-lines-operator";
 /// Pause after a round that did not go through.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Pause between two tests of a password that the servers reject.
-const LOGIN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// A new or upgraded cluster needs a moment to commit its version.
 const VERSION_TRIES: u32 = 20;
 
@@ -99,7 +97,7 @@ pub async fn run(
     withheld
 }
 
-/// Applies each edit once the servers accept it. `facts` is absent if the file is rewritten, because that records its lines too.
+/// Applies each edit once it is safe. `facts` is absent if the file is rewritten, because that records its lines too.
 pub async fn apply_withheld(
     mut edits: Vec<Withheld>,
     facts: Option<LocalFacts>,
@@ -109,15 +107,14 @@ pub async fn apply_withheld(
 ) {
     if facts.is_none() && !edits.is_empty() {
         tracing::warn!(
-            "The file is rewritten with the auth-user and auth-pass that are in use. If this sentinel restarts before the \
-             servers accept the edited ones, repeat the edit"
+            "The file is rewritten with the values that are in use. If this sentinel restarts while an edit waits, repeat the edit"
         );
     }
     while !edits.is_empty() {
-        tokio::time::sleep(LOGIN_AGAIN_AFTER).await;
-        let each = edits.iter().map(|edit| async {
-            Some(propose_all(vec![edit.if_accepted(raft, via).await?], raft, &by).await)
-        });
+        tokio::time::sleep(AGAIN_AFTER).await;
+        let each = edits
+            .iter()
+            .map(|edit| async { Some(propose_all(vec![edit.if_safe(raft, via).await?], raft, &by).await) });
         few_at_once(each.collect()).await;
         let state = raft.state();
         let ended: Vec<_> = edits
@@ -129,6 +126,22 @@ pub async fn apply_withheld(
     }
 }
 
+/// Offers this file's credentials for as long as failover is not enabled.
+pub async fn correct_logins(
+    mut masters: Vec<MasterConfig>,
+    raft: &RaftHandle,
+    via: (&SentinelId, &Outgoing),
+    by: impl Fn() -> Signature,
+) {
+    while !masters.is_empty() {
+        tokio::time::sleep(AGAIN_AFTER).await;
+        let state = raft.state();
+        masters.retain(|master| !state.membership.settled.contains(&master.name));
+        let each = masters.iter().map(|master| corrected_login(master, &state, via));
+        propose_all(few_at_once(each.collect()).await, raft, &by).await;
+    }
+}
+
 /// Otherwise the next start would take these lines for new edits, and revert a later `SENTINEL SET`.
 async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> {
     let source = facts.clone();
@@ -136,12 +149,7 @@ async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> 
         .await
         .ok()??;
     let mut masters = seed::from_lines(&lines)?;
-    for edit in edits {
-        let at = masters
-            .iter()
-            .position(|master| master.name == edit.master.name)?;
-        *masters.get_mut(at)? = edit.master;
-    }
+    edits.iter().for_each(|edit| edit.record(&mut masters));
     remember(facts, seed::to_lines(&masters), None).await;
     Some(())
 }

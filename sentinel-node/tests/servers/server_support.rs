@@ -63,6 +63,8 @@ fn group(master: u16) -> Group {
         lineage: Default::default(),
         downtimes: Default::default(),
         ledger: None,
+        draining: None,
+        stamps: Default::default(),
         history: VecDeque::new(),
     }
 }

@@ -40,11 +40,17 @@ pub const PEER_VERSION: u32 = 2;
 /// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
 /// | 10 | automatic recovery |
 /// | 11 | strays in the ledger of `durability sync` |
-/// | 12 | `Reset` keeps the replicas |
+/// | 12 | `Reset` keeps the replicas; marks of `drain`; merging the state of another cluster |
 pub const LOG_VERSION: u32 = 12;
 
 /// The first [`LOG_VERSION`] whose `Reset` entry forgets no replica.
 pub const RESET_KEEPS_SINCE: u32 = 12;
+
+/// The first [`LOG_VERSION`] in which `drain` marks its server.
+pub const DRAIN_MARKS_SINCE: u32 = 12;
+
+/// The first [`LOG_VERSION`] with [`PeerBody::Merge`], and with the entries that it leads to.
+pub const MERGE_SINCE: u32 = 12;
 
 /// The first [`LOG_VERSION`] whose ledger remembers strays.
 pub const STRAYS_SINCE: u32 = 11;
@@ -187,6 +193,25 @@ pub enum PeerBody {
     Disk(DiskReport),
     /// Sent every second, while there is no Raft leader, to the survivor with the newest log.
     Back(Backing),
+    /// Between a Raft leader and a sentinel that has left another branch of its cluster.
+    Merge(MergeMessage),
+}
+
+/// A sentinel hands over the state of the cluster that it has left, before it joins the one that remains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MergeMessage {
+    /// Some of its masters. It is repeated until it is taken.
+    Offer {
+        /// The number of this part.
+        part: u32,
+        /// No part follows.
+        is_last: bool,
+        /// A replicated state, encoded as in a snapshot.
+        #[serde(with = "as_bytes")]
+        state: Vec<u8>,
+    },
+    /// The part with this number is merged.
+    Taken(u32),
 }
 
 /// A sentinel's answer to whether a survivor may start a successor cluster.

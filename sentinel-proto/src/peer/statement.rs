@@ -94,11 +94,11 @@ pub struct NameStatement {
     pub is_master: bool,
     /// Its own hello came back on a server of this name, for a second at least, or complete peer lines stand for that.
     pub hears_itself: bool,
-    /// It hears hellos of another group about this name.
+    /// It hears hellos of another cluster that has enabled failover for this master.
     pub hears_group: bool,
     /// It hears hellos of anybody else about this name.
     pub hears_anybody: bool,
-    /// It is connected to a trusted lone node that watches this name.
+    /// It knows of a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
     pub meets_lone: bool,
     /// Classic sentinels that it hears about this name, and where they say that they are.
     pub classic: BTreeMap<SentinelId, HostPort>,

@@ -5,6 +5,7 @@ mod epochs;
 pub(crate) mod files_read;
 mod fixed_address;
 mod majority_kept;
+pub(crate) mod merged;
 mod nothing_lost;
 mod one_acts;
 mod one_log;
@@ -15,6 +16,7 @@ pub(crate) mod succession;
 
 use std::collections::BTreeMap;
 
+use sentinel_core::replicated::merge::MergeStep;
 use sentinel_core::replicated::{Command, Outcome, Rejection};
 use sentinel_proto::types::{MasterName, NodeId};
 
@@ -36,6 +38,7 @@ pub(crate) struct Invariants {
     order: order_of_groups::OrderOfGroups,
     one_acts: one_acts::OneActs,
     pub(crate) succession: succession::Succession,
+    pub(crate) merged: merged::Merged,
     /// Names that each group has settled.
     settled: BTreeMap<u64, Vec<MasterName>>,
     broken: Option<String>,
@@ -81,7 +84,7 @@ impl Invariants {
                 self.check(result);
             }
             Note::Deserts(gid) => self.check(self.succession.deserts(gid)),
-            Note::Settles(_) => {}
+            Note::Settles(_) | Note::Promotes(_) => {}
             Note::Broken(what) => self.check(Err(format!("{what} (n{node})"))),
         }
     }
@@ -169,6 +172,7 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
         (Command::Dissolve { .. }, None) => coverage.note("dissolve applied"),
         (Command::Dissolve { .. }, Some(Rejection::Settled)) => coverage.note("dissolve rejected: settled"),
         (Command::Suspend { .. }, None) => coverage.note("suspend applied"),
+        (Command::Merge(step), None) => merge_notes(step).for_each(|note| coverage.note(note)),
         (Command::Claim { .. }, None) => coverage.note("claim applied"),
         (Command::Import { master, .. }, None) => {
             let address = |state: &sentinel_core::replicated::State| {
@@ -181,4 +185,20 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
         }
         _ => {}
     }
+}
+
+fn merge_notes(step: &MergeStep) -> impl Iterator<Item = &'static str> {
+    let notes = match step {
+        MergeStep::Hold(_) => vec![(true, "merge holds")],
+        MergeStep::Lost(..) => vec![(true, "merge loses a change")],
+        MergeStep::Master(merged) => vec![
+            (merged.adopted.is_some(), "merge adopts a master"),
+            (!merged.options.is_empty(), "merge takes an option"),
+            (!merged.protected.is_empty(), "merge protects a server"),
+        ],
+        MergeStep::Done { .. } | MergeStep::Release => Vec::new(),
+    };
+    notes
+        .into_iter()
+        .filter_map(|(applies, note)| applies.then_some(note))
 }

@@ -4,6 +4,8 @@
 mod plan;
 mod site;
 mod steps;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 use std::time::{Duration, Instant};

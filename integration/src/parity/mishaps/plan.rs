@@ -173,7 +173,7 @@ impl Dice {
             4..6 => {
                 let sentinel = Target::Sentinel(self.below(setup.sentinels));
                 let target = self.pick(&[sentinel, Target::AllSentinels, Target::Master, Target::Replicas]);
-                let block = self.pick(&[Block::Drop, Block::Reject]);
+                let block = self.pick(&[Block::Drop, Block::Reject, Block::DropNew]);
                 (
                     Step::ClosePort(self.sentinels(setup), target, block),
                     Some(Step::OpenPorts),
@@ -280,6 +280,16 @@ impl Plan {
         }
         steps.sort_by_key(|timed| timed.stage);
         Self { setup, steps }
+    }
+
+    /// Whether a shortage is still there at the end.
+    pub(super) fn lasts(&self, shortage: Shortage) -> bool {
+        let change = |timed: &Timed| match &timed.step {
+            Step::Shortage(_, kind) if *kind == shortage => 1,
+            Step::EndShortage(_, kind) if *kind == shortage => -1,
+            _ => 0,
+        };
+        self.steps.iter().map(change).sum::<i32>() > 0
     }
 
     pub(super) fn during(&self, stage: Stage) -> impl Iterator<Item = &Timed> {

@@ -13,7 +13,6 @@ use crate::harness::hosts::Hosts;
 use crate::harness::redis::{self, role_of};
 use crate::harness::resp::{Client, Credentials};
 use crate::harness::sentinel::{GROUP, Program};
-use crate::harness::wait::wait_for_every;
 use crate::harness::writer::Writer;
 use crate::harness::{Daemon, Deployment, http};
 
@@ -24,7 +23,6 @@ pub(super) const PASSWORD: &str = "site-secret";
 pub(super) const DOWN_AFTER_MS: u64 = 3_000;
 /// The most sentinels that a site can ever have had.
 const DISKS: usize = 20;
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
@@ -356,16 +354,6 @@ impl Site {
 
     pub(super) fn why(&self, sentinel: usize) -> Result<serde_json::Value> {
         self.admin(sentinel, &format!("/v1/masters/{GROUP}/why"))
-    }
-
-    pub(super) fn wait<T>(&self, what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
-        wait_for_every(Duration::from_millis(200), what, PATIENCE, look)
-    }
-
-    pub(super) fn logs(&self) -> String {
-        let sentinels = self.deployment.nodes.iter();
-        let logs = sentinels.map(|node| (node.name(), crate::harness::process::tail(&node.log_path(), 30)));
-        logs.map(|(name, log)| format!("--- {name}\n{log}\n")).collect()
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
-use super::plan::{Plan, Stage};
+use super::plan::{Mistake, Plan, Shortage, Stage, Step};
 use super::run;
 use crate::harness::sentinel::Program;
 use crate::parity::{IN_FLIGHT, LATER};
@@ -15,6 +15,9 @@ use crate::parity::{IN_FLIGHT, LATER};
 const PATIENCE: Duration = Duration::from_secs(45);
 /// A difference in loss or time counts if this many runs in a row show it.
 const REPEATS: usize = 3;
+
+/// The commands that switch failover off wherever they apply.
+const HARMFUL: [&str; 3] = ["REMOVE $m", "SET $m quorum 9", "SET $m auth-pass mistyped"];
 
 /// What one sentinel's `why` says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -169,6 +172,36 @@ fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
     }
 }
 
-fn exception(_plan: &Plan, _ours: &Ending) -> Option<&'static str> {
-    None
+/// The row of the manual's table that explains why we have no master.
+fn exception(plan: &Plan, ours: &Ending) -> Option<&'static str> {
+    let says = |wanted: &str| {
+        let mut answers = ours.afterwards.iter();
+        answers.any(|said| matches!(said, Forecast::Blocked(reason, _) if reason == wanted))
+    };
+    let has = |is_it: &dyn Fn(&Step) -> bool| plan.steps.iter().any(|timed| is_it(&timed.step));
+    let is_harmful = |step: &Step| match step {
+        Step::Command { line, .. } => HARMFUL.contains(line),
+        Step::Differ(_, Mistake::Quorum(odown_quorum)) => {
+            *odown_quorum == plan.setup.sentinels && says("too-few-sentinels")
+        }
+        _ => false,
+    };
+    let is_joining = |step: &Step| match step {
+        Step::RestartSentinels(_) | Step::Differ(..) => !plan.setup.has_volumes,
+        _ => false,
+    };
+    let is_full_early = plan
+        .during(Stage::Forming)
+        .any(|timed| matches!(timed.step, Step::Shortage(_, Shortage::FullDisk)));
+    [
+        (says("replica-witness"), "a replica still receives data"),
+        (has(&is_harmful), "an order to one sentinel applies to all"),
+        (plan.lasts(Shortage::ReadOnlyDisk), "disks are read-only"),
+        (
+            plan.lasts(Shortage::FullDisk) && (is_full_early || has(&is_joining)),
+            "disks are full before the log exists",
+        ),
+    ]
+    .into_iter()
+    .find_map(|(applies, row)| applies.then_some(row))
 }

@@ -1,5 +1,6 @@
-//! The Raft leader's duties: yielding to other clusters, changing the configuration, enabling failover and raising the log version.
+//! The Raft leader's duties: yielding to other clusters or merging them, changing the configuration, enabling failover and raising the log version.
 
+mod merging;
 mod precedence;
 mod reconfigure;
 mod reports;
@@ -23,7 +24,8 @@ use settle::Settling;
 pub(super) struct Leader {
     stepped_at: MonoTime,
     settling: Settling,
-    resumption: super::succession::Resumption,
+    resumption: precedence::Resumption,
+    merging: merging::Merging,
 }
 
 impl Leader {
@@ -45,7 +47,8 @@ impl Leader {
             return;
         }
         precedence::suspend(known, &reports, out);
-        self.resumption.step(known, &reports.clusters, out);
+        self.resumption.step(known, &reports, out);
+        self.merging.step(known, out);
         reconfigure::step(known, absences, &reports, out);
         self.settling.step(known, absences, &reports, out);
         raise_log_version(known, &reports, out);

@@ -1,13 +1,15 @@
 //! R6 and R8: when two clusters meet, one yields.
 
 use sentinel_proto::peer::MetGroup;
+use sentinel_proto::types::MasterName;
 
 use super::reports::Reports;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
+use crate::membership::succession::Hold;
 use crate::membership::types::Topic;
-use crate::replicated::Command;
+use crate::replicated::{Command, FOR_MERGE, is_cluster};
 
 /// R6: a cluster with nothing settled merges into one that is settled or has precedence. Returns whether it is doing so.
 pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) -> bool {
@@ -33,20 +35,56 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
         return;
     }
     let membership = &known.raft.state.membership;
-    for master in membership
-        .settled
-        .iter()
-        .filter(|name| !membership.suspended.contains_key(*name))
-    {
-        let mut clusters = reports.clusters.iter();
-        if let Some(other) =
-            clusters.find(|other| other.names.get(master) == Some(&true) && has_precedence(known, other))
-        {
+    let is_active = |name: &&MasterName| {
+        membership
+            .suspended
+            .get(*name)
+            .is_none_or(|held| *held == FOR_MERGE)
+    };
+    for master in membership.settled.iter().filter(is_active) {
+        if let Some(other) = manager(known, reports, master) {
             let command = Command::Suspend {
                 master: master.clone(),
                 other: other.gid,
             };
             out.propose(Topic::Suspend(master.clone()), vec![command]);
+        }
+    }
+}
+
+/// The cluster with precedence that manages a master.
+fn manager<'a>(known: &Knowledge, reports: &'a Reports, master: &MasterName) -> Option<&'a MetGroup> {
+    let mut clusters = reports.clusters.iter();
+    clusters.find(|other| other.names.get(master) == Some(&true) && has_precedence(known, other))
+}
+
+/// R8: ends the suspensions whose cause has been gone for ten seconds.
+#[derive(Debug, Default)]
+pub(super) struct Resumption(Hold);
+
+impl Resumption {
+    pub(super) fn step(&mut self, known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
+        let suspended = known.raft.state.membership.suspended.iter();
+        let orphaned = suspended.filter(|(master, gid)| {
+            // Members that cannot be reached count only if they are enough to fail over.
+            let heard = known.hellos.senders().filter(|(name, key, sender)| {
+                name == master && sender.gid == **gid && sender.is_shared && known.peers.find(**key).is_none()
+            });
+            let odown_quorum = known
+                .raft
+                .state
+                .groups
+                .get(*master)
+                .map_or(1, |group| group.options.odown_quorum);
+            is_cluster(**gid)
+                && manager(known, reports, master).is_none()
+                && heard.count() < odown_quorum as usize
+        });
+        let orphaned: Vec<MasterName> = orphaned.map(|(master, _)| master.clone()).collect();
+        if self.0.has_lasted(!orphaned.is_empty(), out.now) {
+            for master in orphaned {
+                out.propose(Topic::Suspend(master.clone()), vec![Command::Resume { master }]);
+            }
         }
     }
 }

@@ -26,9 +26,11 @@ pub(super) struct Reports {
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct MasterReport {
-    /// A trusted node that monitors the master is not a member yet.
+    /// A sentinel that monitors the master is unjoined, or in another cluster that has not enabled failover.
+    pub(super) has_outsider: bool,
+    /// A sentinel that monitors the master has been admitted, but is not in the configuration yet.
     pub(super) has_newcomer: bool,
-    /// A member receives another cluster's hellos.
+    /// A member receives the hellos of another cluster that has enabled failover.
     pub(super) hears_other_cluster: bool,
     /// This node receives any other sentinel's hellos.
     pub(super) hears_anybody: bool,
@@ -87,7 +89,7 @@ impl Reports {
         for (name, about) in statement.names.iter().filter(|(name, _)| !known.is_settled(name)) {
             let report = self.masters.entry(name.clone()).or_default();
             if counts {
-                report.has_newcomer |= about.meets_lone;
+                report.has_outsider |= about.meets_lone;
                 report.hears_other_cluster |= about.hears_group;
                 report.classic.extend(about.classic.clone());
             }

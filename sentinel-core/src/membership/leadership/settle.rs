@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::types::{HostPort, MasterName, NodeId};
+use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId};
 
 use super::reports::{MasterReport, Reports};
-use crate::membership::MAX_VOTERS;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
 use crate::membership::presence::Absences;
 use crate::membership::reasons::Reason;
-use crate::membership::types::Topic;
+use crate::membership::types::{Dialled, Topic};
+use crate::membership::{MAX_VOTERS, PATIENCE_MS};
 use crate::replicated::{Command, Expected, Group};
 use crate::settle::ABSENT_MS;
 use crate::time::MonoTime;
@@ -33,6 +33,8 @@ struct Rival {
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     disturbed_at: BTreeMap<MasterName, MonoTime>,
+    /// When each master's present run of disturbances by outsiders began, and when the last one was.
+    outsiders: BTreeMap<MasterName, (MonoTime, MonoTime)>,
     rivals: BTreeMap<MasterName, Rival>,
     /// Since when each connected member's file has been missing from the log.
     importing_since: BTreeMap<NodeId, MonoTime>,
@@ -49,6 +51,8 @@ impl Settling {
         let (groups, now) = (&known.raft.state.groups, out.now);
         let is_waiting = |name: &MasterName| groups.contains_key(name) && !known.is_settled(name);
         self.disturbed_at.retain(|name, _| is_waiting(name));
+        self.outsiders
+            .retain(|name, (_, last)| is_waiting(name) && now.ms_since(*last) < QUIET_MS);
         self.rivals.retain(|name, _| is_waiting(name));
         self.importing_since
             .retain(|node, _| reports.not_imported.contains(node));
@@ -87,12 +91,16 @@ impl Settling {
         let connected = &watchers & &reports.connected;
         check_odown_quorum(known, group.options.odown_quorum, &connected, report)?;
         let (expected, classic) = (still_expected(known, name, report), report.classic.len());
-        let all = watchers
-            .len()
-            .saturating_add(expected.len())
-            .saturating_add(classic);
+        let away = known.addresses(watchers.difference(&connected));
+        let outsiders = outsiders(known, name, away.iter().chain(&expected), now);
+        let all = watchers.len() + expected.len() + classic + outsiders.len();
         if connected.len().saturating_mul(2) <= all {
-            let away = known.addresses(watchers.difference(&connected));
+            if !outsiders.is_empty() {
+                return Err(quiet
+                    .err()
+                    .filter(|reason| *reason != Reason::Quiet)
+                    .unwrap_or(Reason::LoneNode));
+            }
             return Err(Reason::NoMajorityOfSentinels {
                 connected: connected.len(),
                 away,
@@ -146,7 +154,8 @@ impl Settling {
         }
     }
 
-    /// Membership must have been undisturbed for [`QUIET_MS`], or under R13 only at this moment.
+    /// Membership must have been undisturbed for [`QUIET_MS`], or under R13 only at this moment. Outsiders that do not join count as
+    /// absent after [`PATIENCE_MS`], but a cluster that has enabled failover is waited for as long as it is there.
     fn check_quiet(
         &mut self,
         known: &Knowledge,
@@ -156,31 +165,76 @@ impl Settling {
         now: MonoTime,
     ) -> Result<(), Reason> {
         let listens = !known.mutants.has(Mutant::SettleDeaf);
-        let other = reports
-            .clusters
-            .iter()
-            .find(|other| other.names.contains_key(name));
-        let has_other = listens && (report.hears_other_cluster || other.is_some());
+        let others = || {
+            reports
+                .clusters
+                .iter()
+                .filter_map(|other| Some((other.gid, *other.names.get(name)?)))
+        };
+        let manager = others().find(|(_, is_settled)| *is_settled).map(|(gid, _)| gid);
+        let is_managed = listens && (report.hears_other_cluster || manager.is_some());
+        let awaits_outsider = (report.has_outsider || others().next().is_some()) && {
+            let (since, last) = self.outsiders.entry(name.clone()).or_insert((now, now));
+            *last = now;
+            now.ms_since(*since) < PATIENCE_MS - QUIET_MS
+        };
         let is_sole_voter = known.raft.config.voters().len() == 1;
+        let is_joining = report.has_newcomer || awaits_outsider;
         let is_disturbed = known.config_age_ms(now) < NEW_CONFIG_MS
-            || has_other
-            || listens && (report.has_newcomer || is_sole_voter && report.hears_anybody);
+            || is_managed
+            || listens && (is_joining || is_sole_voter && report.hears_anybody);
         let disturbed_at = self.disturbed_at.entry(name.clone()).or_insert(now);
         if is_disturbed {
             *disturbed_at = now;
         }
-        if has_other {
+        let other = others()
+            .next()
+            .filter(|_| listens && awaits_outsider)
+            .map(|(gid, _)| gid);
+        if is_managed || other.is_some() {
             Err(Reason::OtherGroup {
-                gid: other.map(|other| other.gid),
+                gid: manager.or(other),
             })
-        } else if now.ms_since(*disturbed_at) >= QUIET_MS || reports.is_complete && !report.has_newcomer {
+        } else if now.ms_since(*disturbed_at) >= QUIET_MS
+            || reports.is_complete && !report.has_newcomer && !report.has_outsider
+        {
             Ok(())
-        } else if report.has_newcomer {
+        } else if is_joining {
             Err(Reason::LoneNode)
         } else {
             Err(Reason::Quiet)
         }
     }
+}
+
+/// The sentinels of a master that are outside this cluster, unless they are `counted` already as absent members or as expected.
+/// Two clusters that hear each other can then not both have a majority.
+fn outsiders<'a>(
+    known: &Knowledge,
+    name: &MasterName,
+    counted: impl Iterator<Item = &'a HostPort>,
+    now: MonoTime,
+) -> BTreeSet<KeyHash> {
+    let own = known.raft.gid;
+    let connected = known.trusted(now).filter(|(_, peer)| {
+        let statement = &peer.statement;
+        statement.gid != own
+            && statement.names.get(name).is_some_and(|about| about.watched)
+            && !known.is_other_deployment(statement, now)
+    });
+    let connected = connected.map(|(key, peer)| (key.fingerprint(), &peer.address));
+    let heard = known.hellos.other_members(name, own, now);
+    let mut all: BTreeMap<KeyHash, &HostPort> = heard
+        .map(|(key, sender)| (*key, &sender.address))
+        .chain(connected)
+        .collect();
+    for address in counted {
+        let answers = |key: &KeyHash| matches!(known.peers.dialled(address), Some(Dialled::Key(found)) if found.fingerprint() == *key);
+        all.retain(|key, at| !answers(key) && known.names.same(at, address) != Some(true));
+    }
+    all.into_keys()
+        .filter(|_| !known.mutants.has(Mutant::SettleDeaf))
+        .collect()
 }
 
 /// As many members as the ODOWN quorum must receive their own hellos, and as many must vote.

@@ -6,12 +6,13 @@ use sentinel_proto::peer::{Left, LeftBecause, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use super::Transition;
-use crate::membership::join_request::JoinRequest;
+use crate::membership::join_request::{JoinRequest, best_cluster, manages_our_servers};
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
+use crate::membership::offer::Offering;
 use crate::membership::output::Output;
 use crate::membership::types::{BootstrapCause, Request};
-use crate::membership::{ECHO_GAP_MS, HEARD_MS, explain};
+use crate::membership::{ECHO_GAP_MS, HEARD_MS, PATIENCE_MS, explain};
 use crate::time::MonoTime;
 
 /// The set of unjoined peers must be stable for this long before one of them bootstraps.
@@ -22,9 +23,12 @@ const SILENCE_MS: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(in crate::membership) struct Unjoined {
     pub(super) request: JoinRequest,
+    pub(in crate::membership) offering: Offering,
     /// The other unjoined nodes.
     peers: BTreeSet<PublicKey>,
     peers_since: MonoTime,
+    /// Since when there has been any.
+    waiting_since: Option<MonoTime>,
     /// When a peer, trusted or not, last said that its cluster manages one of this node's masters.
     survivor_seen_at: Option<MonoTime>,
 }
@@ -36,17 +40,23 @@ impl Unjoined {
         operator: &mut Option<Request>,
         out: &mut Output<'_>,
     ) -> Option<Transition> {
-        self.request.ask(known, out);
-        let peers: BTreeSet<PublicKey> = known.unjoined_peers(out.now).map(|(key, _)| key).collect();
+        let now = out.now;
+        if let Some((key, target)) = best_cluster(known, now)
+            && self.offering.step(known, target, out)
+        {
+            self.request.ask(known, (key, target.gid), out);
+        }
+        let peers: BTreeSet<PublicKey> = known.unjoined_peers(now).map(|(key, _)| key).collect();
+        self.waiting_since = (!peers.is_empty()).then(|| self.waiting_since.unwrap_or(now));
         if peers != self.peers {
-            (self.peers, self.peers_since) = (peers, out.now);
+            (self.peers, self.peers_since) = (peers, now);
         }
         if known
             .peers
             .statements()
-            .any(|statement| manages_our_master(known, statement))
+            .any(|statement| manages_our_servers(known, statement))
         {
-            self.survivor_seen_at = Some(out.now);
+            self.survivor_seen_at = Some(now);
         }
         let cause = match operator.take() {
             Some(Request::Bootstrap) => Some(BootstrapCause::Operator),
@@ -63,26 +73,31 @@ impl Unjoined {
         let has_survivor = self
             .survivor_seen_at
             .is_some_and(|at| now.ms_since(at) < HEARD_MS);
+        let listens = !known.mutants.has(Mutant::FoundBesideGroup);
         if may_only_join(&known.raft.left)
-            || (has_survivor || hears_of_a_cluster(known, now))
-                && !known.mutants.has(Mutant::FoundBesideGroup)
+            || listens && (has_survivor || hears_of_a_settled_cluster(known, now))
         {
             return None;
         }
+        let hears_of_a_cluster = listens && hears_of_a_cluster(known, now);
         // An existing cluster goes first. Otherwise a wrong `alone` line would bootstrap and dissolve forever.
         if known.local.alone {
-            return Some(BootstrapCause::Operator);
+            return (!hears_of_a_cluster).then_some(BootstrapCause::Operator);
         }
-        if self.peers.is_empty() {
-            return is_sole_sentinel(known, now).then_some(BootstrapCause::Silence);
-        }
-        let mut rivals = known
-            .unjoined_peers(now)
-            .filter(|(_, peer)| !may_only_join(&peer.statement.left));
+        let Some(waiting_since) = self.waiting_since else {
+            return (!hears_of_a_cluster && is_sole_sentinel(known, now)).then_some(BootstrapCause::Silence);
+        };
         // The key decides between copied files with the same `myid`.
-        if !rivals.all(|(key, peer)| (&peer.statement.myid, key) > (&known.local.myid, known.local.key)) {
-            None
-        } else if now.ms_since(self.peers_since) >= STABLE_MS {
+        let rivals = known.unjoined_peers(now).filter(|(key, peer)| {
+            !may_only_join(&peer.statement.left)
+                && (&peer.statement.myid, *key) < (&known.local.myid, known.local.key)
+        });
+        // A cluster that does not admit this node, and each node that should have bootstrapped, is waited for once.
+        let turns = rivals.count() as u64 + u64::from(hears_of_a_cluster);
+        if turns > 0 {
+            let has_waited = now.ms_since(waiting_since) >= turns * PATIENCE_MS;
+            has_waited.then_some(BootstrapCause::Meeting)
+        } else if now.ms_since(self.peers_since) >= STABLE_MS || now.ms_since(waiting_since) >= PATIENCE_MS {
             Some(BootstrapCause::Meeting)
         } else {
             known.is_complete(now).then_some(BootstrapCause::Complete)
@@ -90,16 +105,39 @@ impl Unjoined {
     }
 }
 
-/// A survivor can find this node before this node has received its hello. Like a hello, its statement only delays the bootstrap.
-fn manages_our_master(known: &Knowledge, statement: &Statement) -> bool {
-    statement
-        .names
-        .iter()
-        .any(|(name, about)| about.settled && known.watches(name))
+/// A cluster that may have enabled failover is waited for as long as it is there, unless it has turned out to be another deployment.
+fn hears_of_a_settled_cluster(known: &Knowledge, now: MonoTime) -> bool {
+    let may_act = |statement: &Statement| {
+        statement
+            .group
+            .as_ref()
+            .is_some_and(|cluster| cluster.settle_in_log)
+            && !known.refusals.is_refused_by(statement.gid, now)
+            || statement.gid == 0
+                && statement
+                    .names
+                    .iter()
+                    .any(|(name, about)| about.hears_group && known.watches(name))
+    };
+    known
+        .hellos
+        .senders()
+        .any(|(_, _, sender)| sender.is_settled && sender.is_shared)
+        || known
+            .trusted(now)
+            .any(|(key, peer)| may_act(&peer.statement) && known.is_related(key, peer))
 }
 
+/// A survivor can find this node before this node has received its hello, so an untrusted statement counts like one.
 fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
+    let is_survivor = |statement: &Statement| {
+        statement
+            .names
+            .iter()
+            .any(|(name, about)| about.settled && known.watches(name))
+    };
     known.hellos.senders().any(|(_, _, sender)| sender.gid != 0)
+        || known.peers.statements().any(is_survivor)
         || known
             .trusted(now)
             .any(|(key, peer)| peer.statement.gid != 0 && known.is_related(key, peer))

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { count, duration } from "./words.js";
 
 function condition(member) {
-  if (member.disk_stalled) return ["bad", "✕", "its disk has stalled"];
+  if (member.disk_stalled) return ["bad", "✕", "its disk is full, read-only or has stalled"];
   if (member.this) return ["good", "✓", "this one"];
   if (member.healthy) return ["good", "✓", "up"];
   if (member.last_contact_ms === null) return ["bad", "✕", "never seen"];

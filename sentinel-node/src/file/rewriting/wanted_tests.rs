@@ -34,6 +34,8 @@ fn state(names: &[&str]) -> State {
             lineage: Default::default(),
             downtimes: Default::default(),
             ledger: None,
+            draining: None,
+            stamps: Default::default(),
             history: [].into(),
         };
         state.groups.insert(name, Arc::new(group));

@@ -1,0 +1,150 @@
+//! Branches of one cluster that change their settings apart, and what the invariants must know of them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sentinel_core::replicated::{Command, GroupOptions, OptionChange, State};
+use sentinel_proto::types::WallTime;
+
+use crate::invariants::Actor;
+use crate::invariants::merged::Claim;
+use crate::node::{Context, Node};
+use crate::raft_log::Payload;
+use crate::servers::Directory;
+use crate::world::{CHECK_MS, World};
+
+/// A cluster that acts appends an entry this often.
+const RECORD_MS: u64 = 5_000;
+
+/// What a Raft leader is made to propose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    EnableSync,
+    SetDownAfter,
+    SetFailoverTimeout,
+    /// `MONITOR` and `REMOVE` concern the second master.
+    Monitor,
+    Remove,
+    /// Stands for the replication offsets that a cluster records while clients write.
+    Record,
+}
+
+impl Node {
+    /// Does nothing unless this node is a Raft leader.
+    pub(crate) fn obey(&mut self, order: Order, cx: &mut Context<'_>) {
+        let t = self.mono(cx.now).0;
+        let leads = |memory: &&mut Box<crate::node::Memory>| {
+            memory.exchange.is_none() && memory.raft.leads(&self.storage, t)
+        };
+        let Some(memory) = self.memory.as_mut().filter(leads) else {
+            return;
+        };
+        let name = |n: usize| cx.directory.names[n].clone();
+        let set = |change| Command::SetOptions {
+            master: name(0),
+            changes: vec![change],
+        };
+        // Later changes have higher values, all above the defaults.
+        let value = 1_000_000 + 16 * cx.now + self.number as u64;
+        let commands = match order {
+            Order::EnableSync => vec![set(OptionChange::Durability(true))],
+            Order::SetDownAfter => vec![set(OptionChange::DownAfterMs(value))],
+            Order::SetFailoverTimeout => vec![set(OptionChange::FailoverTimeoutMs(value))],
+            Order::Monitor => {
+                let monitor = Command::Monitor {
+                    master: name(1),
+                    address: Directory::server(1, 0),
+                    options: GroupOptions::with_quorum(2),
+                    at: WallTime(cx.now),
+                };
+                vec![monitor, Command::WatchByAll { master: name(1) }]
+            }
+            Order::Record => vec![Command::SetOptions {
+                master: name(0),
+                changes: Vec::new(),
+            }],
+            Order::Remove => vec![Command::Remove { master: name(1) }],
+        };
+        for command in commands {
+            memory.raft.append(
+                Payload::Command(command),
+                0,
+                &mut self.storage,
+                t,
+                cx.world_mutant(),
+            );
+        }
+        self.step(None, cx);
+    }
+
+    /// The cluster whose state this running node has, as a member or after it has left, and that state.
+    fn held(&self) -> Option<(u64, &Arc<State>)> {
+        let (disk, memory) = (&self.storage.disk, self.memory.as_ref()?);
+        match disk.gid {
+            0 => Some((disk.settings.provenance.departure.as_ref()?.gid, &disk.settings)),
+            gid => Some((gid, &memory.raft.state)),
+        }
+    }
+}
+
+impl World {
+    /// Lets the clusters that act serve their masters, and checks what they and their members do.
+    pub(crate) fn check_branches(&mut self, actors: &[Actor]) -> Result<(), String> {
+        let (succession, merged) = (&self.invariants.succession, &mut self.invariants.merged);
+        for node in &self.nodes {
+            let disk = &node.storage.disk;
+            let is_member = |state: &State| {
+                state.members.contains_key(&disk.raft_id) && !state.membership.settled.is_empty()
+            };
+            if let Some((gid, state)) = node.held().filter(|(_, state)| disk.gid != 0 && is_member(state)) {
+                let left = disk.settings.provenance.departure.as_ref().map(|left| left.gid);
+                merged.shows(disk.key, state, left, |other| {
+                    succession.origin(other) == succession.origin(gid)
+                })?;
+            }
+        }
+        let claims = self.claims_in_reach();
+        self.invariants.merged.reach(&claims, CHECK_MS);
+        for actor in actors {
+            if self.now.is_multiple_of(RECORD_MS) {
+                self.with(actor.node, |node, cx| node.obey(Order::Record, cx));
+            }
+            let node = &self.nodes[actor.node];
+            let Some((gid, state)) = node.held() else { continue };
+            let Some(group) = state.groups.get(&self.directory.names[0]) else {
+                continue;
+            };
+            for server in self.replication.serve(&self.net, node.place, gid, group) {
+                if let Some(writer) = server.written.filter(|writer| *writer != gid) {
+                    self.coverage.note("another cluster's master overwritten");
+                    self.invariants
+                        .merged
+                        .overwrites(&(gid, writer, server.address))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What each Raft leader can learn from the sentinels of other branches that it reaches.
+    fn claims_in_reach(&self) -> BTreeSet<Claim> {
+        let (name, succession) = (&self.directory.names[0], &self.invariants.succession);
+        let is_leader = |node: &&Node| node.memory.as_ref().is_some_and(|memory| memory.raft.is_leader());
+        let mut claims = BTreeSet::new();
+        for node in self.nodes.iter().filter(is_leader) {
+            let own = node.storage.disk.gid;
+            let reached = self
+                .nodes
+                .iter()
+                .filter(|other| self.net.both_ways(node.place, other.place));
+            for (gid, state) in reached.filter_map(Node::held) {
+                let group = state
+                    .groups
+                    .get(name)
+                    .filter(|_| gid != own && succession.origin(gid) == succession.origin(own));
+                claims.extend(group.map(|group| (own, gid, group.address.clone())));
+            }
+        }
+        claims
+    }
+}

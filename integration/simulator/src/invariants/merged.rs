@@ -1,0 +1,139 @@
+//! Nothing newer is lost when a sentinel moves to another branch of its cluster.
+//!
+//! Source: R20.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sentinel_core::replicated::{Group, State};
+use sentinel_proto::types::{HostPort, MasterName, PublicKey};
+
+/// Two clusters have met once they have been able to talk for this long, which covers a period of hellos.
+const MEETING_MS: u64 = 7_000;
+
+/// The first cluster can know that the second one has this master.
+pub(crate) type Claim = (u64, u64, HostPort);
+
+/// What one sentinel has told its clients.
+#[derive(Debug)]
+struct Shown {
+    state: Arc<State>,
+    /// All values that it has shown for the options that histories change. Each change has a value of its own.
+    values: BTreeSet<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Merged {
+    shown: BTreeMap<PublicKey, Shown>,
+    in_reach_ms: BTreeMap<Claim, u64>,
+    /// The claims of sentinels that have joined the first cluster.
+    brought: BTreeSet<Claim>,
+    /// An operator has asked to remove a master.
+    pub(crate) has_removal: bool,
+}
+
+fn values(group: &Group) -> [u64; 2] {
+    [group.options.down_after_ms, group.options.failover_timeout_ms]
+}
+
+impl Merged {
+    /// A member shows `state`, after it has `left` a cluster for another branch. `is_branch` says whether a cluster has the same origin.
+    pub(crate) fn shows(
+        &mut self,
+        key: PublicKey,
+        state: &Arc<State>,
+        left: Option<u64>,
+        is_branch: impl Fn(u64) -> bool,
+    ) -> Result<(), String> {
+        let mut seen = BTreeSet::new();
+        if let Some(before) = self
+            .shown
+            .remove(&key)
+            .filter(|before| is_branch(before.state.membership.gid))
+        {
+            if before.state.membership.gid != state.membership.gid {
+                before
+                    .state
+                    .groups
+                    .keys()
+                    .try_for_each(|name| self.compare(name, &before, state))?;
+                let has_left = left == Some(before.state.membership.gid);
+                let is_rival = |old: &&Arc<Group>| {
+                    has_left
+                        && state
+                            .groups
+                            .get(&old.name)
+                            .is_some_and(|new| new.address != old.address)
+                };
+                let claim = |old: &Arc<Group>| {
+                    (
+                        state.membership.gid,
+                        before.state.membership.gid,
+                        old.address.clone(),
+                    )
+                };
+                self.brought
+                    .extend(before.state.groups.values().filter(is_rival).map(claim));
+            }
+            seen = before.values;
+        }
+        seen.extend(state.groups.values().flat_map(|group| values(group)));
+        let state = Arc::clone(state);
+        self.shown.insert(key, Shown { state, values: seen });
+        Ok(())
+    }
+
+    fn compare(&self, name: &MasterName, before: &Shown, state: &State) -> Result<(), String> {
+        let (Some(old), Some(new)) = (before.state.groups.get(name), state.groups.get(name)) else {
+            return match self.has_removal {
+                true => Ok(()),
+                false => Err(format!("the master {name} vanished in a merge")),
+            };
+        };
+        if new.config_epoch < old.config_epoch
+            || new.config_epoch == old.config_epoch && new.address != old.address
+        {
+            let (from, to) = (old.config_epoch, new.config_epoch);
+            return Err(format!(
+                "the config epoch of {name} went from {from} to {to} in a merge"
+            ));
+        }
+        for (old, new) in values(old)
+            .into_iter()
+            .zip(values(new))
+            .filter(|(old, new)| new < old)
+        {
+            let is_audited = state
+                .audit
+                .entries()
+                .any(|entry| entry.what.ends_with(&format!(" {old}")));
+            if before.values.contains(&new) || !is_audited {
+                return Err(format!(
+                    "an option of {name} went from {old} back to {new} in a merge"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// These claims, and no others, have been in reach for another `ms`.
+    pub(crate) fn reach(&mut self, claims: &BTreeSet<Claim>, ms: u64) {
+        self.in_reach_ms.retain(|claim, _| claims.contains(claim));
+        for claim in claims {
+            *self.in_reach_ms.entry(claim.clone()).or_default() += ms;
+        }
+    }
+
+    /// The first cluster has overwritten a master that accepted writes under the second.
+    pub(crate) fn overwrites(&self, claim: &Claim) -> Result<(), String> {
+        match self.brought.contains(claim) || self.in_reach_ms.get(claim).is_some_and(|ms| *ms >= MEETING_MS)
+        {
+            true => Err(format!(
+                "group {:x} overwrote the unprotected master of {:x}",
+                claim.0 >> 48,
+                claim.1 >> 48
+            )),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The three servers of the first master, as far as a merge of clusters concerns them: roles, and who wrote where.
+//!
+//! A cluster that acts lets clients write to its master. It attaches every other server that it reaches and does not protect, as
+//! late as the real repairs do.
+
+use std::collections::BTreeMap;
+
+use sentinel_core::membership::recovery::Roles;
+use sentinel_core::replicated::Group;
+use sentinel_proto::types::HostPort;
+
+use crate::net::Net;
+use crate::servers::Directory;
+use crate::world::CHECK_MS;
+
+/// A server with the wrong role is attached after this long.
+const REPAIR_MS: u64 = 8_000;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Server {
+    number: u8,
+    pub(crate) address: HostPort,
+    source: Option<HostPort>,
+    /// The cluster under which it last accepted a write as a master.
+    pub(crate) written: Option<u64>,
+    /// The cluster that has begun a failover away from it. That cluster's last writes are lost by design.
+    deposed_by: Option<u64>,
+    /// For how long each cluster has seen it with the wrong role.
+    wrong_ms: BTreeMap<u64, u64>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Replication {
+    pub(crate) servers: Vec<Server>,
+}
+
+impl Replication {
+    pub(crate) fn new() -> Self {
+        let server = |number| Server {
+            number,
+            address: Directory::server(0, number),
+            source: (number > 0).then(|| Directory::server(0, 0)),
+            written: None,
+            deposed_by: None,
+            wrong_ms: BTreeMap::new(),
+        };
+        Self {
+            servers: (0..3).map(server).collect(),
+        }
+    }
+
+    /// What a sentinel at `place` sees.
+    pub(crate) fn roles(&self, net: &Net, place: usize) -> Roles {
+        let reached = self
+            .servers
+            .iter()
+            .filter(|server| net.reaches_server(place, server.number));
+        reached
+            .map(|server| (server.address.clone(), server.source.clone()))
+            .collect()
+    }
+
+    /// A failover by a sentinel at `place`, which attaches the replicas that it reaches. Its cluster gives up the old master.
+    pub(crate) fn promote(
+        &mut self,
+        net: &Net,
+        (place, gid): (usize, u64),
+        (old, chosen): &(HostPort, HostPort),
+    ) {
+        for server in self.servers.iter_mut().filter(|server| server.address == *old) {
+            (server.written, server.deposed_by) = (None, Some(gid));
+        }
+        for server in self
+            .servers
+            .iter_mut()
+            .filter(|server| net.reaches_server(place, server.number))
+        {
+            if server.address == *chosen {
+                (server.source, server.deposed_by) = (None, None);
+            } else if server.source.is_some() {
+                server.source = Some(chosen.clone());
+            }
+        }
+    }
+
+    /// One check interval of a cluster that acts from `place`. Returns the masters that it has overwritten.
+    pub(crate) fn serve(&mut self, net: &Net, place: usize, writer: u64, group: &Group) -> Vec<Server> {
+        let has_master = self.roles(net, place).get(&group.address) == Some(&None);
+        let mut overwritten = Vec::new();
+        for server in &mut self.servers {
+            let is_served = has_master && net.reaches_server(place, server.number);
+            if is_served && server.address == group.address && server.deposed_by != Some(writer) {
+                server.written = Some(writer);
+            }
+            let is_right = server.address == group.address
+                || server.source.as_ref() == Some(&group.address)
+                || group.lineage.protected.contains_key(&server.address);
+            let wrong_ms = server.wrong_ms.entry(writer).or_default();
+            *wrong_ms = if is_served && !is_right {
+                *wrong_ms + CHECK_MS
+            } else {
+                0
+            };
+            if *wrong_ms > REPAIR_MS {
+                overwritten.extend(server.source.is_none().then(|| server.clone()));
+                (server.source, server.written) = (Some(group.address.clone()), None);
+                server.wrong_ms.clear();
+            }
+        }
+        overwritten
+    }
+}

@@ -1,0 +1,426 @@
+//! Mishaps that once switched failover off, and a few seeds of the search.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::plan::{Mistake, Setup, Shortage, Step, Target};
+use super::site::{SERVER_PORT, Site};
+use super::steps::Aftermath;
+use super::{Plan, compare};
+use crate::harness::hosts::{Block, Hosts};
+use crate::harness::runs;
+use crate::harness::sentinel::{GROUP, Program};
+use crate::harness::time::now;
+use crate::harness::wait::{holds_for, wait_for_every};
+use crate::parity::IN_FLIGHT;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const PLAIN: Setup = Setup {
+    sentinels: 3,
+    is_apart: false,
+    has_passwords: false,
+    has_names: false,
+    has_peer_lines: false,
+    has_volumes: true,
+};
+const APART: Setup = Setup {
+    is_apart: true,
+    ..PLAIN
+};
+
+struct Case {
+    site: Site,
+    after: Aftermath,
+}
+
+fn wait<T>(what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
+    wait_for_every(Duration::from_millis(200), what, PATIENCE, look)
+}
+
+fn contains(text: impl ToString, wanted: &str) -> Result<()> {
+    let text = text.to_string();
+    ensure!(text.contains(wanted), "no {wanted:?} in {text}");
+    Ok(())
+}
+
+/// Runs a test whose sentinels have not started yet.
+fn prepared(setup: Setup, test: impl FnOnce(&mut Case) -> Result<()>) -> Result<()> {
+    let mut case = Case {
+        site: Site::new(setup, &Program::from_environment()?)?,
+        after: Aftermath::default(),
+    };
+    test(&mut case).with_context(|| case.site.deployment.tails(30))
+}
+
+fn running(setup: Setup, test: impl FnOnce(&mut Case) -> Result<()>) -> Result<()> {
+    prepared(setup, |case| {
+        case.site.start()?;
+        case.await_ready()?;
+        test(case)
+    })
+}
+
+impl Case {
+    fn apply(&mut self, step: &Step) -> Result<()> {
+        step.apply(&mut self.site, &mut self.after)
+    }
+
+    fn order(&self, sentinel: usize, line: &str) -> Result<()> {
+        let words: Vec<&str> = ["SENTINEL"].into_iter().chain(line.split(' ')).collect();
+        self.site.deployment.nodes[sentinel].do_it(&words)
+    }
+
+    /// These sentinels are one cluster, and each foresees a failover.
+    fn can_fail_over(&self, sentinels: &[usize]) -> Result<()> {
+        self.site.deployment.acting(sentinels, GROUP)?;
+        sentinels.iter().try_for_each(|sentinel| {
+            let why = self.site.why(*sentinel)?;
+            ensure!(why["can_fail_over"] == true && why["state"] == "healthy", "{why}");
+            Ok(())
+        })
+    }
+
+    fn await_ready(&self) -> Result<()> {
+        let sentinels = &self.site.team.sentinels;
+        wait("all sentinels are ready", || {
+            self.can_fail_over(sentinels)?;
+            sentinels.iter().try_for_each(|sentinel| {
+                let members = self.site.deployment.nodes[*sentinel].members()?.members;
+                let voters = members
+                    .iter()
+                    .filter(|member| member.role != "learner" && member.healthy);
+                ensure!(voters.count() >= sentinels.len(), "{members:?}");
+                Ok(())
+            })
+        })?;
+        self.site.client.wait_more(20, PATIENCE)
+    }
+
+    /// Kills the master, waits until the client writes to another, and returns the old one.
+    fn fail_over(&mut self) -> Result<usize> {
+        self.site.client.wait_more(20, PATIENCE)?;
+        let old = self.site.master();
+        self.site.deployment.servers[old].discard();
+        wait("the client writes to another master", || {
+            ensure!(self.site.master() != old, "not yet");
+            Ok(())
+        })?;
+        self.site.client.wait_more(20, PATIENCE)?;
+        Ok(old)
+    }
+
+    /// The same, and the old master returns as a replica.
+    fn fail_over_and_back(&mut self) -> Result<usize> {
+        let (old, master) = (self.fail_over()?, self.site.master());
+        self.site.write_server_file(old, Some(master))?;
+        self.site.start_server(old)?;
+        self.site.deployment.wait_attached(master, 2)?;
+        Ok(old)
+    }
+
+    fn lost(&mut self) -> Result<usize> {
+        let mut master = self.site.deployment.servers[self.site.master()].client()?;
+        Ok(self.site.client.finish()?.lost(&mut master)?.len())
+    }
+
+    fn await_why(&self, sentinel: usize, field: &str, wanted: &str) -> Result<()> {
+        wait("why says so", || {
+            contains(&self.site.why(sentinel)?[field], wanted)
+        })
+    }
+}
+
+/// `make soak` runs 20 failovers and ten minutes of writes.
+#[test]
+fn failovers_go_on_while_all_disks_are_full() -> Result<()> {
+    running(APART, |case| {
+        let (full, began) = (Step::Shortage(vec![0, 1, 2], Shortage::FullDisk), now());
+        case.apply(&full)?;
+        for count in 1..=25 {
+            case.order(count % 3, &format!("SET {GROUP} parallel-syncs {count}"))?;
+        }
+        for _ in 0..runs(3, 20) {
+            case.apply(&full)?;
+            case.fail_over_and_back()?;
+            case.await_ready()?;
+        }
+        let rest = Duration::from_secs(runs(0, 600) as u64).saturating_sub(began.elapsed());
+        holds_for("the client writes", rest, || {
+            case.apply(&full)?;
+            case.site.client.wait_more(250, PATIENCE)
+        })?;
+        case.apply(&Step::EndShortage(vec![0, 1, 2], Shortage::FullDisk))?;
+        let freed = now();
+        case.await_ready()?;
+        println!(
+            "full for {:?}, healthy {:?} later",
+            freed - began,
+            freed.elapsed()
+        );
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
+fn sentinels_vote_again_once_their_disks_are_repaired() -> Result<()> {
+    running(APART, |case| {
+        for fault in ["read-only", "eio"] {
+            (0..3).try_for_each(|disk| case.site.disks.set_fault(disk, Some(fault)))?;
+            ensure!(case.order(0, &format!("SET {GROUP} parallel-syncs 2")).is_err());
+            case.await_why(1, "obstacle", "disk")?;
+            (0..3).try_for_each(|disk| case.site.disks.set_fault(disk, None))?;
+            case.await_ready()?;
+            case.fail_over_and_back()?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_file_that_names_loopback_leaves_the_others_to_fail_over() -> Result<()> {
+    prepared(PLAIN, |case| {
+        case.apply(&Step::Differ(0, Mistake::Loopback))?;
+        case.site.start()?;
+        wait("the other two are ready", || case.can_fail_over(&[1, 2]))?;
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
+fn one_mistyped_password_does_not_lock_the_cluster_out() -> Result<()> {
+    let setup = Setup {
+        has_passwords: true,
+        has_peer_lines: true,
+        ..APART
+    };
+    prepared(setup, |case| {
+        case.apply(&Step::Differ(0, Mistake::ServerPassword))?;
+        // The lowest ID bootstraps the cluster.
+        case.site.add_line(0, &format!("sentinel myid {:040}", 0))?;
+        case.site.start()?;
+        case.await_ready()?;
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
+fn a_mistaken_edit_of_one_file_waits() -> Result<()> {
+    running(PLAIN, |case| {
+        for (sentinel, mistake) in [Mistake::Loopback, Mistake::UnusedAddress, Mistake::Quorum(5)]
+            .into_iter()
+            .enumerate()
+        {
+            case.apply(&Step::Differ(sentinel, mistake))?;
+            wait("it warns", || {
+                contains(case.site.deployment.nodes[sentinel].log(), "stays in use until")
+            })?;
+            case.await_ready()?;
+        }
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
+fn a_reused_address_suspends_neither_deployment() -> Result<()> {
+    running(PLAIN, |case| {
+        case.apply(&Step::SecondDeployment)?;
+        let second = case.after.second.clone().context("no second deployment")?;
+        wait("it is ready", || case.can_fail_over(&second.sentinels))?;
+        case.apply(&Step::ReuseAddress(0))?;
+        let (first, second) = (case.site.team.clone(), case.after.second.clone().context("none")?);
+        let both = || {
+            case.can_fail_over(&first.sentinels)?;
+            case.can_fail_over(&second.sentinels)
+        };
+        wait("both are ready", both)?;
+        holds_for("both stay ready", Duration::from_secs(15), both)?;
+        second.servers.iter().try_for_each(|server| {
+            contains(
+                case.site.deployment.servers[*server].ask(&["GET", "second"])?,
+                "deployment",
+            )
+        })?;
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
+fn retired_sentinels_do_not_undo_a_failover() -> Result<()> {
+    running(APART, |case| {
+        case.apply(&Step::ReplaceSentinels(vec![1, 2]))?;
+        case.await_ready()?;
+        let old = case.fail_over_and_back()?;
+        let lost = case
+            .site
+            .client
+            .written()
+            .lost(&mut case.site.deployment.servers[case.site.master()].client()?)?;
+        let near = [
+            case.site.sentinels[1].host,
+            case.site.sentinels[2].host,
+            case.site.servers[old].host,
+        ];
+        for far in (0..case.site.hosts.count()).filter(|host| !near.contains(host)) {
+            near[..2]
+                .iter()
+                .try_for_each(|host| case.site.hosts.cut(*host, far))?;
+        }
+        case.apply(&Step::Return)?;
+        wait("they have a Raft leader", || {
+            case.site.deployment.acting(&[1, 2], GROUP)
+        })?;
+        holds_for("it stays a replica", Duration::from_secs(20), || {
+            contains(case.site.deployment.servers[old].role()?, "slave")
+        })?;
+        let master = case.site.master();
+        case.apply(&Step::OpenPorts)?;
+        wait("all are one cluster", || case.can_fail_over(&[0, 1, 2, 3, 4]))?;
+        ensure!(case.site.named_by(1)? == master && case.site.master() == master);
+        ensure!(case.lost()? == lost.len() && lost.len() <= IN_FLIGHT);
+        Ok(())
+    })
+}
+
+#[test]
+fn retired_sentinels_take_over_the_changes_that_they_missed() -> Result<()> {
+    running(APART, |case| {
+        case.apply(&Step::ReplaceSentinels(vec![1, 2]))?;
+        case.await_ready()?;
+        let other = case.site.add_team(1, 0, true)?.servers[0];
+        let address = Hosts::ip(case.site.servers[other].host);
+        case.order(0, &format!("MONITOR other {address} {SERVER_PORT} 2"))?;
+        case.order(0, &format!("SET {GROUP} parallel-syncs 7"))?;
+        case.fail_over_and_back()?;
+        let config_epoch = case.site.deployment.nodes[0].master_number(GROUP, "config-epoch")?;
+        case.apply(&Step::Return)?;
+        wait("all are one cluster with all changes", || {
+            let nodes = &case.site.deployment.nodes;
+            // No client of the three may see an older configuration meanwhile.
+            for sentinel in &case.site.team.sentinels {
+                let shown = nodes[*sentinel].master_number(GROUP, "config-epoch");
+                assert!(
+                    shown.as_ref().ok().is_none_or(|shown| *shown >= config_epoch),
+                    "{shown:?} after {config_epoch}"
+                );
+            }
+            case.can_fail_over(&[0, 1, 2, 3, 4])?;
+            case.site.deployment.acting(&[0, 1, 2, 3, 4], "other")?;
+            nodes.iter().try_for_each(|node| {
+                ensure!(node.master_number(GROUP, "parallel-syncs")? == 7);
+                ensure!(node.master_number(GROUP, "config-epoch")? >= config_epoch);
+                Ok(())
+            })
+        })?;
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
+fn a_survivor_recovers_with_sentinels_beside_new_replicas() -> Result<()> {
+    running(PLAIN, |case| {
+        case.apply(&Step::ReplaceHosts(vec![1, 2]))?;
+        case.await_ready()?;
+        case.fail_over()?;
+        wait("the survivor names the new master", || {
+            ensure!(case.site.named_by(0)? == case.site.master());
+            Ok(())
+        })
+    })
+}
+
+#[test]
+fn sync_is_degraded_while_replicas_accept_no_new_connections() -> Result<()> {
+    running(APART, |case| {
+        wait("sync is enabled", || {
+            case.order(0, &format!("SET {GROUP} durability sync"))
+        })?;
+        case.await_why(0, "durability", "healthy")?;
+        case.apply(&Step::ClosePort(vec![0, 1, 2], Target::Replicas, Block::DropNew))?;
+        case.await_why(0, "durability", "degraded")?;
+        case.await_why(0, "remarks", "accepts no new connections")?;
+        case.await_why(0, "obstacle", "sync-unproven")?;
+        case.apply(&Step::OpenPorts)?;
+        case.await_why(0, "durability", "healthy")?;
+        case.await_ready()
+    })
+}
+
+#[test]
+fn why_names_a_copied_myid() -> Result<()> {
+    prepared(PLAIN, |case| {
+        (0..3).try_for_each(|sentinel| case.site.add_line(sentinel, &format!("sentinel myid {:040}", 7)))?;
+        case.site.start()?;
+        (0..3).try_for_each(|sentinel| case.await_why(sentinel, "obstacle", "myid"))
+    })
+}
+
+#[test]
+fn why_names_replicas_with_a_wrong_address() -> Result<()> {
+    // The first is what a master sees behind a mesh's proxy.
+    for announced in ["127.0.0.6", "redis-0.test"] {
+        prepared(
+            Setup {
+                has_names: true,
+                ..PLAIN
+            },
+            |case| {
+                for replica in &case.site.deployment.servers[1..] {
+                    replica.do_it(&["CONFIG", "SET", "replica-announce-ip", announced])?;
+                    replica.do_it(&["CLIENT", "KILL", "TYPE", "master"])?;
+                }
+                wait("the master lists them so", || {
+                    let listed = case.site.deployment.servers[0].ask(&["INFO", "replication"])?;
+                    ensure!(listed.matches(announced).count() == 2, "{listed}");
+                    Ok(())
+                })?;
+                case.site.start()?;
+                (0..3).try_for_each(|sentinel| case.await_why(sentinel, "obstacle", "replica-announce-ip"))
+            },
+        )?;
+    }
+    Ok(())
+}
+
+#[test]
+fn why_names_an_old_master_without_masterauth() -> Result<()> {
+    running(
+        Setup {
+            has_passwords: true,
+            ..APART
+        },
+        |case| {
+            let old = case.fail_over()?;
+            let server = &case.site.deployment.servers[old];
+            server.edit("masterauth", "# masterauth")?;
+            case.site.start_server(old)?;
+            case.await_why(0, "remarks", "masterauth")
+        },
+    )
+}
+
+fn passes(seed: u64) -> Result<()> {
+    let plan = Plan::draw(seed);
+    let comparison = compare(&plan, &Program::from_environment()?)?;
+    ensure!(
+        comparison.verdict.is_acceptable(),
+        "{plan}: {comparison}\n{}",
+        comparison.details()
+    );
+    Ok(())
+}
+
+#[test]
+fn seed_1_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
+    passes(1)
+}
+
+#[test]
+fn seed_9_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
+    passes(9)
+}
+
+#[test]
+fn seed_20_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
+    passes(20)
+}

@@ -1,0 +1,67 @@
+//! After a failed write, the engine is started again from its files as soon as the disk works.
+//!
+//! redb refuses everything after an IO error, and so does openraft. Nothing was acknowledged after the error, so to the other
+//! sentinels this is the same as a restart of the process.
+
+use std::sync::{Arc, Weak};
+
+use tokio::sync::watch;
+
+use crate::deadlines::RESTART;
+use crate::engine::{Announce, Engine, GroupEngine, Running, Stores};
+use crate::error::ExchangeError;
+use crate::exchange::with_dir;
+use crate::handle::{Shared, start_lone};
+use crate::identity::DataDir;
+use crate::layout;
+use crate::status::RaftStatus;
+
+/// Runs until the store is shut down.
+pub(crate) async fn after_failures(shared: Weak<Shared>, mut status: watch::Receiver<RaftStatus>) {
+    while status.wait_for(|status| status.failed.is_some()).await.is_ok() {
+        tokio::time::sleep(RESTART).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let mut slot = shared.dir.lock().await;
+        match restart(&shared, &mut slot).await {
+            Ok(()) => {}
+            Err(ExchangeError::ShutDown) => return,
+            Err(error) => tracing::debug!(%error, "raft: cannot restart the engine yet"),
+        }
+    }
+}
+
+async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), ExchangeError> {
+    let before: Arc<Running> = shared.running.load_full();
+    let has_failed_sync = match &before.engine {
+        _ if slot.is_none() => return Err(ExchangeError::ShutDown),
+        // It stays in place meanwhile, because its status still describes the log.
+        Engine::Group(engine) if engine.observer.status().failed.is_some() => {
+            engine.stop().await;
+            engine.log.has_failed_sync()
+        }
+        Engine::Stopped(..) => false,
+        // The engine of an unjoined node tries each write anew.
+        Engine::Lone(_) | Engine::Group(_) => return Ok(()),
+    };
+    let base = Arc::clone(&shared.lone_base);
+    let opened = with_dir(slot, move |dir| {
+        dir.reopen(has_failed_sync)?;
+        let base = layout::decode(&base).map_err(|e| crate::OpenError::undecodable(&dir.lone_file(), &e))?;
+        crate::handle::open_files(dir, &base)
+    });
+    let (settings, stores): (_, Option<Stores>) = opened.await?;
+    let dir = slot.as_ref().ok_or(ExchangeError::ShutDown)?;
+    let (context, generation) = (&shared.context, dir.generation().clone());
+    let announce = match generation == before.generation && !matches!(before.engine, Engine::Stopped(..)) {
+        true => Announce::Replayed,
+        false => Announce::News,
+    };
+    let engine = match stores {
+        Some(stores) => {
+            Engine::Group(GroupEngine::start(context, &generation, stores, before.state(), announce).await?)
+        }
+        None => Engine::Lone(start_lone(context, dir, settings, true).await),
+    };
+    shared.put_running(generation, engine);
+    Ok(())
+}

@@ -1,0 +1,278 @@
+//! R20, on the side that remains: the Raft leader holds back repairs and failovers, and merges what departed sentinels offer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::peer::{LeftBecause, MERGE_SINCE, Statement};
+use sentinel_proto::types::{MasterName, PublicKey};
+
+use crate::membership::MERGE_MS;
+use crate::membership::knowledge::Knowledge;
+use crate::membership::merge::{Sides, removed_there};
+use crate::membership::mutants::Mutant;
+use crate::membership::offer::Offer;
+use crate::membership::output::Output;
+use crate::membership::peers::Peer;
+use crate::membership::recovery::Roles;
+use crate::membership::succession::{has_leader, is_branch};
+use crate::membership::types::{Effect, Topic};
+use crate::replicated::merge::MergeStep;
+use crate::replicated::{Author, Command, FOR_MERGE, Signature, State};
+use crate::time::{MonoTime, WallTime};
+
+/// A server that has not answered after this long is unreachable.
+const SERVERS_MS: u64 = 4_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Merging {
+    /// Since when masters have been held.
+    since: Option<MonoTime>,
+    /// The peers that the present hold is for, with their clusters.
+    awaited: BTreeMap<PublicKey, u64>,
+    /// The clusters for which a hold has run out. They get no second one.
+    given_up: BTreeSet<u64>,
+}
+
+impl Merging {
+    pub(super) fn step(&mut self, known: &Knowledge, out: &mut Output<'_>) {
+        let now = out.now;
+        if known.raft.state.understood >= MERGE_SINCE && !known.mutants.has(Mutant::MergeWithoutHold) {
+            self.hold(known, out);
+        }
+        let offer = known
+            .trusted(now)
+            .find_map(|(key, peer)| Some((key, peer, peer.offer.as_ref()?)));
+        if let Some((key, peer, received)) = offer
+            && !out.is_proposing(&Topic::Merge)
+            && !out.is_proposing(&Topic::Merged(key, received.offer.part))
+        {
+            take(
+                known,
+                (key, peer),
+                &received.offer,
+                now.ms_since(received.since),
+                out,
+            );
+        }
+    }
+
+    fn hold(&mut self, known: &Knowledge, out: &mut Output<'_>) {
+        let (state, now) = (&known.raft.state, out.now);
+        let mut disputed = BTreeSet::new();
+        for (key, peer) in known.trusted(now) {
+            let Some(gid) = leaving_cluster(known, peer).filter(|gid| !self.given_up.contains(gid)) else {
+                continue;
+            };
+            for name in disputed_by(known, &peer.statement) {
+                self.awaited.insert(key, gid);
+                disputed.insert(name);
+            }
+        }
+        let active: Vec<MasterName> = disputed
+            .iter()
+            .filter(|name| state.may_act(name))
+            .map(|name| (*name).clone())
+            .collect();
+        if !active.is_empty() {
+            out.propose(Topic::Hold, vec![step(MergeStep::Hold(active))]);
+        }
+        if !state.membership.suspended.values().any(|held| *held == FOR_MERGE) {
+            if disputed.is_empty() && !out.is_proposing(&Topic::Hold) {
+                self.awaited.clear();
+            }
+            self.since = None;
+            return;
+        }
+        // A peer joins only after its state has been taken.
+        let has_joined = |key| {
+            known
+                .peers
+                .get(key)
+                .is_some_and(|peer| peer.statement.gid == known.raft.gid)
+        };
+        let is_merged =
+            disputed.is_empty() && (self.awaited.is_empty() || self.awaited.keys().any(has_joined));
+        let has_run_out = now.ms_since(*self.since.get_or_insert(now)) >= MERGE_MS;
+        if has_run_out {
+            self.given_up.extend(self.awaited.values());
+        }
+        if is_merged || has_run_out {
+            out.propose(Topic::Hold, vec![step(MergeStep::Release)]);
+        }
+    }
+}
+
+/// The cluster whose state a peer is about to bring.
+fn leaving_cluster(known: &Knowledge, peer: &Peer) -> Option<u64> {
+    let (raft, statement) = (&known.raft, &peer.statement);
+    if statement.version < MERGE_SINCE {
+        return None;
+    }
+    if statement.gid == 0 {
+        let left = statement
+            .left
+            .last()
+            .filter(|left| left.why == LeftBecause::SuccessorMet);
+        return left.map(|left| left.gid);
+    }
+    let yields = !has_leader(statement) || (statement.rank, statement.gid) > (raft.rank, raft.gid);
+    (is_branch(known, statement) && yields).then_some(statement.gid)
+}
+
+/// The masters for which a peer names another address. A member without a Raft leader is usually a retired sentinel with an old
+/// address, and needs ten seconds to leave. It counts only if its master runs.
+fn disputed_by<'a>(known: &'a Knowledge, statement: &'a Statement) -> impl Iterator<Item = &'a MasterName> {
+    let is_remnant = statement.gid != 0 && !has_leader(statement);
+    statement.names.iter().filter_map(move |(name, about)| {
+        let group = known
+            .raft
+            .state
+            .groups
+            .get(name)
+            .filter(|group| group.ledger.is_none())?;
+        let runs = known
+            .masters
+            .get(name)
+            .is_some_and(|masters| masters.contains(&about.address));
+        (group.address != about.address && (runs || !is_remnant)).then_some(name)
+    })
+}
+
+fn is_relative(state: &State, gid: u64) -> bool {
+    let membership = &state.membership;
+    gid == membership.gid
+        || membership.predecessors.contains(&gid)
+        || state.provenance.included.contains_key(&gid)
+}
+
+fn step(step: MergeStep) -> Command {
+    Command::Merge(Box::new(step))
+}
+
+/// Proposes what is still to be done about one part of an offer.
+fn take(
+    known: &Knowledge,
+    (key, peer): (PublicKey, &Peer),
+    offer: &Offer,
+    waited_ms: u64,
+    out: &mut Output<'_>,
+) {
+    let (ours, theirs) = (&*known.raft.state, &*offer.state);
+    let is_related = theirs
+        .provenance
+        .included
+        .keys()
+        .any(|gid| is_relative(ours, *gid));
+    let departure = theirs
+        .provenance
+        .departure
+        .as_ref()
+        .filter(|_| is_related && !ours.has_merged(theirs));
+    let Some(departure) = departure else {
+        return out.propose(Topic::Merged(key, offer.part), Vec::new());
+    };
+    if ours.understood < MERGE_SINCE {
+        out.log(format!(
+            "The state of cluster {:016x} is not merged, because a member runs an earlier release. Its changes since the two parted are lost",
+            departure.gid
+        ));
+        return out.propose(Topic::Merged(key, offer.part), Vec::new());
+    }
+    let by = signature(known);
+    let sides: Vec<Sides<'_>> = (theirs.groups.values())
+        .filter(|other| !departure.own.contains(&other.name))
+        .map(|other| Sides {
+            ours,
+            theirs,
+            other,
+            mutants: known.mutants,
+        })
+        .collect();
+    let Some(commands) = changes(known, &sides, waited_ms, &by, out) else {
+        return;
+    };
+    if !commands.is_empty() {
+        return out.propose(Topic::Merge, commands);
+    }
+    let mut lost: Vec<(&MasterName, String)> = Vec::new();
+    for master in &sides {
+        lost.extend(master.lost().into_iter().map(|what| (&master.other.name, what)));
+    }
+    if offer.is_last {
+        let removed = removed_there(ours, theirs, |name| peer.statement.names.contains_key(name));
+        lost.extend(removed.map(|name| (name, format!("lost in a merge: SENTINEL REMOVE {name}"))));
+    }
+    lost.iter()
+        .for_each(|(_, what)| out.push(Effect::Log(what.clone())));
+    let lost = lost
+        .into_iter()
+        .map(|(name, what)| MergeStep::Lost(by.clone(), name.clone(), what));
+    let done = offer.is_last.then(|| MergeStep::Done {
+        by: by.clone(),
+        gid: departure.gid,
+        included: theirs.provenance.included.clone(),
+        current_epoch: theirs.current_epoch,
+    });
+    out.propose(
+        Topic::Merged(key, offer.part),
+        lost.chain(done).map(step).collect(),
+    );
+}
+
+/// `None` while the servers of a master in dispute have not been heard, or a failover under `durability sync` is under way.
+fn changes(
+    known: &Knowledge,
+    sides: &[Sides<'_>],
+    waited_ms: u64,
+    by: &Signature,
+    out: &mut Output<'_>,
+) -> Option<Vec<Command>> {
+    let (none, mut commands, mut is_waiting) = (Roles::new(), Vec::new(), false);
+    for master in sides {
+        let (other, own) = (master.other, master.ours.groups.get(&master.other.name));
+        let roles = known.roles.get(&other.name).unwrap_or(&none);
+        match own {
+            Some(own) if own.ledger.is_some() && own.plan.is_some() => is_waiting = true,
+            Some(own)
+                if master.is_disputed()
+                    && waited_ms < SERVERS_MS
+                    && !own.has_server(&other.address)
+                    && own.ledger.is_none() =>
+            {
+                // Only a known server is monitored.
+                commands.push(Command::AddReplicas {
+                    master: own.name.clone(),
+                    listed_by: own.address.clone(),
+                    replicas: other.servers().cloned().collect(),
+                    at: WallTime::default(),
+                });
+            }
+            Some(own)
+                if master.is_disputed()
+                    && waited_ms < SERVERS_MS
+                    && !own.servers().all(|server| roles.contains_key(server)) =>
+            {
+                is_waiting = true;
+            }
+            _ => {
+                if let Some(merged) = master.changes(roles, by) {
+                    out.log(merged.to_string());
+                    commands.push(step(MergeStep::Master(Box::new(merged))));
+                }
+            }
+        }
+    }
+    (!is_waiting || !commands.is_empty()).then_some(commands)
+}
+
+/// The shell fills in the time.
+fn signature(known: &Knowledge) -> Signature {
+    Signature {
+        author: Author {
+            name: "auto-recover".to_owned(),
+            request: "merge of two clusters".to_owned(),
+            ..Author::default()
+        },
+        sentinel: known.local.myid.clone(),
+        at: WallTime::default(),
+    }
+}

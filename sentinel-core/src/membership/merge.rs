@@ -1,0 +1,273 @@
+//! R20: what the cluster that remains takes from one that gives up its members.
+//!
+//! | The other cluster has | This one |
+//! |---|---|
+//! | a master that it added | adds it |
+//! | an option or a pause that only it changed | takes it |
+//! | another address | lets a ledger decide, then the servers, then the higher config epoch. The other master is protected if it may have writes of its own |
+//! | anything else that is newer | keeps its own, and says what is lost |
+
+use std::collections::BTreeMap;
+
+use sentinel_proto::types::{HostPort, MasterName};
+
+use super::mutants::{Mutant, Mutants};
+use super::recovery::{Roles, real_master};
+use crate::history::{Lineage, Protection};
+use crate::replicated::merge::{Adopted, MergedMaster};
+use crate::replicated::options::OPTIONS;
+use crate::replicated::provenance::{Setting, Stamps};
+use crate::replicated::{BY_OPERATOR, Group, OptionChange, Signature, State};
+
+/// One master in both states. `theirs` are the settings of a departed sentinel.
+pub(super) struct Sides<'a> {
+    pub(super) ours: &'a State,
+    pub(super) theirs: &'a State,
+    pub(super) other: &'a Group,
+    pub(super) mutants: Mutants,
+}
+
+impl Sides<'_> {
+    fn own(&self) -> Option<&Group> {
+        self.ours.groups.get(&self.other.name).map(|group| &**group)
+    }
+
+    /// Whether the other cluster has changed a setting since the two parted.
+    fn they_changed(&self, setting: &Setting) -> bool {
+        self.other
+            .stamps
+            .get(setting)
+            .is_some_and(|stamp| !self.ours.has_seen(*stamp))
+    }
+
+    /// Monitoring a master anew changes all its settings.
+    fn we_changed(&self, setting: &Setting) -> bool {
+        let stamps = [setting, &Setting::Monitor].map(|setting| self.own()?.stamps.get(setting));
+        let is_unseen = |stamp| !self.theirs.has_seen(stamp);
+        stamps.into_iter().flatten().copied().any(is_unseen)
+    }
+
+    fn only_they_changed(&self, setting: &Setting) -> bool {
+        (self.they_changed(setting) || self.they_changed(&Setting::Monitor)) && !self.we_changed(setting)
+    }
+
+    fn is_paused_there(&self) -> bool {
+        let departure = self.theirs.provenance.departure.as_ref();
+        departure.is_some_and(|departure| departure.paused.contains(&self.other.name))
+    }
+
+    /// The other cluster's values of the options that differ.
+    fn differing_options(&self, own: &Group) -> Vec<OptionChange> {
+        let (ours, theirs) = (&own.options, &self.other.options);
+        let renamed = ours
+            .rename_commands
+            .keys()
+            .filter(|old| !theirs.rename_commands.contains_key(*old));
+        let renamed = renamed.chain(theirs.rename_commands.keys());
+        let renamed = renamed.map(|old| OptionChange::RenameCommand(old.clone(), old.clone()).as_in(theirs));
+        let all = OPTIONS.iter().map(|row| row.of(theirs)).chain(renamed);
+        all.filter(|change| change.as_in(ours) != *change).collect()
+    }
+
+    /// Whether the address is in question, so that the servers must be asked.
+    pub(super) fn is_disputed(&self) -> bool {
+        self.own()
+            .is_some_and(|own| own.address != self.other.address && shares_servers(own, self.other))
+    }
+
+    /// What is still to be taken over; `None` once that has been applied.
+    pub(super) fn changes(&self, roles: &Roles, by: &Signature) -> Option<MergedMaster> {
+        let (other, stamp) = (self.other, |setting: Setting| {
+            Some((setting.clone(), *self.other.stamps.get(&setting)?))
+        });
+        let mut merged = MergedMaster {
+            by: by.clone(),
+            master: other.name.clone(),
+            adopted: None,
+            above_epoch: None,
+            options: Vec::new(),
+            is_paused: None,
+            stamps: Stamps::new(),
+            protected: BTreeMap::new(),
+        };
+        let Some(own) = self.own() else {
+            return self.they_changed(&Setting::Monitor).then(|| MergedMaster {
+                adopted: Some(self.adopted(None)),
+                above_epoch: Some(other.config_epoch),
+                is_paused: self.is_paused_there().then_some(true),
+                stamps: other.stamps.clone(),
+                protected: other.lineage.protected.clone(),
+                ..merged
+            });
+        };
+        let unchanged = merged.clone();
+        merged.options = self.differing_options(own);
+        merged
+            .options
+            .retain(|change| self.only_they_changed(&Setting::of(change)));
+        merged.stamps.extend(
+            merged
+                .options
+                .iter()
+                .filter_map(|change| stamp(Setting::of(change))),
+        );
+        let is_paused_here = self.ours.membership.suspended.get(&own.name) == Some(&BY_OPERATOR);
+        if self.only_they_changed(&Setting::Pause) && is_paused_here != self.is_paused_there() {
+            merged.is_paused = Some(!is_paused_here);
+            merged.stamps.extend(stamp(Setting::Pause));
+        }
+        let is_adopted = own.address != other.address && self.prevails(own, roles);
+        if is_adopted {
+            merged.adopted = Some(self.adopted(Some(own)));
+            merged.stamps.extend(stamp(Setting::Address));
+        }
+        let is_above = own.config_epoch > other.config_epoch
+            || own.config_epoch == other.config_epoch && own.address == other.address;
+        let must_rise = is_adopted || !is_above && !self.mutants.has(Mutant::MergeKeepsEpoch);
+        merged.above_epoch = must_rise.then_some(self.theirs.current_epoch.max(other.config_epoch));
+        if shares_servers(own, other) {
+            merged.protected = self.to_protect(own, is_adopted, roles);
+        }
+        (merged != unchanged).then_some(merged)
+    }
+
+    /// Whether the other cluster's master replaces ours.
+    fn prevails(&self, own: &Group, roles: &Roles) -> bool {
+        let other = self.other;
+        if !shares_servers(own, other) {
+            return self.only_they_changed(&Setting::Address);
+        }
+        let departure = self.theirs.provenance.departure.as_ref();
+        // A ledger that predates the recovery lapsed with it.
+        let has_ledger = departure.is_some_and(|departure| departure.ledgers.contains(&other.name))
+            && self.they_changed(&Setting::of(&OptionChange::Durability(true)));
+        if has_ledger != own.ledger.is_some() {
+            return has_ledger;
+        }
+        let is_shown = |group: &Group| real_master(group, roles) == Some(&group.address);
+        match (is_shown(own), is_shown(other)) {
+            (false, false) => other.config_epoch > own.config_epoch,
+            (is_ours, _) => !is_ours,
+        }
+    }
+
+    fn adopted(&self, own: Option<&Group>) -> Adopted {
+        let (other, own) = (self.other, own.filter(|own| shares_servers(own, self.other)));
+        let mut replicas: Vec<HostPort> = other.replicas.keys().cloned().collect();
+        replicas.extend(
+            own.into_iter()
+                .flat_map(Group::servers)
+                .filter(|server| !other.has_server(server))
+                .cloned(),
+        );
+        Adopted {
+            address: other.address.clone(),
+            replicas,
+            lineage: Lineage {
+                protected: BTreeMap::new(),
+                ..Lineage::clone(&other.lineage)
+            },
+            options: other.options.clone(),
+            is_watched_by_all: self.theirs.membership.watched_by_all.contains(&other.name),
+        }
+    }
+
+    /// The servers that either side protects, and the master that is not chosen. It may have writes of its own if it still runs as a
+    /// master, or if the side that prevails never knew of its promotion. Repairs release it if it turns out to have none.
+    fn to_protect(&self, own: &Group, is_adopted: bool, roles: &Roles) -> BTreeMap<HostPort, Protection> {
+        let (chosen, rival, is_unknown) = match is_adopted {
+            true => (
+                &self.other.address,
+                &own.address,
+                self.we_changed(&Setting::Address),
+            ),
+            false => (
+                &own.address,
+                &self.other.address,
+                self.they_changed(&Setting::Address),
+            ),
+        };
+        let may_have_writes = roles.get(rival).map_or(is_unknown, Option::is_none);
+        let mut protected = self.other.lineage.protected.clone();
+        // This cluster may have released a server that the other has not seen since.
+        protected.retain(|server, _| {
+            roles
+                .get(server)
+                .is_none_or(|follows| follows.as_ref().is_none_or(|source| source == server))
+        });
+        if may_have_writes && !self.mutants.has(Mutant::MergeUnprotected) {
+            protected.insert(rival.clone(), Protection::ManualWrites);
+        }
+        match is_adopted {
+            true => protected.extend(own.lineage.protected.clone()),
+            false => protected.retain(|server, _| !own.lineage.protected.contains_key(server)),
+        }
+        protected.remove(chosen);
+        protected
+    }
+
+    /// What the other cluster had that is not taken over, once [`Self::changes`] has been applied.
+    pub(super) fn lost(&self) -> Vec<String> {
+        let (other, name) = (self.other, &self.other.name);
+        let Some(own) = self.own() else {
+            let is_changed = other.stamps.keys().any(|setting| self.they_changed(setting));
+            let text = format!("lost in a merge: the changes to {name}, because this cluster has removed it");
+            return Vec::from_iter(is_changed.then_some(text));
+        };
+        let is_lost = |setting: &Setting| {
+            self.they_changed(setting) || self.they_changed(&Setting::Monitor) || !self.we_changed(setting)
+        };
+        let options = self
+            .differing_options(own)
+            .into_iter()
+            .filter(|change| is_lost(&Setting::of(change)));
+        let mut lost: Vec<String> = options
+            .map(|change| change.without_secret().event_text())
+            .collect();
+        if own.address != other.address && is_lost(&Setting::Address) {
+            lost.push(format!("the master {}", other.address));
+        }
+        let is_paused_here = self.ours.membership.suspended.get(name) == Some(&BY_OPERATOR);
+        if is_paused_here != self.is_paused_there() && self.they_changed(&Setting::Pause) {
+            lost.push(
+                if is_paused_here {
+                    "the end of the pause"
+                } else {
+                    "the pause"
+                }
+                .to_owned(),
+            );
+        }
+        let downtimes = other
+            .downtimes
+            .iter()
+            .filter(|(server, downtime)| own.downtimes.get(*server) != Some(*downtime));
+        lost.extend(downtimes.map(|(server, _)| format!("the downtime of {server}")));
+        lost.into_iter()
+            .map(|what| format!("lost in a merge, for {name}: {what}"))
+            .collect()
+    }
+}
+
+fn shares_servers(one: &Group, other: &Group) -> bool {
+    one.servers().any(|server| other.has_server(server))
+}
+
+/// The masters of ours that the other cluster has removed. They stay, because monitoring one too many does no harm.
+pub(super) fn removed_there<'a>(
+    ours: &'a State,
+    theirs: &'a State,
+    has: impl Fn(&MasterName) -> bool + 'a,
+) -> impl Iterator<Item = &'a MasterName> {
+    let was_known = |group: &&std::sync::Arc<Group>| {
+        group
+            .stamps
+            .get(&Setting::Monitor)
+            .is_none_or(|stamp| theirs.has_seen(*stamp))
+    };
+    ours.groups
+        .values()
+        .filter(was_known)
+        .map(|group| &group.name)
+        .filter(move |name| !has(name))
+}

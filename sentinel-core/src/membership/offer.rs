@@ -1,0 +1,112 @@
+//! R20, on the side that leaves: a sentinel hands over the state of its former cluster before it joins the one that remains.
+//!
+//! Until then it keeps naming its own masters, so no client sees an older address or a lower epoch from it.
+
+use std::sync::Arc;
+
+use sentinel_proto::peer::{MERGE_SINCE, Statement};
+use sentinel_proto::types::PublicKey;
+
+use super::MERGE_MS;
+use super::knowledge::Knowledge;
+use super::mutants::Mutant;
+use super::output::Output;
+use super::types::Effect;
+use crate::replicated::{Group, State};
+use crate::time::MonoTime;
+
+/// An offer is repeated this often.
+pub(super) const REPEAT_MS: u64 = 1_000;
+/// The masters in one part, which must fit into a frame from a sentinel that is not a member.
+const MASTERS_PER_PART: usize = 64;
+
+/// Part of a departed sentinel's settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offer {
+    /// Its number, from 0.
+    pub part: u32,
+    /// No part follows.
+    pub is_last: bool,
+    /// The settings, with some of their masters.
+    pub state: Arc<State>,
+}
+
+/// The progress of the hand-over to one cluster.
+#[derive(Debug, Default)]
+pub(super) struct Offering {
+    gid: u64,
+    /// Since when that cluster has had a Raft leader, or has last taken a part.
+    since: Option<MonoTime>,
+    sent: Option<(PublicKey, MonoTime)>,
+    part: u32,
+}
+
+impl Offering {
+    /// Returns whether this node may ask to join the cluster of `target`.
+    pub(super) fn step(&mut self, known: &Knowledge, target: &Statement, out: &mut Output<'_>) -> bool {
+        let (settings, now) = (&known.local.settings, out.now);
+        if settings.provenance.departure.is_none() || known.mutants.has(Mutant::NoMerge) {
+            return true;
+        }
+        if self.gid != target.gid {
+            *self = Self {
+                gid: target.gid,
+                ..Self::default()
+            };
+        }
+        let Some(offer) = part_of(settings, self.part) else {
+            return true;
+        };
+        let raft_leader = known.trusted(now).find(|(_, peer)| {
+            peer.statement.gid == target.gid
+                && peer.statement.group.as_ref().is_some_and(|cluster| cluster.leads)
+        });
+        let is_led = raft_leader.is_some() || super::succession::has_leader(target);
+        let since = *self.since.insert(self.since.filter(|_| is_led).unwrap_or(now));
+        if now.ms_since(since) >= MERGE_MS
+            || raft_leader.is_some_and(|(_, peer)| peer.statement.version < MERGE_SINCE)
+        {
+            out.log(format!(
+                "Cluster {:016x} has not merged the state of this sentinel's former cluster. Check its masters and their options, \
+                 because changes since the two parted are lost",
+                target.gid
+            ));
+            self.part = u32::MAX;
+            return true;
+        }
+        if let Some((key, _)) =
+            raft_leader.filter(|_| self.sent.is_none_or(|(_, at)| now.ms_since(at) >= REPEAT_MS))
+        {
+            self.sent = Some((key, now));
+            out.push(Effect::Offer(key, offer));
+        }
+        false
+    }
+
+    pub(super) fn taken(&mut self, by: PublicKey, part: u32) {
+        if part == self.part && self.sent.take_if(|(to, _)| *to == by).is_some() {
+            (self.part, self.since) = (part.saturating_add(1), None);
+        }
+    }
+}
+
+/// A state without masters still has one part.
+fn part_of(settings: &State, part: u32) -> Option<Offer> {
+    let first = usize::try_from(part).ok()?.checked_mul(MASTERS_PER_PART)?;
+    let without_history = |group: &Arc<Group>| Group {
+        history: Default::default(),
+        ..Group::clone(group)
+    };
+    let groups = settings.groups.values().skip(first).take(MASTERS_PER_PART);
+    (part == 0 || first < settings.groups.len()).then(|| Offer {
+        part,
+        is_last: first.saturating_add(MASTERS_PER_PART) >= settings.groups.len(),
+        state: Arc::new(State {
+            groups: groups
+                .map(|group| (group.name.clone(), Arc::new(without_history(group))))
+                .collect(),
+            audit: Arc::default(),
+            ..State::clone(settings)
+        }),
+    })
+}

@@ -1,0 +1,131 @@
+//! Who changed what, as far as a merge of two clusters needs to know.
+//!
+//! Each setting has the stamp of the entry that last changed it, and each state knows how much of every other cluster's log it
+//! contains. A stamp that a state has not seen marks a change that was made elsewhere after the two parted. This also holds for
+//! siblings, and for chains of recoveries.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sentinel_proto::peer::MERGE_SINCE;
+use sentinel_proto::types::MasterName;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use super::change::Change;
+use super::options::OptionChange;
+use super::state::{BY_OPERATOR, State};
+
+/// One entry of one cluster's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    /// The cluster's ID.
+    pub gid: u64,
+    /// The entry's index.
+    pub index: u64,
+}
+
+/// What a stamp is about.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Setting {
+    /// That the master is monitored.
+    Monitor,
+    /// Its address.
+    Address,
+    /// Whether an operator has paused it.
+    Pause,
+    /// An option, by name.
+    Option(SmolStr),
+}
+
+impl Setting {
+    /// The setting that a change concerns.
+    #[must_use]
+    pub fn of(change: &OptionChange) -> Self {
+        Self::Option(match change {
+            OptionChange::RenameCommand(old, _) => {
+                format!("rename-command {}", old.to_ascii_uppercase()).into()
+            }
+            other => other.row().map(|row| row.name).unwrap_or_default().into(),
+        })
+    }
+}
+
+/// The stamps of one group. A setting without one has not changed since the first cluster was bootstrapped or upgraded.
+pub type Stamps = BTreeMap<Setting, Stamp>;
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// For each predecessor and each merged cluster, the last index that this state contains.
+    pub included: BTreeMap<u64, u64>,
+    /// Present in the settings of a sentinel that has left its cluster for another branch of it.
+    pub departure: Option<Departure>,
+}
+
+/// What the settings of an unjoined sentinel cannot express of the cluster that it has left.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Departure {
+    /// That cluster's ID.
+    pub gid: u64,
+    /// The masters in these settings that come from the sentinel's own file, and not from that cluster.
+    pub own: BTreeSet<MasterName>,
+    /// The masters that had a ledger.
+    pub ledgers: BTreeSet<MasterName>,
+    /// The masters that an operator had paused.
+    pub paused: BTreeSet<MasterName>,
+}
+
+impl State {
+    /// Whether this state contains an entry.
+    #[must_use]
+    pub fn has_seen(&self, stamp: Stamp) -> bool {
+        let last = match stamp.gid == self.membership.gid {
+            true => Some(&self.last_applied),
+            false => self.provenance.included.get(&stamp.gid),
+        };
+        last.is_some_and(|last| stamp.index <= *last)
+    }
+
+    /// Whether this state contains all that a departed sentinel's settings have of their cluster.
+    #[must_use]
+    pub fn has_merged(&self, departed: &Self) -> bool {
+        let provenance = &departed.provenance;
+        provenance
+            .departure
+            .as_ref()
+            .is_some_and(|Departure { gid, .. }| {
+                let index = provenance.included.get(gid).copied().unwrap_or(0);
+                self.has_seen(Stamp { gid: *gid, index })
+            })
+    }
+}
+
+/// Stamps the settings that an entry has changed. An earlier release could not read a snapshot's stamps.
+pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
+    if state.is_lone() || state.understood < MERGE_SINCE {
+        return;
+    }
+    let gid = state.membership.gid;
+    for change in changes {
+        let (master, setting) = match change {
+            Change::Monitored(group) => (&group.name, Setting::Monitor),
+            Change::OptionSet(master, option) => (master, Setting::of(option)),
+            Change::Switched { master, .. } | Change::AddressSet { master, .. } => (master, Setting::Address),
+            Change::Suspended(master, BY_OPERATOR) => (master, Setting::Pause),
+            // The same entry also ends a suspension, which must not count as a decision about a master that was never paused.
+            Change::Resumed(master) if is_stamped(state, master, &Setting::Pause) => (master, Setting::Pause),
+            _ => continue,
+        };
+        if let Some(group) = state.groups.get_mut(master) {
+            Arc::make_mut(group).stamps.insert(setting, Stamp { gid, index });
+        }
+    }
+}
+
+fn is_stamped(state: &State, master: &MasterName, setting: &Setting) -> bool {
+    state
+        .groups
+        .get(master)
+        .is_some_and(|group| group.stamps.contains_key(setting))
+}
