@@ -4,8 +4,8 @@
 //! master, a good replica is there ----> hand over ---> replica ---> another one follows the master ---> may be stopped
 //! ```
 //!
-//! The caller asks until the answer is "may be stopped". Each request marks its server in the log for a minute, so that
-//! servers which drain at once do not rely on each other.
+//! The caller asks until the answer is "may be stopped". Each request marks its server in the log for a minute, so that a
+//! master does not hand over to a server that is about to stop.
 
 use std::fmt;
 
@@ -75,7 +75,7 @@ impl fmt::Display for Drained {
             }
             Self::NoOther => {
                 "no other replica could take over: start another one, or wait until one has caught up and \
-                 is neither draining nor in downtime"
+                 is not in downtime"
             }
         })
     }
@@ -113,15 +113,14 @@ impl Seen {
     }
 }
 
-/// The replicas that could do a server's work, the most complete first. A replica may rely on one that began to drain after it.
+/// The replicas that could do a server's work, the most complete first.
 #[must_use]
 pub fn successors<'a>(group: &Group, server: &HostPort, seen: &'a Seen, now: WallTime) -> Vec<&'a HostPort> {
     let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
-    let own = seen.mark(group, server, now).filter(|_| *server != group.address);
     let stays = |replica: &HostPort| {
-        let is_later = |mark: &DrainMark| own.is_some_and(|own| own.since < mark.since);
         // A replica in downtime is not promoted, and may be stopped at any moment.
-        group.downtime(replica, now).is_none() && seen.mark(group, replica, now).is_none_or(is_later)
+        group.downtime(replica, now).is_none()
+            && (*server != group.address || seen.mark(group, replica, now).is_none())
     };
     let mut found: Vec<&(HostPort, u64)> = seen.followers.iter().collect();
     found.retain(|(replica, lacks)| replica != server && *lacks <= tolerated && stays(replica));
@@ -214,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_drain_at_once_do_not_rely_on_each_other() {
+    fn a_master_does_not_hand_over_to_a_server_that_drains() {
         use crate::replicated::{Outcome, State, apply};
         let mut seen = Seen {
             master: true,
@@ -250,7 +249,7 @@ mod tests {
         mark(&mut state, 6381, None);
         mark(&mut state, 6380, None);
         assert!(matches!(mark(&mut state, 6379, Some(6380)), Outcome::Rejected(_)));
-        let marked = [Drained::NoSuccessor, Drained::NoOther, Drained::Yes];
+        let marked = [Drained::NoSuccessor, Drained::Yes, Drained::Yes];
         assert_eq!(judged(&state, &seen, MARK_MS), marked);
         assert_eq!(judged(&state, &seen, 2 * MARK_MS)[0], Drained::HandOver);
         seen.run_ids.insert(at(6381), "restarted".into());

@@ -96,11 +96,25 @@ impl World {
             let is_member = |state: &State| {
                 state.members.contains_key(&disk.raft_id) && !state.membership.settled.is_empty()
             };
-            if let Some((gid, state)) = node.held().filter(|(_, state)| disk.gid != 0 && is_member(state)) {
-                let left = disk.settings.provenance.departure.as_ref().map(|left| left.gid);
-                merged.shows(disk.key, state, left, |other| {
-                    succession.origin(other) == succession.origin(gid)
-                })?;
+            let Some((gid, state)) = node.held().filter(|(_, state)| disk.gid != 0 && is_member(state))
+            else {
+                continue;
+            };
+            let before = merged.shows(disk.key, state, |other| {
+                succession.origin(other) == succession.origin(gid)
+            })?;
+            let left = disk.settings.provenance.departure.as_ref().map(|left| left.gid);
+            if let Some(before) = before.filter(|before| Some(before.membership.gid) == left) {
+                let (other, name) = (before.membership.gid, &self.directory.names[0]);
+                let master = |state: &State| state.groups.get(name).map(|group| group.address.clone());
+                // The states of this world record no offsets. So nobody knows of writes to an unreachable server that both knew as a master.
+                let is_known = |rival: &_| {
+                    self.replication.was_promoted_by(rival, other)
+                        || self.replication.roles(&self.net, node.place).contains_key(rival)
+                };
+                let rival =
+                    master(&before).filter(|rival| Some(rival) != master(state).as_ref() && is_known(rival));
+                merged.brought.extend(rival.map(|rival| (gid, other, rival)));
             }
         }
         let claims = self.claims_in_reach();

@@ -247,10 +247,11 @@ impl World {
 
 impl Node {
     fn has_sync(&self) -> bool {
-        self.storage.disk.log.iter().any(|entry| match &entry.payload {
-            Payload::Command(command) => command.enables_sync(),
-            Payload::Base(state) => state.has_sync(),
-            Payload::Blank | Payload::Votes(_) => false,
-        })
+        self.storage.disk.settings.has_sync()
+            || self.storage.disk.log.iter().any(|entry| match &entry.payload {
+                Payload::Command(command) => command.enables_sync(),
+                Payload::Base(state) => state.has_sync(),
+                Payload::Blank | Payload::Votes(_) => false,
+            })
     }
 }

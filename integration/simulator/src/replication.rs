@@ -25,6 +25,7 @@ pub(crate) struct Server {
     pub(crate) written: Option<u64>,
     /// The cluster that has begun a failover away from it. That cluster's last writes are lost by design.
     deposed_by: Option<u64>,
+    promoted_by: Option<u64>,
     /// For how long each cluster has seen it with the wrong role.
     wrong_ms: BTreeMap<u64, u64>,
 }
@@ -42,6 +43,7 @@ impl Replication {
             source: (number > 0).then(|| Directory::server(0, 0)),
             written: None,
             deposed_by: None,
+            promoted_by: None,
             wrong_ms: BTreeMap::new(),
         };
         Self {
@@ -60,6 +62,12 @@ impl Replication {
             .collect()
     }
 
+    pub(crate) fn was_promoted_by(&self, address: &HostPort, gid: u64) -> bool {
+        self.servers
+            .iter()
+            .any(|server| server.address == *address && server.promoted_by == Some(gid))
+    }
+
     /// A failover by a sentinel at `place`, which attaches the replicas that it reaches. Its cluster gives up the old master.
     pub(crate) fn promote(
         &mut self,
@@ -76,7 +84,7 @@ impl Replication {
             .filter(|server| net.reaches_server(place, server.number))
         {
             if server.address == *chosen {
-                (server.source, server.deposed_by) = (None, None);
+                (server.source, server.deposed_by, server.promoted_by) = (None, None, Some(gid));
             } else if server.source.is_some() {
                 server.source = Some(chosen.clone());
             }

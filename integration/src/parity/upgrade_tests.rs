@@ -81,9 +81,9 @@ fn make_leader(d: &mut Topology, wanted: usize, programs: &[&Program; 3]) -> Res
     anyhow::bail!("sentinel {wanted} does not become the Raft leader")
 }
 
-fn upgrade_b786344(is_sync: bool) -> Result<()> {
+fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
     with_servers(|d| {
-        let (old, new) = (release("b786344"), d.program.clone());
+        let (old, new) = (release(commit), d.program.clone());
         d.program = old.clone();
         d.start_sentinels()?;
         d.await_voters()?;
@@ -119,10 +119,8 @@ fn upgrade_b786344(is_sync: bool) -> Result<()> {
             has_syncs(d, &format!("{stage}"))?;
             let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
             let parks_anew = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
-            ensure!(
-                !d.is_stuck && parks_anew != programs.contains(&&old),
-                "stage {stage}"
-            );
+            let has_b786344 = commit == "b786344" && programs.contains(&&old);
+            ensure!(!d.is_stuck && parks_anew != has_b786344, "stage {stage}");
         }
         let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
         ensure!(lost <= super::IN_FLIGHT * stages.len(), "{lost} writes are lost");
@@ -133,7 +131,7 @@ fn upgrade_b786344(is_sync: bool) -> Result<()> {
 #[test]
 #[ignore = "make upgrade-test"]
 fn b786344_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
-    upgrade_b786344(false)
+    upgrade_one_at_a_time("b786344", false)
 }
 
 #[test]
@@ -156,7 +154,19 @@ fn a_data_directory_of_b786344_keeps_its_file_unwritten() -> Result<()> {
 #[test]
 #[ignore = "make upgrade-test"]
 fn b786344_is_upgraded_under_durability_sync() -> Result<()> {
-    upgrade_b786344(true)
+    upgrade_one_at_a_time("b786344", true)
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn release_957bfe04_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
+    upgrade_one_at_a_time("957bfe04", false)
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn release_957bfe04_is_upgraded_under_durability_sync() -> Result<()> {
+    upgrade_one_at_a_time("957bfe04", true)
 }
 
 #[test]

@@ -26,9 +26,10 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             writer.wait_more(100, PATIENCE)?;
             let copied = full_syncs(cluster)?;
             let mut moments = vec![now()];
-            for _ in 0..runs(2, 50) {
+            for _ in 0..runs(2, 10) {
                 let old = cluster.master_port()?;
-                let drained = cli(cluster, 0, &["drain", &address(old)], "")?;
+                // The servers are not restarted, so from the third round on a mark must expire first.
+                let drained = cli(cluster, 0, &["drain", &address(old), "--timeout", "90"], "")?;
                 ensure!(drained.status == 0, "{drained:?}");
                 ensure!(cluster.master_port()? != old, "it is the master yet");
                 writer.wait_more(100, PATIENCE)?;

@@ -189,12 +189,13 @@ fn after_a_restart_of_all_servers_why_does_not_ask_for_a_missing_one() {
             contains(&why["obstacle"]["remedy"], "all servers answer")?;
             let text = why.to_string();
             ensure!(
-                !text.contains("unrelated") && !text.contains("bring back"),
+                ["unrelated", "bring back", "unreachable"]
+                    .iter()
+                    .all(|word| !text.contains(word)),
                 "{why}"
             );
             Ok(())
         })?;
-        println!("{:#}", group.why(0)?);
         group.expect_cli(&format!("accept-loss {GROUP} --yes"), 0, "")?;
         wait("the alarm is cleared", || {
             group.ask("SET", "durability sync")?.text()

@@ -5,6 +5,9 @@
 //!
 //! `b786344/` has two groups. `m` failed over to port 17003 after a crash, and has `parallel-syncs 7`. `s` has `durability sync`, and
 //! switched over to port 17013.
+//!
+//! `957bfe04/` is a cluster that recovered automatically from two lost directories. Then it did the same as in `b786344/`, and
+//! paused `m`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,12 +21,14 @@ use crate::common::open;
 pub(crate) fn released(commit: &str, folder: &Path) -> PathBuf {
     let path = folder.join("raft");
     drop(DataDir::open(&path, &DirOptions::default()).unwrap());
-    std::fs::create_dir_all(path.join("gen-1")).unwrap();
+    let generation = if commit == "957bfe04" { "gen-2" } else { "gen-1" };
+    std::fs::create_dir_all(path.join(generation)).unwrap();
     let released = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/store")
         .join(commit);
-    for file in ["CURRENT", "gen-1/committed", "gen-1/log.redb", "gen-1/snapshot"] {
-        std::fs::copy(released.join(file), path.join(file)).unwrap();
+    let stored = ["committed", "log.redb", "snapshot"].map(|file| Path::new(generation).join(file));
+    for file in stored.into_iter().chain(["CURRENT".into()]) {
+        std::fs::copy(released.join(&file), path.join(&file)).unwrap();
     }
     path
 }
@@ -46,6 +51,28 @@ async fn the_masters_options_and_ledger_of_b786344_are_recovered() {
         assert_eq!(
             enrolled.map(|replica| replica.port).collect::<Vec<_>>(),
             [17011, 17012]
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_recovery_pause_and_ledger_of_957bfe04_are_recovered() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = released("957bfe04", folder.path());
+    let exported = raft_store::read_state(&path).unwrap().unwrap();
+    let opened = open(&Arc::default(), path, RaftSettings::default())
+        .await
+        .unwrap();
+    assert_eq!(opened.handle.status().voters.len(), 3);
+    for state in [&exported, &opened.recovered] {
+        let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
+        assert_eq!((state.members.len(), state.understood), (3, 11));
+        assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
+        assert!(m.config_epoch > 1_000_000 && !state.may_act(&m.name));
+        assert!(state.recovery.recovered_at.is_some() && state.membership.predecessors.len() == 1);
+        assert_eq!(
+            (s.address.port, s.ledger.as_ref().unwrap().replicas.len()),
+            (17013, 2)
         );
     }
 }

@@ -3,10 +3,10 @@
 use sentinel_proto::HostPort;
 
 use super::restart::{has_lost_part, verdict};
-use super::unrelated::is_unrelated;
+use super::unrelated::{is_unrelated, visitor};
 use super::{GroupView, Loss};
 use crate::history::{Protection, Record};
-use crate::instance::{ReportedRole, Shown};
+use crate::instance::{ReplicationLink, ReportedRole, Shown};
 use crate::replicated::{Plan, RefusalReason};
 use crate::settle::{is_decided, is_followed};
 use crate::time::MonoTime;
@@ -48,6 +48,9 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     };
     if is_unrelated(view, server) {
         return Overwrite::Unrelated;
+    }
+    if report.link == ReplicationLink::Syncing && visitor(view, server).is_some() {
+        return Overwrite::Wait;
     }
     if view.is_classic() {
         return match is_disputed(view, report.follows.as_ref().unwrap_or(server)) {
@@ -160,7 +163,11 @@ pub(crate) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a
 }
 
 /// Until when a manually promoted server and its replicas are left alone, so that an operator can finish a switchover.
+/// Another deployment's new replica gets as long to begin its sync.
 pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Option<MonoTime> {
+    if let Some(shown) = visitor(view, server) {
+        return Some(shown.memory.ready_at.plus(MANUAL_PATIENCE_MS)).filter(|until| *until > view.now);
+    }
     let source = view.shown(server)?.follows.as_ref().unwrap_or(server);
     let until = view
         .instances

@@ -4,6 +4,7 @@ use sentinel_proto::HostPort;
 
 use super::GroupView;
 use crate::history::Record;
+use crate::instance::Shown;
 
 /// How far the clocks of two sentinels may differ.
 pub(super) const CLOCKS_APART_MS: u64 = 120_000;
@@ -22,6 +23,24 @@ pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
             || *server == view.group.address && is_consistent(view)
     };
     has_foreign_data(view, server) && !is_attached()
+        || visitor(view, server).is_some_and(|shown| shown.is_linked)
+}
+
+/// A new process at a replica's address that has nothing of the group, and is to replicate from a server outside it. If that works,
+/// it is another deployment's new replica. If not, it is one of ours with an outdated file.
+pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a Shown> {
+    let (group, shown) = (view.group, view.last_shown(server)?);
+    let is_recorded = group
+        .lineage
+        .servers
+        .values()
+        .any(|record| record.run_id == shown.run_id);
+    let follows_outsider = shown
+        .follows
+        .as_ref()
+        .is_some_and(|master| !group.has_server(master));
+    let is_new = !is_recorded && !view.line.is_empty() && !view.line.knows(&shown.id);
+    (follows_outsider && is_new && *server != group.address).then_some(shown)
 }
 
 /// Whether a server lacks the group's history although one of ours would show it.

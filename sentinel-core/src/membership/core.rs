@@ -255,6 +255,7 @@ impl MembershipCore {
             gid: hello.gid,
             is_settled: hello.settled,
             is_shared,
+            was_shared: false,
             at: now,
         };
         known.hellos.record(&hello.master_name, hello.key, sender);

@@ -105,6 +105,17 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
         return Some(refused(refusal));
     }
     if let Some((_, key, sender)) = known.hellos.senders().find(|(_, _, sender)| sender.gid != 0) {
+        // A sentinel that has a state to hand over asks only once there is a Raft leader.
+        if known
+            .peers
+            .find(*key)
+            .is_some_and(|(_, peer)| !super::succession::has_leader(&peer.statement))
+        {
+            return Some(Reason::Refused {
+                by: sender.address.clone(),
+                why: JoinRefusal::NoRaftLeader,
+            });
+        }
         let why = match known.peers.dialled(&sender.address) {
             Some(Dialled::Nobody(why)) => why.clone(),
             _ if known.peers.find(*key).is_some() => "a request is pending".to_owned(),

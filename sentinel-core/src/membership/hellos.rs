@@ -24,6 +24,8 @@ pub(super) struct Sender {
     pub(super) is_settled: bool,
     /// It was heard on a server of this group, and not on a foreign one.
     pub(super) is_shared: bool,
+    /// So was the hello before it.
+    pub(super) was_shared: bool,
     pub(super) at: MonoTime,
 }
 
@@ -43,8 +45,9 @@ pub(super) struct Hellos {
 }
 
 impl Hellos {
-    pub(super) fn record(&mut self, name: &MasterName, key: KeyHash, sender: Sender) {
+    pub(super) fn record(&mut self, name: &MasterName, key: KeyHash, mut sender: Sender) {
         let senders = self.senders.entry(name.clone()).or_default();
+        sender.was_shared = senders.get(&key).is_some_and(|last| last.is_shared);
         make_room(senders, &key, |sender| sender.at);
         senders.insert(key, sender);
     }
@@ -132,10 +135,10 @@ impl Hellos {
         })
     }
 
-    /// Whether this cluster publishes on the group's servers.
+    /// Whether this cluster publishes on the group's servers. One hello may reach a reused address before its sender notices.
     pub(super) fn hears_cluster(&self, name: &MasterName, gid: u64) -> bool {
         self.senders_of(name)
-            .any(|sender| sender.gid == gid && sender.is_shared)
+            .any(|sender| sender.gid == gid && sender.is_shared && sender.was_shared)
     }
 
     /// Whether any other sentinel, of either kind, has published about a master within this time.

@@ -173,7 +173,7 @@ impl Sides<'_> {
     }
 
     /// The servers that either side protects, and the master that is not chosen. It may have writes of its own if it still runs as a
-    /// master, or if the side that prevails never knew of its promotion. Repairs release it if it turns out to have none.
+    /// master, or if the side that prevails knows less of it than the other. Repairs release it if it turns out to have none.
     fn to_protect(&self, own: &Group, is_adopted: bool, roles: &Roles) -> BTreeMap<HostPort, Protection> {
         let (chosen, rival, is_unknown) = match is_adopted {
             true => (
@@ -187,7 +187,9 @@ impl Sides<'_> {
                 self.they_changed(&Setting::Address),
             ),
         };
-        let may_have_writes = roles.get(rival).map_or(is_unknown, Option::is_none);
+        let seen = |group: &Group| group.lineage.servers.get(rival).map(|record| record.seen);
+        let has_served = (seen(self.other) > seen(own)) != is_adopted && seen(self.other) != seen(own);
+        let may_have_writes = roles.get(rival).map_or(is_unknown || has_served, Option::is_none);
         let mut protected = self.other.lineage.protected.clone();
         // This cluster may have released a server that the other has not seen since.
         protected.retain(|server, _| {

@@ -331,7 +331,7 @@ pub(super) fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
         && (statement.rank != raft.rank || raft.state.recovery.recovered_at.is_some())
 }
 
-/// Whether this node leaves its cluster for another branch of it.
+/// Whether this node leaves its cluster for another branch of it, or for another cluster on its servers.
 fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
     let raft = &known.raft;
     let prevails = |other: &Statement| {
@@ -347,16 +347,16 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
             (other.rank, other.gid) > (raft.rank, raft.gid) && !membership.predecessors.contains(&other.gid);
         has_leader(other) && has_suspended_us || (has_leader(other) || is_later) && is_stranded
     };
-    // What is left of two clusters on the same servers can recover only together.
-    let is_other_remnant = |other: &Statement| {
-        let shares = |(name, about): (_, &NameStatement)| about.settled && known.shares_servers(name, other);
-        ![0, raft.gid].contains(&other.gid)
-            && !has_leader(other)
-            && other.names.iter().any(shares)
+    // What is left of a cluster can neither act nor recover beside another one on the same servers.
+    let is_neighbour = |other: &Statement| {
+        let is_enabled = other.group.as_ref().is_some_and(|cluster| cluster.settle_in_log);
+        other.gid != raft.gid
+            && is_enabled
+            && other.names.keys().any(|name| known.shares_servers(name, other))
             && !objects(known, RECENT_MS, now)
     };
     let mut branches = known.trusted(now).filter(|(_, peer)| {
-        is_branch(known, &peer.statement) || is_stranded && is_other_remnant(&peer.statement)
+        is_branch(known, &peer.statement) || is_stranded && is_neighbour(&peer.statement)
     });
     branches.any(|(_, peer)| prevails(&peer.statement)) && !known.mutants.has(Mutant::BranchesStay)
 }

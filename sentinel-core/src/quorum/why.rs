@@ -22,7 +22,7 @@ use crate::groups::GroupsCore;
 use crate::groups::Hold;
 use crate::groups::choice::Occasion;
 use crate::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::replicated::{Group, Phase, Plan, Refusal, Step};
+use crate::replicated::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::standstill::standstill;
 use crate::time::MonoTime;
 use crate::watching::{counts, watches_here};
@@ -152,6 +152,12 @@ impl GroupsCore {
         let until_ms = rules
             .as_ref()
             .and_then(|o| self.until(o, group, subject, (now, wall)));
+        let mut forecast = forecast(group, subject, now, wall);
+        if matches!(rules, Some(Obstacle::NoneProven(_))) {
+            forecast
+                .refused
+                .retain(|refusal| refusal.reason != RefusalReason::Awaiting);
+        }
         let master = soft.instances.get(&group.address);
         Some(Explanation {
             master: name.clone(),
@@ -161,7 +167,7 @@ impl GroupsCore {
                 .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
             agreeing: soft.agreeing,
             odown_quorum: group.options.odown_quorum,
-            forecast: forecast(group, subject, now, wall),
+            forecast,
             obstacle: rules,
             until_ms,
             guarantee: super::guarantee::guarantee(&self.state, group, soft, now, wall)

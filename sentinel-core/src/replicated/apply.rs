@@ -102,9 +102,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         }
         Command::Conclude { .. } => conclude(state, command),
         Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
-        Command::Drain(master, drain) => {
-            super::draining::mark(state, index, master, drain).map(|()| Vec::new())
-        }
+        Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Signed { by, command } => super::signed::apply_signed(state, index, by, command),
     }

@@ -17,8 +17,6 @@ use super::state::State;
 pub struct DrainMark {
     /// The mark ends when the server restarts.
     pub run_id: SmolStr,
-    /// The log index of its first request. Of two replicas that drain at once, the earlier one may stop.
-    pub since: u64,
     /// When the mark ends, unless it is renewed.
     pub until: WallTime,
 }
@@ -58,12 +56,7 @@ impl Draining {
 }
 
 /// The order in the log decides between a replica's own mark and its choice as a successor.
-pub(super) fn mark(
-    state: &mut State,
-    index: u64,
-    master: &MasterName,
-    drain: &Drain,
-) -> Result<(), Rejection> {
+pub(super) fn mark(state: &mut State, master: &MasterName, drain: &Drain) -> Result<(), Rejection> {
     let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
     let (server, mut draining) = (&drain.server, group.draining.clone().unwrap_or_default());
     if !group.has_server(server) {
@@ -76,9 +69,6 @@ pub(super) fn mark(
     }
     let mark = DrainMark {
         run_id: drain.run_id.clone(),
-        since: draining
-            .mark(server, &drain.run_id, drain.at)
-            .map_or(index, |mark| mark.since),
         until: drain.until,
     };
     draining

@@ -43,18 +43,7 @@ pub fn refounded((held, committed): (&State, u64), gid: u64, node: NodeId, membe
             .included
             .insert(held.membership.gid, committed);
     }
-    // The changes that the old cluster may never commit count as the new one's.
-    let is_uncommitted = |stamp: &Stamp| stamp.gid == held.membership.gid && stamp.index > committed;
-    for group in state
-        .groups
-        .values_mut()
-        .filter(|group| group.stamps.values().any(is_uncommitted))
-    {
-        let stamps = Arc::make_mut(group).stamps.values_mut();
-        stamps
-            .filter(|stamp| is_uncommitted(stamp))
-            .for_each(|stamp| *stamp = Stamp { gid, index: 0 });
-    }
+    restamp_tail(&mut state, (held.membership.gid, committed), gid);
     let membership = Arc::make_mut(&mut state.membership);
     membership.predecessors.push(membership.gid);
     if membership.predecessors.len() > PREDECESSORS_KEPT {
@@ -65,6 +54,21 @@ pub fn refounded((held, committed): (&State, u64), gid: u64, node: NodeId, membe
     membership.voters.clear();
     admit(&mut state, node, member);
     state
+}
+
+/// A cluster may never commit the end of its log, so those changes count as those of cluster `gid`.
+fn restamp_tail(state: &mut State, (old, committed): (u64, u64), gid: u64) {
+    let is_uncommitted = |stamp: &Stamp| stamp.gid == old && stamp.index > committed;
+    for group in state
+        .groups
+        .values_mut()
+        .filter(|group| group.stamps.values().any(is_uncommitted))
+    {
+        let stamps = Arc::make_mut(group).stamps.values_mut();
+        stamps
+            .filter(|stamp| is_uncommitted(stamp))
+            .for_each(|stamp| *stamp = Stamp { gid, index: 0 });
+    }
 }
 
 /// A sentinel's own settings, with the changes that a cluster acknowledged before it gave way to another.
@@ -120,6 +124,8 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
             .groups
             .insert(group.name.clone(), Arc::new(unjoined(group)));
     }
+    // An ID that no cluster has, so every cluster takes them for news.
+    restamp_tail(&mut settings, (membership.gid, committed), !membership.gid);
     settings.current_epoch = left.current_epoch;
     Arc::make_mut(&mut settings.membership).watched_by_all = membership.watched_by_all.clone();
     let mut included: BTreeMap<u64, u64> = membership.predecessors.iter().map(|gid| (*gid, 0)).collect();

@@ -126,7 +126,7 @@ pub async fn apply_withheld(
     }
 }
 
-/// Offers this file's credentials for as long as failover is not enabled.
+/// Offers this file's credentials until the cluster has some that work.
 pub async fn correct_logins(
     mut masters: Vec<MasterConfig>,
     raft: &RaftHandle,
@@ -136,9 +136,12 @@ pub async fn correct_logins(
     while !masters.is_empty() {
         tokio::time::sleep(AGAIN_AFTER).await;
         let state = raft.state();
-        masters.retain(|master| !state.membership.settled.contains(&master.name));
-        let each = masters.iter().map(|master| corrected_login(master, &state, via));
-        propose_all(few_at_once(each.collect()).await, raft, &by).await;
+        let each = masters
+            .iter()
+            .map(|master| async { Some((master.clone(), corrected_login(master, &state, via).await?)) });
+        let (open, corrections): (Vec<_>, Vec<_>) = few_at_once(each.collect()).await.into_iter().unzip();
+        propose_all(corrections.into_iter().flatten().collect(), raft, &by).await;
+        masters = open;
     }
 }
 

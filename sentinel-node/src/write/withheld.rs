@@ -186,23 +186,40 @@ pub(super) async fn withhold(
 }
 
 /// The first file to be committed may be the one with a mistyped password. This one's credentials then replace them.
+///
+/// Returns `None` once there is nothing to correct, and otherwise the correction, if it is possible yet.
 pub(super) async fn corrected_login(
     master: &MasterConfig,
     state: &State,
     via: (&SentinelId, &Outgoing),
-) -> Option<Command> {
-    let own = login(&master.options);
-    let group = state
+) -> Option<Option<Command>> {
+    let (own, name) = (login(&master.options), &master.name);
+    let Some(group) = state
         .groups
-        .get(&master.name)
-        .filter(|group| login(&group.options) != own && !state.is_lone())?;
+        .get(name)
+        .filter(|group| login(&group.options) != own && !state.is_lone())
+    else {
+        return (!state.membership.settled.contains(name)).then_some(None);
+    };
+    let entries = state
+        .audit
+        .entries()
+        .filter(|entry| entry.master.as_ref() == Some(name));
+    if entries
+        .flat_map(|entry| &entry.options)
+        .any(|altered| is_login(&altered.after))
+    {
+        return None;
+    }
     let servers = try_logins(group, &own, via).await;
-    (is_accepted(&servers) && servers.iter().all(|server| server.committed != Some(true))).then(|| {
-        Command::SetOptions {
-            master: master.name.clone(),
-            changes: changes(own),
-        }
-    })
+    let correction = is_accepted(&servers).then(|| Command::SetOptions {
+        master: name.clone(),
+        changes: changes(own),
+    });
+    servers
+        .iter()
+        .all(|server| server.committed != Some(true))
+        .then_some(correction)
 }
 
 /// Runs checks that connect to the servers of one group each, and returns what they find.

@@ -27,7 +27,7 @@ pub(crate) struct Merged {
     shown: BTreeMap<PublicKey, Shown>,
     in_reach_ms: BTreeMap<Claim, u64>,
     /// The claims of sentinels that have joined the first cluster.
-    brought: BTreeSet<Claim>,
+    pub(crate) brought: BTreeSet<Claim>,
     /// An operator has asked to remove a master.
     pub(crate) has_removal: bool,
 }
@@ -37,50 +37,34 @@ fn values(group: &Group) -> [u64; 2] {
 }
 
 impl Merged {
-    /// A member shows `state`, after it has `left` a cluster for another branch. `is_branch` says whether a cluster has the same origin.
+    /// A member shows `state`. `is_branch` says whether a cluster has the same origin. Returns what it showed before, if that was
+    /// another branch's state.
     pub(crate) fn shows(
         &mut self,
         key: PublicKey,
         state: &Arc<State>,
-        left: Option<u64>,
         is_branch: impl Fn(u64) -> bool,
-    ) -> Result<(), String> {
-        let mut seen = BTreeSet::new();
-        if let Some(before) = self
+    ) -> Result<Option<Arc<State>>, String> {
+        let before = self
             .shown
             .remove(&key)
-            .filter(|before| is_branch(before.state.membership.gid))
-        {
-            if before.state.membership.gid != state.membership.gid {
-                before
-                    .state
-                    .groups
-                    .keys()
-                    .try_for_each(|name| self.compare(name, &before, state))?;
-                let has_left = left == Some(before.state.membership.gid);
-                let is_rival = |old: &&Arc<Group>| {
-                    has_left
-                        && state
-                            .groups
-                            .get(&old.name)
-                            .is_some_and(|new| new.address != old.address)
-                };
-                let claim = |old: &Arc<Group>| {
-                    (
-                        state.membership.gid,
-                        before.state.membership.gid,
-                        old.address.clone(),
-                    )
-                };
-                self.brought
-                    .extend(before.state.groups.values().filter(is_rival).map(claim));
-            }
-            seen = before.values;
+            .filter(|before| is_branch(before.state.membership.gid));
+        let other = before
+            .as_ref()
+            .filter(|before| before.state.membership.gid != state.membership.gid);
+        if let Some(before) = other {
+            before
+                .state
+                .groups
+                .keys()
+                .try_for_each(|name| self.compare(name, before, state))?;
         }
+        let other = other.map(|before| Arc::clone(&before.state));
+        let mut seen = before.map(|before| before.values).unwrap_or_default();
         seen.extend(state.groups.values().flat_map(|group| values(group)));
         let state = Arc::clone(state);
         self.shown.insert(key, Shown { state, values: seen });
-        Ok(())
+        Ok(other)
     }
 
     fn compare(&self, name: &MasterName, before: &Shown, state: &State) -> Result<(), String> {
@@ -103,11 +87,15 @@ impl Merged {
             .zip(values(new))
             .filter(|(old, new)| new < old)
         {
-            let is_audited = state
-                .audit
-                .entries()
-                .any(|entry| entry.what.ends_with(&format!(" {old}")));
-            if before.values.contains(&new) || !is_audited {
+            let has_lost = |state: &State, value: u64| {
+                state
+                    .audit
+                    .entries()
+                    .any(|entry| entry.what.ends_with(&format!(" {value}")))
+            };
+            // Of two changes that were made apart, either may remain.
+            let is_revert = before.values.contains(&new) && !has_lost(&before.state, new);
+            if is_revert || !has_lost(state, old) {
                 return Err(format!(
                     "an option of {name} went from {old} back to {new} in a merge"
                 ));

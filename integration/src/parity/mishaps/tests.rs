@@ -367,7 +367,7 @@ fn why_names_replicas_with_a_wrong_address() -> Result<()> {
             |case| {
                 for replica in &case.site.deployment.servers[1..] {
                     replica.do_it(&["CONFIG", "SET", "replica-announce-ip", announced])?;
-                    replica.do_it(&["CLIENT", "KILL", "TYPE", "master"])?;
+                    replica.command(&["CLIENT", "KILL", "TYPE", "master"])?;
                 }
                 wait("the master lists them so", || {
                     let listed = case.site.deployment.servers[0].ask(&["INFO", "replication"])?;
