@@ -11,7 +11,7 @@
 //! * one exchange at a time, and it runs to its end though its caller goes away;
 //! * the old engine has stopped before anything of the new one is sent or served;
 //! * until CURRENT is written nothing of the old generation is touched; when that fails nobody knows which one is in force,
-//!   so the node has no engine until [`crate::restart`] has read it again.
+//!   so the node has no engine until the `restart` module has read it again.
 
 use std::io;
 use std::sync::Arc;

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::odown::Opinions;
@@ -88,6 +89,24 @@ pub fn caretaker(
     state
         .watchers(master)
         .find(|node| *node == me || connected.contains(node))
+}
+
+/// The sentinel that also does the caretaker's work while the caretaker cannot reach the master: the first one that can.
+#[must_use]
+pub fn stand_in(
+    opinions: &Opinions,
+    caretaker: NodeId,
+    me: NodeId,
+    connected: &BTreeSet<NodeId>,
+) -> Option<NodeId> {
+    let (blind, _) = opinions.get(&caretaker)?;
+    if !blind.down || blind.class == EvidenceClass::Foreign {
+        return None;
+    }
+    let mut sighted = opinions
+        .iter()
+        .filter(|(_, (opinion, _))| !opinion.down && opinion.config_epoch == blind.config_epoch);
+    sighted.find_map(|(node, _)| (*node == me || connected.contains(node)).then_some(*node))
 }
 
 /// Who takes a plan over from `executor` when the raft_leader `me` decides so: itself, or the next connected watcher. Each in

@@ -103,7 +103,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The sentinel {{ $labels.instance }} cannot write its log, and no longer votes"
-          description: "Free or repair the disk of its 'dir', and restart it."
+          description: "Free or repair the disk of its 'dir'. It then votes again by itself."
 
       - alert: SentinelDiskStalled
         expr: max by (cluster, namespace, job, member) (sentinel_member_disk_stalled) == 1

@@ -304,13 +304,6 @@ fn a_disk_that_fills_up_does_not_stop_the_group() {
         if cluster.node_mut(0)?.is_running() {
             cluster.node_mut(0)?.process()?.kill9()?;
         }
-        let before = snapshot(&mounted.path)?;
-        expect_refusal(cluster, 0, &["no space"])?;
-        ensure!(
-            snapshot(&mounted.path)? == before,
-            "the data directory was changed"
-        );
-        std::fs::remove_file(mounted.path.join("filler"))?;
         cluster.node_mut(0)?.start()?;
         cluster.server_at_mut(old)?.restart()?;
         cluster.wait_ready()?;

@@ -196,7 +196,7 @@ fn after_a_restart_of_all_servers_why_does_not_ask_for_a_missing_one() {
             );
             Ok(())
         })?;
-        group.expect_cli(&format!("accept-loss {GROUP} --yes"), 0, "")?;
+        group.expect_cli(&format!("accept-loss {GROUP}"), 0, "")?;
         wait("the alarm is cleared", || {
             group.ask("SET", "durability sync")?.text()
         })?;

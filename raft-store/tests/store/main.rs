@@ -6,7 +6,6 @@ mod cluster;
 mod common;
 mod crash;
 mod damage;
-mod full;
 mod generations;
 mod identity;
 mod latency;

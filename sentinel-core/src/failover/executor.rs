@@ -17,7 +17,7 @@ use crate::groups::{Executing, GroupSoft, GroupsCore, GroupsEffect};
 use crate::operation::{Crash, Guard, Operation, OperationResult, Wish};
 use crate::replicated::{Group, Phase, Plan, PlanCause};
 use crate::time::MonoTime;
-use crate::watching::{caretaker, watches_here};
+use crate::watching::watches_here;
 
 /// Longer than the node takes for any command, including its time in the queue.
 const REPLY_PATIENCE_MS: u64 = 15_000;
@@ -238,7 +238,7 @@ impl GroupExecutor {
 
 fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     let (node, name, plan) = (cx.node, &cx.group.name, cx.group.plan.as_deref());
-    let may_act = node.state.may_act(name);
+    let (may_act, neglected_since) = (node.state.may_act(name), cx.work.repairs.neglected_since.take());
     if let Some(plan) =
         plan.filter(|plan| may_act && plan.executor == node.me && watches_here(&node.state, node.me, name))
     {
@@ -248,11 +248,10 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     if procedure.take().is_some() {
         cx.work.repairs.attempts.clear();
     }
-    let is_caretaker =
-        || caretaker(&node.state, node.me, node.raft_leader, &node.connected, name) == Some(node.me);
     match plan {
         Some(plan) if may_act => take_over::step(cx, plan),
-        None if may_act && node.has_majority && is_caretaker() => repair::step(cx),
+        None if may_act && node.records(name) => repair::step(cx),
+        None if may_act && node.has_majority => repair::step_if_neglected(cx, neglected_since),
         _ => {}
     }
 }

@@ -18,7 +18,6 @@ use crate::instance::{InstanceFacts, Instances};
 use crate::replicated::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
-use crate::watching::caretaker;
 
 /// Proposes replicas that the master lists and the log does not know, and to forget second names of its servers.
 pub(super) fn discover(
@@ -30,17 +29,9 @@ pub(super) fn discover(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let records = core.records(name);
-    let caretaker = caretaker(&core.state, core.me, core.raft_leader, &core.connected, name);
-    let Some(soft) = core.groups.get_mut(name) else {
+    let Some(soft) = core.groups.get_mut(name).filter(|_| records) else {
         return;
     };
-    // A caretaker that does not reach the master learns nothing from it, so the others add what it lists.
-    let is_blind = |node| soft.opinions.get(&node).is_some_and(|(opinion, _)| opinion.down);
-    let stands_in =
-        core.has_majority && core.state.membership.dissolved.is_none() && caretaker.is_some_and(is_blind);
-    if !records && !stands_in {
-        return;
-    }
     let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
     let listed = listing.map_or(&[][..], |(_, listing)| &listing.replicas);
     let new = unknown(group, listed);
@@ -57,7 +48,7 @@ pub(super) fn discover(
             replicas: new,
             at: wall,
         }
-    } else if records && !aliases.is_empty() && group.plan.is_none() && group.ledger.is_none() {
+    } else if !aliases.is_empty() && group.plan.is_none() && group.ledger.is_none() {
         Command::ForgetAliases {
             master: name.clone(),
             address: group.address.clone(),

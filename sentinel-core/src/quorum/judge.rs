@@ -14,7 +14,7 @@ use crate::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
 use crate::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
 use crate::replicated::{Command, Group};
 use crate::time::MonoTime;
-use crate::watching::{caretaker, counts, watches_here};
+use crate::watching::{caretaker, counts, stand_in, watches_here};
 
 impl GroupsCore {
     /// Returns the groups to be looked at because of them.
@@ -103,12 +103,17 @@ impl GroupsCore {
         }
     }
 
-    /// Whether it is for this node to have in the log what the group's servers tell.
+    /// Whether this node records what the group's servers report, and repairs them between failovers.
     pub(crate) fn records(&self, name: &MasterName) -> bool {
         let caretaker = caretaker(&self.state, self.me, self.raft_leader, &self.connected, name);
         // Nothing is applied any more after a dissolution.
         let takes = self.has_majority && self.state.membership.dissolved.is_none();
-        takes && caretaker == Some(self.me)
+        let stands_in = |caretaker| {
+            let opinions = self.groups.get(name).map(|soft| &soft.opinions);
+            opinions.and_then(|opinions| stand_in(opinions, caretaker, self.me, &self.connected))
+                == Some(self.me)
+        };
+        takes && caretaker.is_some_and(|caretaker| caretaker == self.me || stands_in(caretaker))
     }
 }
 

@@ -119,6 +119,19 @@ impl Case {
         Ok(old)
     }
 
+    fn cut_raft_leader_from(&mut self, servers: &[usize]) -> Result<()> {
+        let raft_leader = wait("a Raft leader", || {
+            let mut nodes = self.site.deployment.nodes.iter();
+            let found =
+                nodes.position(|node| node.raft_status().is_ok_and(|status| status["role"] == "leader"));
+            found.context("none")
+        })?;
+        let host = self.site.sentinels[raft_leader].host;
+        servers
+            .iter()
+            .try_for_each(|server| self.site.hosts.cut(host, self.site.servers[*server].host))
+    }
+
     fn lost(&mut self) -> Result<usize> {
         let mut master = self.site.deployment.servers[self.site.master()].client()?;
         Ok(self.site.client.finish()?.lost(&mut master)?.len())
@@ -343,6 +356,38 @@ fn sync_is_degraded_while_replicas_accept_no_new_connections() -> Result<()> {
         case.apply(&Step::OpenPorts)?;
         case.await_why(0, "durability", "healthy")?;
         case.await_ready()
+    })
+}
+
+#[test]
+fn an_old_master_is_demoted_although_the_raft_leader_cannot_reach_it() -> Result<()> {
+    running(APART, |case| {
+        let old = case.fail_over()?;
+        case.cut_raft_leader_from(&[old])?;
+        case.site.start_server(old)?;
+        wait("it is a replica", || {
+            contains(case.site.deployment.servers[old].role()?, "slave")
+        })
+    })
+}
+
+#[test]
+fn fenced_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> Result<()> {
+    running(APART, |case| {
+        wait("sync is enabled", || {
+            case.order(0, &format!("SET {GROUP} durability sync"))
+        })?;
+        case.await_why(0, "durability", "healthy")?;
+        case.cut_raft_leader_from(&[0, 1, 2])?;
+        // A planned failover leaves them so if its leader is cut off halfway.
+        for replica in &case.site.deployment.servers[1..] {
+            replica.do_it(&["REPLICAOF", "127.0.0.1", "0"])?;
+        }
+        wait("both replicate from the master again", || {
+            case.site.deployment.servers[1..].iter().try_for_each(|replica| {
+                contains(replica.ask(&["INFO", "replication"])?, "master_link_status:up")
+            })
+        })
     })
 }
 

@@ -1,5 +1,5 @@
 //! Between failovers, one sentinel corrects every server that differs from the log. That is the Raft leader, or another sentinel if
-//! the leader does not watch the master ([`crate::watching`]).
+//! the leader does not watch or reach the master ([`crate::watching`]). Every sentinel corrects a replica that this one neglects.
 
 pub(super) mod ledger;
 pub(super) mod loss;
@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::types::HostPort;
 
+use self::need::{Need, reported};
 use super::context::{Context, Reply};
 use crate::data::gate::RoleChange;
 use crate::groups::Reconf;
@@ -19,12 +20,16 @@ use crate::time::MonoTime;
 
 /// A role change that shows no effect is sent again after this long.
 const REPEAT_MS: u64 = 500;
+/// The caretaker may have no route to a replica. The others then wait as long as every Redis Sentinel does before it demotes a server.
+const NEGLECTED_MS: u64 = 8_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     pub(super) attempts: BTreeMap<HostPort, Attempt>,
     /// Some server differs from the log, whether or not anything can be done about it.
     pub(super) is_needed: bool,
+    /// Since when this node, which is not the caretaker, has seen a replica that differs from the log.
+    pub(super) neglected_since: Option<MonoTime>,
     /// Replicas that show a `reconf` flag.
     flagged: BTreeSet<HostPort>,
     /// Servers that are left alone because of their data, and when to publish that; `None` once it is published.
@@ -63,6 +68,23 @@ pub(super) fn step(cx: &mut Context<'_>) {
         master::step(cx);
     }
     replicas::step(cx);
+}
+
+/// Corrects the replicas if the caretaker has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
+pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
+    let is_wrong = |replica: &HostPort| {
+        let need = reported(cx.soft, replica, &cx.group.address, cx.now);
+        matches!(need, Need::Demotion | Need::Correction) && !cx.group.lineage.protected.contains_key(replica)
+    };
+    if !cx.group.replicas.keys().any(is_wrong) {
+        cx.work.repairs.attempts.clear();
+        return cx.work.repairs.held.clear();
+    }
+    let since = *cx.work.repairs.neglected_since.insert(since.unwrap_or(cx.now));
+    if cx.not_before(Some(since.plus(cx.allow(NEGLECTED_MS)))).is_ok() {
+        ledger::maintain(cx);
+        replicas::step(cx);
+    }
 }
 
 /// Takes every reply whose guard holds, during a plan too.
