@@ -3,7 +3,8 @@
 //! Counting never votes (unlike sentinel.c `sentinelGetLeader`). An opinion counts when it is about the committed
 //! address and config epoch, is fresh, and says down. One that says down *before* down-after (because connects are
 //! refused, `crash-down-after-milliseconds`) counts only while no reachable replica contradicts it. One that says
-//! the master was replaced does not rest on refusals, so it always counts.
+//! the master was replaced does not rest on refusals, so it always counts. A sentinel that has lost its connection and
+//! cannot make another, such as for lack of descriptors, agrees with the others once the replicas have lost their links too.
 
 use litemap::LiteMap;
 use sentinel_proto::EvidenceClass;
@@ -46,15 +47,21 @@ pub struct Tally {
 /// Counts the opinions.
 #[must_use]
 pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool, now: MonoTime) -> Tally {
-    let counts = |(opinion, at): &(Opinion, MonoTime)| {
+    let current = opinions.values().filter(|(opinion, at)| {
         let about_it = opinion.address == *subject.address && opinion.config_epoch == subject.config_epoch;
-        let fresh = now.ms_since(*at) <= OPINION_TTL_MS;
+        about_it && now.ms_since(*at) <= OPINION_TTL_MS
+    });
+    let says_down = |(opinion, at): &&(Opinion, MonoTime)| {
         let silent_ms = opinion.silent_ms.unwrap_or(0).saturating_add(now.ms_since(*at));
         let late = silent_ms >= subject.down_after_ms || opinion.refused_count == 0;
         let is_replaced = opinion.class == EvidenceClass::Foreign;
-        about_it && fresh && opinion.down && (late || is_replaced || crash_is_plausible)
+        opinion.down && (late || is_replaced || crash_is_plausible)
     };
-    let agreeing = opinions.values().filter(|o| counts(o)).count();
+    let mut agreeing = current.clone().filter(says_down).count();
+    if agreeing > 0 && crash_is_plausible {
+        let is_blind = |opinion: &Opinion| !opinion.down && opinion.class == EvidenceClass::OurFault;
+        agreeing += current.filter(|(opinion, _)| is_blind(opinion)).count();
+    }
     let agreeing = u32::try_from(agreeing).unwrap_or(u32::MAX);
     Tally {
         agreeing,

@@ -159,3 +159,29 @@ fn a_witness_whose_connection_broke_counts_for_a_while() {
     assert!(held(NOW));
     assert!(!held(NOW.plus(1)));
 }
+
+#[test]
+fn a_sentinel_that_cannot_connect_agrees_only_with_another_and_the_replicas() {
+    let blind = Opinion {
+        down: false,
+        class: EvidenceClass::OurFault,
+        silent_ms: None,
+        ..opinion()
+    };
+    let subject = Subject {
+        address: &master(),
+        config_epoch: 3,
+        odown_quorum: 2,
+        down_after_ms: 1_000,
+    };
+    let agreeing = |first: &Opinion, replicas_agree| {
+        let both = [
+            (NodeId(1), (first.clone(), NOW)),
+            (NodeId(2), (blind.clone(), NOW)),
+        ];
+        tally(&both.into_iter().collect(), subject, replicas_agree, NOW).agreeing
+    };
+    assert_eq!(agreeing(&opinion(), true), 2);
+    assert_eq!(agreeing(&opinion(), false), 1);
+    assert_eq!(agreeing(&blind, true), 0);
+}

@@ -8,6 +8,9 @@ use std::time::Duration;
 /// A TCP connection to one address. It allows for one lost SYN, which is sent again after a second.
 pub(crate) const CONNECT: Duration = Duration::from_secs(2);
 
+/// A `PING` on the probe's connection, after a new connection has timed out. It covers the longest supported round trip.
+pub(crate) const PROBE_REPLY: Duration = Duration::from_millis(500);
+
 /// One step on an open connection, such as a TLS handshake or a reply. It covers a stall of 3 s on a round trip of 300 ms.
 pub(crate) const STEP: Duration = Duration::from_secs(5);
 

@@ -1,6 +1,6 @@
 //! R3, on the cluster's side: who may join, and whose Raft messages are accepted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::peer::{JoinAnswer, JoinRefusal, NameStatement, Statement};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey};
@@ -33,6 +33,8 @@ pub(super) struct Refusals {
     pub(super) received: Option<Refusal>,
     /// When each cluster last refused this node for a lasting reason.
     by_cluster: BTreeMap<u64, MonoTime>,
+    /// The clusters that an earlier cluster of this node has dissolved for. A refusal may not arrive, as when they distrust it.
+    pub(super) sought: BTreeSet<u64>,
     pub(super) given: BTreeMap<PublicKey, Refusal>,
 }
 
@@ -57,6 +59,13 @@ impl Refusals {
         self.by_cluster
             .get(&gid)
             .is_some_and(|at| now.ms_since(*at) < REFUSED_MS)
+    }
+
+    pub(super) fn seek(&mut self, gid: u64) {
+        if self.sought.len() == MAX_REFUSALS {
+            self.sought.pop_first();
+        }
+        self.sought.insert(gid);
     }
 
     /// A new connection may change a peer's answer, except to a banned node.

@@ -123,9 +123,12 @@ impl Knowledge {
     }
 
     /// Whether a member of another cluster has nothing but names in common with this node. An unjoined node may know only a dead
-    /// server, so it leaves that judgement to the cluster.
+    /// server, so it leaves that judgement to the cluster. A cluster that is still forming does so once.
     pub(super) fn is_other_deployment(&self, other: &Statement, now: MonoTime) -> bool {
-        let is_judged = self.raft.settle_in_log || self.refusals.is_refused_by(other.gid, now);
+        let is_forming = self.raft.gid != 0 && self.raft.state.membership.dissolved.is_none();
+        let is_judged = self.raft.settle_in_log
+            || self.refusals.is_refused_by(other.gid, now)
+            || is_forming && self.refusals.sought.contains(&other.gid);
         ![0, self.raft.gid].contains(&other.gid)
             && is_judged
             && !super::succession::is_branch(self, other)

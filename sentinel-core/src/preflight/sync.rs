@@ -96,7 +96,7 @@ pub(crate) const DEGRADED: &str = "sync-degraded";
 pub(crate) const UNCONFIRMED: &str = "sync-unconfirmed";
 /// The findings about a server that only the monitors' old connections reach.
 pub(crate) const NO_CONNECTION: &str = "it accepts no new connections from this sentinel";
-pub(crate) const NO_LOGIN: &str = "it rejects new logins of the sentinels";
+const NO_LOGIN: &str = "it rejects new logins of the sentinels";
 /// A replica acknowledges once a second. This leaves time for a server that stalls.
 pub const SILENT_S: i64 = 5;
 

@@ -7,7 +7,7 @@ use crate::data::{GroupView, sync};
 use crate::durability::{Blocker, Ledger};
 use crate::groups::{GroupSoft, GroupsEffect, Hold};
 use crate::preflight::Finding;
-use crate::preflight::sync::{DEGRADED, NO_CONNECTION, NO_LOGIN, SILENT_S, UNCONFIRMED, weakness};
+use crate::preflight::sync::{DEGRADED, NO_CONNECTION, SILENT_S, UNCONFIRMED, weakness};
 use crate::replicated::Group;
 use crate::time::MonoTime;
 use crate::watching::{best_sighted, counts};
@@ -28,17 +28,6 @@ pub(super) fn cannot_confirm(group: &Group, soft: &GroupSoft, now: MonoTime, wal
             .history
             .back()
             .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
-}
-
-/// A sync replica that accepted no new login in the last survey. Parking it needs one.
-pub(super) fn shut_replica<'a>(group: &'a Group, soft: &GroupSoft) -> Option<&'a HostPort> {
-    let is_shut = |server: &&HostPort| {
-        let mut findings = soft.surveyed.1.iter();
-        findings.any(|found| {
-            [NO_CONNECTION, NO_LOGIN].contains(&&*found.what) && found.about == server.to_string()
-        })
-    };
-    group.ledger.as_ref()?.replicas.keys().find(is_shut)
 }
 
 /// Whether no server is left to bring back.

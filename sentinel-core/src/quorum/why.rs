@@ -252,11 +252,7 @@ impl GroupsCore {
         let said = soft.hold.clone().filter(|_| soft.odown_since.is_some());
         let odown_since = subject.odown_since.unwrap_or(now);
         let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
-        let shut = || {
-            super::guarantee::shut_replica(group, soft)
-                .map(|server| Hold::Unproven(Blocker::Unreachable(server.clone())))
-        };
-        Some(match said.or_else(asked).or_else(shut)? {
+        Some(match said.or_else(asked)? {
             Hold::Unproven(blocker)
                 if super::guarantee::all_answer(group, &subject.view(group, now, wall), &blocker) =>
             {

@@ -1,4 +1,4 @@
-//! The way to a server for commands: a connection of their own or, when the server has reached `maxclients`, the probe's.
+//! The way to a server for commands: a connection of their own or, when no new one can be made, the probe's.
 
 use std::io;
 

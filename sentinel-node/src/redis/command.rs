@@ -26,7 +26,8 @@ use super::look::{AT_ONCE, look, look_ahead};
 use super::operate;
 
 use crate::clock::Moment;
-use crate::deadlines::CONNECT;
+use crate::deadlines::{CONNECT, PROBE_REPLY};
+
 /// How long a request waits for the answer to a PUBLISH that was sent before it came. Longer than a usual way there and
 /// back: a new connection takes several of them.
 const PUBLISH_GRACE: Duration = Duration::from_millis(50);
@@ -179,7 +180,9 @@ impl Commands {
 
     fn publish(&mut self, text: Arc<str>) {
         let settings = self.current();
-        let commands = self.link.as_ref().map(|(_, link)| link.commands.clone());
+        // A paused PUBLISH would hold up the probes.
+        let own = self.link.as_ref().filter(|(_, link)| !link.is_borrowed());
+        let commands = own.map(|(_, link)| link.commands.clone());
         self.publishing = Some(Box::pin(async move {
             let (link, commands) = match commands {
                 Some(commands) => (None, commands),
@@ -228,13 +231,16 @@ async fn connected<'l>(
         Some(present) => present,
         None => {
             let made = match connect(settings, "cmd", CONNECT).await {
-                // A server at `maxclients` accepts the connection, replies with an error and closes it.
-                Err((LinkFailure::Protocol | LinkFailure::Closed, why)) => {
-                    Connection::borrow(relay, settings, settings.answer_limit)
-                        .await
-                        .ok_or(why)
+                Ok(connection) => Ok(connection),
+                // `maxclients`, a firewall, a new password or a lack of descriptors may stop only new connections.
+                Err((failure, why)) => {
+                    // Silence usually means that the server is gone, and the failover must not wait for it twice.
+                    let limit = match failure {
+                        LinkFailure::ConnectTimeout | LinkFailure::HandshakeTimeout => PROBE_REPLY,
+                        _ => settings.answer_limit,
+                    };
+                    Connection::borrow(relay, settings, limit).await.ok_or(why)
                 }
-                made => made.map_err(|(_, why)| why),
             };
             (Arc::clone(settings), made?)
         }

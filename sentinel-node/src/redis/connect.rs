@@ -17,22 +17,38 @@ use super::link::LinkSettings;
 use super::look::Ahead;
 use super::own_fault;
 use super::reply;
+use crate::clock::Moment;
+use crate::deadlines::STEP;
 use crate::net::stream::Stream;
 
 /// An established connection and the task that drives it; the task ends when the connection does.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) commands: Channel,
-    /// `None` for the probe's connection, which is borrowed for one operation.
-    driver: Option<JoinHandle<()>>,
+    owner: Owner,
     pub(super) peer_ip: Option<std::net::IpAddr>,
     /// What the server was asked ahead of an order for which clients will wait.
     pub(super) ahead: Option<Ahead>,
 }
 
+#[derive(Debug)]
+enum Owner {
+    /// The task that drives a connection of our own.
+    Driver(JoinHandle<()>),
+    /// The probe lends its connection until then. Each attempt to connect may take seconds, which is too long for a promotion.
+    Probe(Moment),
+}
+
 impl Connection {
     pub(super) fn is_closed(&self) -> bool {
-        self.driver.as_ref().is_none_or(JoinHandle::is_finished)
+        match &self.owner {
+            Owner::Driver(driver) => driver.is_finished(),
+            Owner::Probe(until) => !until.is_to_come(),
+        }
+    }
+
+    pub(super) fn is_borrowed(&self) -> bool {
+        matches!(self.owner, Owner::Probe(_))
     }
 
     /// The probe's connection, if it answers within `limit`.
@@ -49,7 +65,7 @@ impl Connection {
             .ok()?;
         Some(Self {
             commands,
-            driver: None,
+            owner: Owner::Probe(Moment::now().plus(STEP)),
             peer_ip: None,
             ahead: None,
         })
@@ -58,7 +74,9 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.driver.iter().for_each(JoinHandle::abort);
+        if let Owner::Driver(driver) = &self.owner {
+            driver.abort();
+        }
     }
 }
 
@@ -205,7 +223,7 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
     let driver = tokio::spawn(driver);
     let connection = Connection {
         commands: Channel::Own(commands.clone()),
-        driver: Some(driver),
+        owner: Owner::Driver(driver),
         peer_ip,
         ahead: None,
     };

@@ -119,14 +119,17 @@ impl Case {
         Ok(old)
     }
 
-    fn cut_raft_leader_from(&mut self, servers: &[usize]) -> Result<()> {
-        let raft_leader = wait("a Raft leader", || {
+    fn raft_leader(&self) -> Result<usize> {
+        wait("a Raft leader", || {
             let mut nodes = self.site.deployment.nodes.iter();
             let found =
                 nodes.position(|node| node.raft_status().is_ok_and(|status| status["role"] == "leader"));
             found.context("none")
-        })?;
-        let host = self.site.sentinels[raft_leader].host;
+        })
+    }
+
+    fn cut_raft_leader_from(&mut self, servers: &[usize]) -> Result<()> {
+        let host = self.site.sentinels[self.raft_leader()?].host;
         servers
             .iter()
             .try_for_each(|server| self.site.hosts.cut(host, self.site.servers[*server].host))
@@ -352,10 +355,38 @@ fn sync_is_degraded_while_replicas_accept_no_new_connections() -> Result<()> {
         case.apply(&Step::ClosePort(vec![0, 1, 2], Target::Replicas, Block::DropNew))?;
         case.await_why(0, "durability", "degraded")?;
         case.await_why(0, "remarks", "accepts no new connections")?;
-        case.await_why(0, "obstacle", "sync-unproven")?;
         case.apply(&Step::OpenPorts)?;
         case.await_why(0, "durability", "healthy")?;
         case.await_ready()
+    })
+}
+
+#[test]
+fn a_failover_needs_no_new_connection() -> Result<()> {
+    for durability in ["async", "sync"] {
+        running(APART, |case| {
+            wait("the durability is set", || {
+                case.order(0, &format!("SET {GROUP} durability {durability}"))
+            })?;
+            if durability == "sync" {
+                case.await_why(0, "durability", "healthy")?;
+            }
+            case.apply(&Step::ClosePort(vec![0, 1, 2], Target::Replicas, Block::DropNew))?;
+            case.can_fail_over(&[0, 1, 2])?;
+            case.fail_over().map(drop)
+        })
+        .context(durability)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn sentinels_without_descriptors_fail_over() -> Result<()> {
+    running(APART, |case| {
+        let raft_leader = case.raft_leader()?;
+        let short = vec![raft_leader, (raft_leader + 1) % 3];
+        case.apply(&Step::Shortage(short, Shortage::NoDescriptors))?;
+        case.fail_over().map(drop)
     })
 }
 
@@ -460,12 +491,14 @@ fn seed_1_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
     passes(1)
 }
 
+/// Two sentinels with the same `myid` enter the cluster at once.
 #[test]
-fn seed_9_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
-    passes(9)
+fn seed_70_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
+    passes(70)
 }
 
+/// Another deployment reuses an address while the cluster forms.
 #[test]
-fn seed_20_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
-    passes(20)
+fn seed_134_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
+    passes(134)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
-use super::plan::{Mistake, Plan, Shortage, Stage, Step};
+use super::plan::{Mistake, Plan, Shortage, Stage, Step, Timed};
 use super::run;
 use crate::harness::sentinel::Program;
 use crate::parity::{IN_FLIGHT, LATER};
@@ -165,7 +165,10 @@ fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
         (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
         _ => Verdict::Ok,
     };
-    let is_predictable = plan.during(Stage::Outage).next().is_none();
+    // A timer goes on removing the master during the outage, when its replicas cannot be found again.
+    let keeps_removing = |timed: &Timed| matches!(timed.step, Step::Command { line, on_timer: true, .. } if line.starts_with("REMOVE"));
+    let is_predictable =
+        plan.during(Stage::Outage).next().is_none() && !plan.steps.iter().any(keeps_removing);
     match verdict.is_acceptable() && is_predictable && !ours.was_foreseen() {
         true => Verdict::WrongForecast,
         false => verdict,

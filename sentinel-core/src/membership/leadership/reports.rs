@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::peer::{MetGroup, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 
+use crate::membership::admission::objection;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::settle::ABSENT_MS;
@@ -65,12 +66,12 @@ impl Reports {
         reports
     }
 
-    /// Adds the nodes that have entered the cluster but are not in its configuration yet.
+    /// Adds the nodes that have entered the cluster and will be in its configuration soon.
     fn add_admitted(&mut self, known: &Knowledge, now: MonoTime) {
-        for (_, peer) in known.trusted(now) {
+        for (key, peer) in known.trusted(now) {
             let statement = &peer.statement;
             let is_new = statement.gid == known.raft.gid && !known.raft.config.has(statement.raft_id);
-            if is_new && now.ms_since(peer.since) < ABSENT_MS {
+            if is_new && now.ms_since(peer.since) < ABSENT_MS && objection(known, key, peer, now).is_none() {
                 for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
                     self.masters.entry(name.clone()).or_default().has_newcomer = true;
                 }

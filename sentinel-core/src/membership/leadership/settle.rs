@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId};
 
 use super::reports::{MasterReport, Reports};
+use crate::membership::admission::objection;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
@@ -216,9 +217,11 @@ fn outsiders<'a>(
     now: MonoTime,
 ) -> BTreeSet<KeyHash> {
     let own = known.raft.gid;
-    let connected = known.trusted(now).filter(|(_, peer)| {
+    let connected = known.trusted(now).filter(|(key, peer)| {
         let statement = &peer.statement;
-        statement.gid != own
+        let is_refused =
+            !known.raft.config.has(statement.raft_id) && objection(known, *key, peer, now).is_some();
+        (statement.gid != own || is_refused)
             && statement.names.get(name).is_some_and(|about| about.watched)
             && !known.is_other_deployment(statement, now)
     });
