@@ -7,7 +7,7 @@ use sentinel_proto::types::{HostPort, NodeId, PublicKey};
 
 use super::knowledge::Knowledge;
 use super::output::Output;
-use super::peers::Peer;
+use super::peers::{Peer, Peers};
 use super::types::{Effect, RaftFacts};
 use super::{HEARD_MS, REPLACE_MS};
 use crate::replicated::Group;
@@ -33,8 +33,9 @@ pub(super) struct Refusals {
     pub(super) received: Option<Refusal>,
     /// When each cluster last refused this node for a lasting reason.
     by_cluster: BTreeMap<u64, MonoTime>,
-    /// The clusters that an earlier cluster of this node has dissolved for. A refusal may not arrive, as when they distrust it.
-    pub(super) sought: BTreeSet<u64>,
+    /// The clusters not to dissolve for, unless they share a server: this node has tried that, or has refused one of their members
+    /// for monitoring other data. Their own refusal may never arrive, as when they distrust this node.
+    pub(super) judged: BTreeSet<u64>,
     pub(super) given: BTreeMap<PublicKey, Refusal>,
 }
 
@@ -61,11 +62,14 @@ impl Refusals {
             .is_some_and(|at| now.ms_since(*at) < REFUSED_MS)
     }
 
-    pub(super) fn seek(&mut self, gid: u64) {
-        if self.sought.len() == MAX_REFUSALS {
-            self.sought.pop_first();
+    pub(super) fn judge_clusters(&mut self, raft: &RaftFacts, peers: &Peers) {
+        let refused = (self.given.iter())
+            .filter(|(_, refusal)| matches!(refusal.why, JoinRefusal::OtherData { .. }))
+            .filter_map(|(key, _)| Some(peers.get(key)?.statement.gid));
+        self.judged.extend(refused.chain(raft.state.membership.dissolved));
+        while self.judged.len() > MAX_REFUSALS {
+            self.judged.pop_first();
         }
-        self.sought.insert(gid);
     }
 
     /// A new connection may change a peer's answer, except to a banned node.
@@ -127,6 +131,11 @@ pub(super) fn answer(known: &mut Knowledge, key: PublicKey, gid: u64, out: &mut 
 fn judge(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinAnswer {
     if let Some(why) = objection(known, key, peer, now) {
         return JoinAnswer::No(why);
+    }
+    // A node that has just left a cluster may ask before its new statement arrives.
+    let statement = &peer.statement;
+    if ![0, known.raft.gid].contains(&statement.gid) && unrelated_master(known, statement).is_some() {
+        return JoinAnswer::No(JoinRefusal::Dissolving);
     }
     match known.raft_leader() {
         _ if known.raft.leads => JoinAnswer::Yes {

@@ -131,9 +131,7 @@ impl Knowledge {
         self.hellos.expire(now);
         self.peers.expire(now);
         self.refusals.expire(now);
-        if let Some(gid) = self.raft.state.membership.dissolved {
-            self.refusals.seek(gid);
-        }
+        self.refusals.judge_clusters(&self.raft, &self.peers);
         self.remember_heard(now);
         self.copy_at.take_if(|(_, at)| now.ms_since(*at) >= HEARD_MS);
         self.store_error.take_if(|(_, at)| now.ms_since(*at) >= HEARD_MS);

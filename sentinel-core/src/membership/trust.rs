@@ -128,7 +128,7 @@ impl Knowledge {
         let is_forming = self.raft.gid != 0 && self.raft.state.membership.dissolved.is_none();
         let is_judged = self.raft.settle_in_log
             || self.refusals.is_refused_by(other.gid, now)
-            || is_forming && self.refusals.sought.contains(&other.gid);
+            || is_forming && self.refusals.judged.contains(&other.gid);
         ![0, self.raft.gid].contains(&other.gid)
             && is_judged
             && !super::succession::is_branch(self, other)

@@ -262,6 +262,28 @@ fn a_reused_address_suspends_neither_deployment() -> Result<()> {
 }
 
 #[test]
+fn deployments_that_form_at_a_reused_address_stay_apart() -> Result<()> {
+    prepared(APART, |case| {
+        case.site.start()?;
+        case.apply(&Step::ReuseAddress(1))?;
+        let (first, second) = (case.site.team.clone(), case.after.second.clone().context("none")?);
+        wait("each cluster names its own master", || {
+            [&first, &second].into_iter().try_for_each(|team| {
+                case.site.deployment.acting(&team.sentinels, GROUP)?;
+                team.sentinels.iter().try_for_each(|sentinel| {
+                    ensure!(
+                        case.site.named_by(*sentinel)? == team.servers[0],
+                        "{sentinel} does not"
+                    );
+                    Ok(())
+                })
+            })
+        })?;
+        case.fail_over().map(drop)
+    })
+}
+
+#[test]
 fn retired_sentinels_do_not_undo_a_failover() -> Result<()> {
     running(APART, |case| {
         case.apply(&Step::ReplaceSentinels(vec![1, 2]))?;

@@ -60,9 +60,16 @@ impl Reports {
         let has_ended = |other: &MetGroup| {
             raft.state.membership.predecessors.contains(&other.gid) && other.rank >= raft.rank
         };
+        // While the cluster forms, only the Raft leader knows whom it has refused.
+        let is_unrelated = |other: &MetGroup| {
+            let mut statements = known.peers.statements();
+            !raft.settle_in_log
+                && statements
+                    .any(|statement| statement.gid == other.gid && known.is_other_deployment(statement, now))
+        };
         reports
             .clusters
-            .retain(|other| other.gid != raft.gid && !has_ended(other));
+            .retain(|other| other.gid != raft.gid && !has_ended(other) && !is_unrelated(other));
         reports
     }
 
