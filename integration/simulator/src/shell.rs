@@ -76,22 +76,7 @@ impl Node {
                 memory.exchange = Some(effect);
                 self.emit(Out::Exchange, cx);
             }
-            Effect::Propose(topic, commands) => {
-                if let Topic::Settle(master) = &topic {
-                    let said = memory.links.iter().flatten();
-                    let said = said.filter_map(|link| Some(&*link.said.as_ref()?.1));
-                    let settles = Settles::new(memory.core.raft(), master.clone(), said);
-                    cx.notes.extend(settles.map(Note::Settles));
-                }
-                let pending = Pending {
-                    topic,
-                    commands: commands.into(),
-                    proposal: 0,
-                    since: self.mono(cx.now).0,
-                };
-                memory.proposals.push(pending);
-                self.emit(Out::Propose, cx);
-            }
+            Effect::Propose(topic, commands) => self.propose(topic, commands, memory, cx),
             Effect::Change(change, index) => {
                 if !self.begin_change(&change, index, memory, cx) {
                     inputs.push_back(Input::Changed(false));
@@ -106,6 +91,23 @@ impl Node {
             Effect::Take(key, part) => self.send(memory, key, Item::Take(part), cx),
             Effect::AnnounceSwitch(_) | Effect::Log(_) => {}
         }
+    }
+
+    fn propose(&mut self, topic: Topic, commands: Vec<Command>, memory: &mut Memory, cx: &mut Context<'_>) {
+        if let Topic::Settle(master) = &topic {
+            let said = memory.links.iter().flatten();
+            let said = said.filter_map(|link| Some(&*link.said.as_ref()?.1));
+            let settles = Settles::new(memory.core.raft(), master.clone(), said);
+            cx.notes.extend(settles.map(Note::Settles));
+        }
+        let pending = Pending {
+            topic,
+            commands: commands.into(),
+            proposal: 0,
+            since: self.mono(cx.now).0,
+        };
+        memory.proposals.push(pending);
+        self.emit(Out::Propose, cx);
     }
 
     /// A note for the invariants if `effect` leaves a working cluster for its successor.

@@ -251,7 +251,9 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     match plan {
         Some(plan) if may_act => take_over::step(cx, plan),
         None if may_act && node.records(name) => repair::step(cx),
-        None if may_act && node.has_majority => repair::step_if_neglected(cx, neglected_since),
+        None if may_act && node.has_majority && watches_here(&node.state, node.me, name) => {
+            repair::step_if_neglected(cx, neglected_since)
+        }
         _ => {}
     }
 }

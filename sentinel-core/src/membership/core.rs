@@ -134,6 +134,12 @@ impl MembershipCore {
                 return is_committed;
             }
             Input::Operator(request) => self.operator = Some(request),
+            Input::HeardOnForeign(name, hello) => {
+                if hello.master_name == name {
+                    self.record_hello(&hello, false, now);
+                }
+                return false;
+            }
             routine => {
                 self.record_routine(now, routine, effects);
                 return false;
@@ -170,9 +176,6 @@ impl MembershipCore {
             Input::Heard(name, hello) if hello.master_name == name => {
                 effects.extend(self.record_hello(&hello, true, now))
             }
-            Input::HeardOnForeign(name, hello) if hello.master_name == name => {
-                drop(self.record_hello(&hello, false, now))
-            }
             Input::Classic(name, hello) if known.watches(&name) => {
                 if !is_leaving {
                     follow::classic(known, &name, &hello, out);
@@ -199,12 +202,12 @@ impl MembershipCore {
             Input::Hellos
             | Input::Replicates(..)
             | Input::Heard(..)
-            | Input::HeardOnForeign(..)
             | Input::Classic(..)
             | Input::JoinAnswer(..) => {}
             // Handled by `record`.
             Input::Tick
             | Input::Raft(_)
+            | Input::HeardOnForeign(..)
             | Input::Met(_)
             | Input::Stated(..)
             | Input::Offered(..)

@@ -96,12 +96,8 @@ fn refused(refusal: &Refusal) -> Reason {
 }
 
 fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
-    if let Some(refusal) = known
-        .refusals
-        .received
-        .as_ref()
-        .filter(|refusal| now.ms_since(refusal.at) < GONE_MS)
-    {
+    let received = known.refusals.received.as_ref();
+    if let Some(refusal) = received.filter(|refusal| now.ms_since(refusal.at) < GONE_MS) {
         return Some(refused(refusal));
     }
     if let Some((_, key, sender)) = known.hellos.senders().find(|(_, _, sender)| sender.gid != 0) {

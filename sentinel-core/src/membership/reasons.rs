@@ -236,9 +236,7 @@ impl fmt::Display for Reason {
             Self::LinesUnread(_) | Self::Rival { .. } => f.write_str(&self.whose_files_are_missing()),
             Self::LoneNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
             Self::Quiet => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
-            Self::Suspended { other: BY_OPERATOR } => f.write_str(
-                "paused by an operator: run SENTINEL RESUME <name> to end the pause",
-            ),
+            Self::Suspended { other: BY_OPERATOR } => f.write_str("paused by an operator: run SENTINEL RESUME <name> to end the pause"),
             Self::Suspended { other: FOR_MERGE } => Standstill::Merging.fmt(f),
             Self::Suspended { other } => write!(
                 f,

@@ -335,12 +335,14 @@ fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
             .reasons()
             .any(|(_, why)| matches!(why, Reason::NotHeard { .. }))
     );
-    // A lone node that watches the name is still to be taken in.
+    // An unjoined node that watches the master is waited for, but not forever.
     let mut node = Node::leading(&[3]);
     node.meet(3, true, said(3, 50));
     node.meet(7, true, said(7, 0));
-    node.wait(10_000, &[]);
+    node.wait(7_000, &[]);
     assert!(!settles(&node));
+    node.wait(3_000, &[]);
+    assert!(settles(&node));
 }
 
 #[test]
