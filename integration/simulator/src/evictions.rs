@@ -162,6 +162,8 @@ pub enum Script {
     Divergence,
     /// The same, but one of the two that were cut off is lost just before the network heals.
     LateMerge,
+    /// Like `Divergence`, but a second failover may return to the first master with a higher config epoch.
+    ThereAndBack,
 }
 
 /// Runs a script, and returns the number of automatic recoveries.
@@ -199,6 +201,7 @@ pub fn run(script: Script, seed: u64, mutant: Option<AnyMutant>) -> Result<u32, 
         Script::Partition => replacement(false),
         Script::SplitAndReturn => replacement(true),
         Script::Divergence => divergence(),
+        Script::ThereAndBack => [divergence(), fail_over(Bits::MAX), vec![wait(6_000)]].concat(),
         Script::LateMerge => [divergence(), vec![(Chaos::Die { node: 1 }, 1)]].concat(),
     };
     let mut world = World::new(schedule(seed, 3, events), mutant, false);

@@ -189,7 +189,11 @@ fn a_late_replica_that_copied_an_emptied_master_rejoins_without_an_operator() {
             cluster.server_at_mut(best)?.restart()?;
             events.wait("+failover-end", PATIENCE, |e| e.name == "+failover-end")?;
             // The pause lets the replica copy the old master before either is reconfigured.
-            ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
+            wait_for(
+                "this sentinel has applied the end of the failover",
+                PATIENCE,
+                || cluster.node(0)?.do_it(&["SENTINEL", "PAUSE", GROUP]),
+            )?;
             remove_snapshot(cluster, old)?;
             cluster.server_at_mut(old)?.restart()?;
             cluster.server_at_mut(late)?.restart()?;

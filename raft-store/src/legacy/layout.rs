@@ -236,7 +236,7 @@ impl From<OldGroup> for Group {
             plan: old.plan.map(Box::new),
             history: old.history,
             lineage: Arc::new(lineage),
-            downtimes: BTreeMap::new(),
+            downtimes: Default::default(),
             ledger: None,
             draining: None,
             stamps: Default::default(),

@@ -87,7 +87,7 @@ impl Sides<'_> {
             above_epoch: None,
             options: Vec::new(),
             is_paused: None,
-            stamps: Stamps::new(),
+            stamps: Stamps::default(),
             protected: BTreeMap::new(),
         };
         let Some(own) = self.own() else {

@@ -7,7 +7,6 @@
 //!
 //! Who observes, and who is told to follow whom, does not change. It ends by itself: each sentinel compares with its own clock.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
@@ -74,7 +73,7 @@ pub(super) fn set_downtime(state: &mut State, command: &Command) -> Result<Vec<C
     }
     let group = Arc::make_mut(group);
     group.downtimes.insert(server.clone(), downtime.clone());
-    let mut downtimes: BTreeMap<HostPort, Downtime> = std::mem::take(&mut group.downtimes);
+    let mut downtimes = std::mem::take(&mut group.downtimes);
     downtimes.retain(|server, downtime| downtime.until > *at && group.has_server(server));
     group.downtimes = downtimes;
     let seconds = downtime.until.0.saturating_sub(at.0).div_ceil(1_000);

@@ -186,7 +186,7 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
         Some(false) | None => {}
     }
     let group = group_mut(state, master)?;
-    group.stamps.extend(merged.stamps.clone());
+    group.stamps.extend(BTreeMap::clone(&merged.stamps));
     for (server, protection) in merged
         .protected
         .iter()

@@ -40,6 +40,7 @@ mod positions;
 pub mod provenance;
 pub mod rollback;
 mod signed;
+pub mod sparse_map;
 pub mod state;
 mod stored;
 

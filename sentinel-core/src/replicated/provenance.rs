@@ -52,7 +52,7 @@ impl Setting {
 }
 
 /// The stamps of one group. A setting without one has not changed since the first cluster was bootstrapped or upgraded.
-pub type Stamps = BTreeMap<Setting, Stamp>;
+pub type Stamps = super::sparse_map::SparseMap<Setting, Stamp>;
 
 /// See the module's documentation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,6 +15,7 @@ use super::draining::Draining;
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
 use super::provenance::{Provenance, Stamps};
+use super::sparse_map::SparseMap;
 use crate::history::Lineage;
 use crate::route::Mode;
 
@@ -252,7 +253,7 @@ pub struct Group {
     pub lineage: Arc<Lineage>,
     /// Servers on which somebody works, see [`Self::downtime`]: some may be over. Stored apart from the group.
     #[serde(skip)]
-    pub downtimes: BTreeMap<HostPort, Downtime>,
+    pub downtimes: SparseMap<HostPort, Downtime>,
     /// Present while `durability sync` is in force. Stored apart from the group.
     #[serde(skip)]
     pub ledger: Option<Box<crate::durability::Ledger>>,

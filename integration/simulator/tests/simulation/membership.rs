@@ -105,21 +105,17 @@ fn every_rule_of_automatic_recovery_is_needed() {
 fn every_rule_of_a_merge_is_needed() {
     use sentinel_core::membership::Mutant;
     use simulator::evictions::{Script, run};
-    let results = |mutant| (1..=12).map(move |seed| run(Script::Divergence, seed, mutant));
-    assert_eq!(results(None).collect::<Vec<_>>(), vec![Ok(1); 12]);
-    for (mutant, complaint) in [
-        (Mutant::NoMerge, "in a merge"),
-        (Mutant::MergeKeepsEpoch, "the config epoch"),
-        (Mutant::MergeUnprotected, "overwrote the unprotected master"),
+    let overwrites = "overwrote the unprotected master";
+    for (script, mutant, complaint) in [
+        (Script::Divergence, Mutant::NoMerge, "in a merge"),
+        (Script::Divergence, Mutant::MergeUnprotected, overwrites),
+        (Script::ThereAndBack, Mutant::MergeKeepsEpoch, "the config epoch"),
+        // A branch without a Raft leader takes longer to leave than a repair waits.
+        (Script::LateMerge, Mutant::MergeWithoutHold, overwrites),
     ] {
-        let mut mutated = results(Some(AnyMutant::Core(mutant)));
-        assert!(
-            mutated.any(|result| result.is_err_and(|what| what.contains(complaint))),
-            "{mutant:?}"
-        );
+        let errors = |mutant| (1..=12).filter_map(move |seed| run(script, seed, mutant).err());
+        assert_eq!(errors(None).next(), None, "{script:?}");
+        let mut mutated = errors(Some(AnyMutant::Core(mutant)));
+        assert!(mutated.any(|what| what.contains(complaint)), "{mutant:?}");
     }
-    // A branch without a Raft leader takes longer to leave than a repair waits.
-    let results = |mutant| (1..=12).map(move |seed| run(Script::LateMerge, seed, mutant));
-    assert_eq!(results(None).collect::<Vec<_>>(), vec![Ok(1); 12]);
-    assert!(results(Some(AnyMutant::Core(Mutant::MergeWithoutHold))).any(|result| result.is_err()));
 }

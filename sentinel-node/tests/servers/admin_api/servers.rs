@@ -69,7 +69,12 @@ async fn a_server_may_be_stopped_once_it_is_no_master() {
         assert!(server.writes.try_recv().is_err(), "{request}");
     }
     assert_eq!(http(address, &path(6379), RIGHT).await.0, 200);
-    assert_eq!(server.writes.try_recv().unwrap(), "failover m");
+    for write in [
+        "would fail over m to 127.0.0.1:6380",
+        "failover m to 127.0.0.1:6380 false",
+    ] {
+        assert_eq!(server.writes.try_recv().unwrap(), write);
+    }
 }
 
 #[tokio::test]
