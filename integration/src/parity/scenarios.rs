@@ -153,5 +153,5 @@ pub const SCENARIOS: &[Scenario] = &[
     row("sidecars: rolling update, 25 s per pod", sidecars::rolling_update::<25>, "redis-8", P::Aof).chart(Scripts::Bitnami, false),
     row("sidecars: rolling update", sidecars::rolling_update::<5>, "redis-7.0", P::None).chart(Scripts::RedisHa, false),
     row("sidecars: all restart after a failover", sidecars::restart_all_after_failover, "redis-8", P::Aof).chart(Scripts::Bitnami, true).recovers(),
-    row("sidecars: scaled to zero after a failover", sidecars::stop_all_after_failover, "redis-8", P::Aof).chart(Scripts::RedisHa, true),
+    row("sidecars: scaled to zero after a failover", sidecars::stop_all_after_failover, "redis-8", P::Aof).chart(Scripts::RedisHa, true).recovers(),
 ];

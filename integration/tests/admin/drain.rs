@@ -106,8 +106,11 @@ fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
 fn servers_that_drain_at_once_do_not_pass_the_master_around() {
     scenario("servers_that_drain_at_once", options(), |cluster| {
         cluster.require_ours();
-        let (master, cluster) = (cluster.master_port()?, &*cluster);
-        let ports = [cluster.ports_but(master), vec![master]].concat();
+        let master = cluster.master_port()?;
+        // The quickest replica stops at once, which leaves two servers that each wait for the other.
+        let stopped = stop_a_replica(cluster)?;
+        let (mut ports, cluster) = ([cluster.ports_but(master), vec![master]].concat(), &*cluster);
+        ports.retain(|port| *port != stopped);
         std::thread::scope(|scope| {
             let drain = |(node, port): (usize, u16)| {
                 scope.spawn(move || cli(cluster, node, &["drain", &address(port), "--timeout", "8"], ""))

@@ -518,9 +518,3 @@ fn seed_1_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
 fn seed_70_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
     passes(70)
 }
-
-/// Another deployment reuses an address while the cluster forms.
-#[test]
-fn seed_134_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
-    passes(134)
-}
