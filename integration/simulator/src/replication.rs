@@ -3,7 +3,7 @@
 //! A cluster that acts lets clients write to its master. It attaches every other server that it reaches and does not protect, as
 //! late as the real repairs do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_core::membership::recovery::Roles;
 use sentinel_core::replicated::Group;
@@ -23,8 +23,8 @@ pub(crate) struct Server {
     source: Option<HostPort>,
     /// The cluster under which it last accepted a write as a master.
     pub(crate) written: Option<u64>,
-    /// The cluster that has begun a failover away from it. That cluster's last writes are lost by design.
-    deposed_by: Option<u64>,
+    /// The clusters that have begun a failover away from it. Their last writes are lost by design.
+    deposed_by: BTreeSet<u64>,
     promoted_by: Option<u64>,
     /// For how long each cluster has seen it with the wrong role.
     wrong_ms: BTreeMap<u64, u64>,
@@ -42,7 +42,7 @@ impl Replication {
             address: Directory::server(0, number),
             source: (number > 0).then(|| Directory::server(0, 0)),
             written: None,
-            deposed_by: None,
+            deposed_by: BTreeSet::new(),
             promoted_by: None,
             wrong_ms: BTreeMap::new(),
         };
@@ -76,7 +76,8 @@ impl Replication {
         (old, chosen): &(HostPort, HostPort),
     ) {
         for server in self.servers.iter_mut().filter(|server| server.address == *old) {
-            (server.written, server.deposed_by) = (None, Some(gid));
+            server.written = None;
+            server.deposed_by.insert(gid);
         }
         for server in self
             .servers
@@ -84,7 +85,8 @@ impl Replication {
             .filter(|server| net.reaches_server(place, server.number))
         {
             if server.address == *chosen {
-                (server.source, server.deposed_by, server.promoted_by) = (None, None, Some(gid));
+                (server.source, server.promoted_by) = (None, Some(gid));
+                server.deposed_by.clear();
             } else if server.source.is_some() {
                 server.source = Some(chosen.clone());
             }
@@ -97,7 +99,7 @@ impl Replication {
         let mut overwritten = Vec::new();
         for server in &mut self.servers {
             let is_served = has_master && net.reaches_server(place, server.number);
-            if is_served && server.address == group.address && server.deposed_by != Some(writer) {
+            if is_served && server.address == group.address && !server.deposed_by.contains(&writer) {
                 server.written = Some(writer);
             }
             let is_right = server.address == group.address

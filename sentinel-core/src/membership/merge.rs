@@ -24,6 +24,8 @@ pub(super) struct Sides<'a> {
     pub(super) ours: &'a State,
     pub(super) theirs: &'a State,
     pub(super) other: &'a Group,
+    /// The departed sentinel sees its master run as one, and has been naming it to clients.
+    pub(super) is_serving: bool,
     pub(super) mutants: Mutants,
 }
 
@@ -75,21 +77,35 @@ impl Sides<'_> {
             .is_some_and(|own| own.address != self.other.address && shares_servers(own, self.other))
     }
 
-    /// What is still to be taken over; `None` once that has been applied.
-    pub(super) fn changes(&self, roles: &Roles, by: &Signature) -> Option<MergedMaster> {
-        let (other, stamp) = (self.other, |setting: Setting| {
-            Some((setting.clone(), *self.other.stamps.get(&setting)?))
-        });
-        let mut merged = MergedMaster {
+    fn unchanged(&self, by: &Signature) -> MergedMaster {
+        MergedMaster {
             by: by.clone(),
-            master: other.name.clone(),
+            master: self.other.name.clone(),
             adopted: None,
             above_epoch: None,
             options: Vec::new(),
             is_paused: None,
             stamps: Stamps::default(),
             protected: BTreeMap::new(),
-        };
+        }
+    }
+
+    /// Protects the master of a sentinel that arrives after the merge. The sentinels that merged may have been unable to reach it.
+    pub(super) fn late_protection(&self, by: &Signature) -> Option<MergedMaster> {
+        let (own, rival) = (self.own()?, &self.other.address);
+        let is_exposed = own.replicas.contains_key(rival) && !own.lineage.protected.contains_key(rival);
+        (self.is_serving && is_exposed && !self.mutants.has(Mutant::MergeUnprotected)).then(|| MergedMaster {
+            protected: BTreeMap::from([(rival.clone(), Protection::ManualWrites)]),
+            ..self.unchanged(by)
+        })
+    }
+
+    /// What is still to be taken over; `None` once that has been applied.
+    pub(super) fn changes(&self, roles: &Roles, by: &Signature) -> Option<MergedMaster> {
+        let (other, stamp) = (self.other, |setting: Setting| {
+            Some((setting.clone(), *self.other.stamps.get(&setting)?))
+        });
+        let mut merged = self.unchanged(by);
         let Some(own) = self.own() else {
             return self.they_changed(&Setting::Monitor).then(|| MergedMaster {
                 adopted: Some(self.adopted(None)),
@@ -184,7 +200,7 @@ impl Sides<'_> {
             false => (
                 &own.address,
                 &self.other.address,
-                self.they_changed(&Setting::Address),
+                self.they_changed(&Setting::Address) || self.is_serving,
             ),
         };
         let seen = |group: &Group| group.lineage.servers.get(rival).map(|record| record.seen);

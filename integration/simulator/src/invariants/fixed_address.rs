@@ -16,7 +16,8 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
     let address = |state: &sentinel_core::replicated::State| {
         state.groups.get(master).map(|group| group.address.clone())
     };
-    let moved = address(&applied.before) != address(&applied.after);
+    // A removed master has no address to move. A newcomer's file may add it again.
+    let moved = address(&applied.before).is_some_and(|before| Some(before) != address(&applied.after));
     if moved && applied.before.membership.settled.contains(master) {
         return Err(format!("a newcomer moved the address of {master} after Settle"));
     }

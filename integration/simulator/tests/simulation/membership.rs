@@ -79,6 +79,12 @@ fn evictions_end_in_one_cluster() {
     );
 }
 
+/// The first sentinels to merge cannot reach their master. The others name it to clients until a partition heals.
+#[test]
+fn a_sentinel_that_arrives_after_a_merge_has_its_master_protected() {
+    assert_eq!(run_many(500_002_305..500_002_306, 1, None).failures, []);
+}
+
 /// Each script has its number of automatic recoveries, and depends on the rule that its mutation disables.
 #[test]
 fn every_rule_of_automatic_recovery_is_needed() {

@@ -137,11 +137,12 @@ fn disputed_by<'a>(known: &'a Knowledge, statement: &'a Statement) -> impl Itera
     })
 }
 
+fn is_ancestor(state: &State, gid: u64) -> bool {
+    gid == state.membership.gid || state.membership.predecessors.contains(&gid)
+}
+
 fn is_relative(state: &State, gid: u64) -> bool {
-    let membership = &state.membership;
-    gid == membership.gid
-        || membership.predecessors.contains(&gid)
-        || state.provenance.included.contains_key(&gid)
+    is_ancestor(state, gid) || state.provenance.included.contains_key(&gid)
 }
 
 fn step(step: MergeStep) -> Command {
@@ -162,11 +163,10 @@ fn take(
         .included
         .keys()
         .any(|gid| is_relative(ours, *gid));
-    let departure = theirs
-        .provenance
-        .departure
-        .as_ref()
-        .filter(|_| is_related && !ours.has_merged(theirs));
+    let departure = theirs.provenance.departure.as_ref().filter(|_| is_related);
+    // A predecessor's retired member has nothing newer. Its master is one that this cluster has replaced.
+    let is_merged = ours.has_merged(theirs);
+    let departure = departure.filter(|departure| !is_merged || !is_ancestor(ours, departure.gid));
     let Some(departure) = departure else {
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     };
@@ -184,17 +184,37 @@ fn take(
             ours,
             theirs,
             other,
+            is_serving: (peer.statement.names.get(&other.name))
+                .is_some_and(|about| about.is_master && about.address == other.address),
             mutants: known.mutants,
         })
         .collect();
+    if is_merged {
+        let protections = sides.iter().filter_map(|master| master.late_protection(&by));
+        let commands = protections.map(|merged| step(MergeStep::Master(Box::new(merged))));
+        return out.propose(Topic::Merged(key, offer.part), commands.collect());
+    }
     let Some(commands) = changes(known, &sides, waited_ms, &by, out) else {
         return;
     };
     if !commands.is_empty() {
         return out.propose(Topic::Merge, commands);
     }
+    let commands = conclusion(ours, (peer, offer), &sides, &by, out);
+    out.propose(Topic::Merged(key, offer.part), commands);
+}
+
+/// Records what was not taken over and, after the last part, that the merge is complete.
+fn conclusion(
+    ours: &State,
+    (peer, offer): (&Peer, &Offer),
+    sides: &[Sides<'_>],
+    by: &Signature,
+    out: &mut Output<'_>,
+) -> Vec<Command> {
+    let theirs = &*offer.state;
     let mut lost: Vec<(&MasterName, String)> = Vec::new();
-    for master in &sides {
+    for master in sides {
         lost.extend(master.lost().into_iter().map(|what| (&master.other.name, what)));
     }
     if offer.is_last {
@@ -206,16 +226,14 @@ fn take(
     let lost = lost
         .into_iter()
         .map(|(name, what)| MergeStep::Lost(by.clone(), name.clone(), what));
-    let done = offer.is_last.then(|| MergeStep::Done {
+    let departure = theirs.provenance.departure.as_ref().filter(|_| offer.is_last);
+    let done = departure.map(|departure| MergeStep::Done {
         by: by.clone(),
         gid: departure.gid,
         included: theirs.provenance.included.clone(),
         current_epoch: theirs.current_epoch,
     });
-    out.propose(
-        Topic::Merged(key, offer.part),
-        lost.chain(done).map(step).collect(),
-    );
+    lost.chain(done).map(step).collect()
 }
 
 /// `None` while the servers of a master in dispute have not been heard, or a failover under `durability sync` is under way.
