@@ -4,7 +4,7 @@ use sentinel_proto::HostPort;
 
 use super::GroupView;
 use crate::history::Record;
-use crate::instance::Shown;
+use crate::instance::{ReportedRole, Shown};
 
 /// How far the clocks of two sentinels may differ.
 pub(super) const CLOCKS_APART_MS: u64 = 120_000;
@@ -39,7 +39,16 @@ pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a
         .follows
         .as_ref()
         .is_some_and(|master| !group.has_server(master));
-    let is_new = !is_recorded && !view.line.is_empty() && !view.line.knows(&shown.id);
+    // A cluster that has just formed has recorded no history yet.
+    let is_other_history = match view.line.is_empty() {
+        true => view.last_shown(&group.address).is_some_and(|master| {
+            master.role == ReportedRole::Master
+                && master.id != shown.id
+                && shown.former.as_ref().is_none_or(|former| former.id != master.id)
+        }),
+        false => !view.line.knows(&shown.id),
+    };
+    let is_new = !is_recorded && is_other_history;
     (follows_outsider && is_new && *server != group.address).then_some(shown)
 }
 

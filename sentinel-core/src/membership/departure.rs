@@ -10,7 +10,7 @@ use super::mutants::Mutant;
 use super::phase::Transition;
 use super::presence::Gone;
 use super::succession::fellow_has_leader;
-use super::{GONE_MS, LOOKS_MS};
+use super::{GONE_MS, LOOKS_MS, PATIENCE_MS};
 use crate::time::MonoTime;
 
 /// A half-formed cluster is left when a connected majority elects nobody for this long.
@@ -115,7 +115,9 @@ pub(super) fn if_half_formed(
     now: MonoTime,
 ) -> Option<Transition> {
     let (raft, is_stalemate) = (&known.raft, stalemate.has_lasted(known, now));
-    if known.leaderless_ms(now) < GONE_MS || known.mutants.has(Mutant::NeverLeave) {
+    let may_be_slow = raft.config.is_majority(&known.connected_members()) || fellow_has_leader(known, now);
+    let patience_ms = if may_be_slow { GONE_MS } else { PATIENCE_MS };
+    if known.leaderless_ms(now) < patience_ms || known.mutants.has(Mutant::NeverLeave) {
         return None;
     }
     let fellows = || {
@@ -160,7 +162,8 @@ fn is_abandoned(known: &Knowledge, now: MonoTime) -> bool {
             .is_majority(&voters.iter().copied().filter(remains).collect())
 }
 
-/// Whether every voter is gone or connected, none has a newer log, and the connected ones are no majority.
+/// Whether the connected voters are no majority, and the others cannot commit anything: they are gone, or were lost during a
+/// change of voters that needs both sides. A connected voter with a newer log decides first.
 fn survivors_are_no_majority(known: &Knowledge, now: MonoTime) -> bool {
     let raft = &known.raft;
     let is_survivor = |node: &NodeId| *node == raft.raft_id || known.gone(*node, now).is_none();
@@ -179,8 +182,11 @@ fn survivors_are_no_majority(known: &Knowledge, now: MonoTime) -> bool {
             statement.gid == raft.gid && statement.raft_id == *node && !is_newer
         })
     };
-    survivors
-        .iter()
-        .all(|node| *node == raft.raft_id || is_here(node))
-        && !raft.config.is_majority(&survivors)
+    let (here, others): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
+        (raft.config.voters().into_iter()).partition(|node| *node == raft.raft_id || is_here(node));
+    let is_lost = others.is_disjoint(&survivors) && !raft.config.is_majority(&survivors);
+    let is_stuck = raft.config.old.as_ref().is_some_and(|old| {
+        old.intersection(&others).count() * 2 <= old.len() && others.is_disjoint(&known.connected_members())
+    });
+    is_lost || is_stuck && !raft.config.is_majority(&here)
 }

@@ -283,6 +283,45 @@ fn deployments_that_form_at_a_reused_address_stay_apart() -> Result<()> {
     })
 }
 
+/// The others are learners then, or voters without a majority. Another deployment takes the address, and the master dies too.
+#[test]
+fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
+    let setup = Setup {
+        has_peer_lines: true,
+        ..PLAIN
+    };
+    prepared(setup, |case| {
+        case.apply(&Step::SecondDeployment)?;
+        case.site.add_line(2, &format!("sentinel myid {:040}", 1))?;
+        case.site.start()?;
+        wait_for_every(Duration::from_millis(5), "a sentinel joins", PATIENCE, || {
+            let members = case.site.deployment.nodes[2].members()?.members;
+            let joined = members
+                .iter()
+                .filter(|member| !["expected", "lone"].contains(&member.role.as_str()));
+            ensure!(joined.count() > 1, "{members:?}");
+            Ok(())
+        })?;
+        case.site.deployment.nodes[2].discard();
+        case.apply(&Step::ReuseAddress(2))?;
+        case.fail_over()?;
+        let second = case.after.second.clone().context("no second deployment")?;
+        let visitor = &case.site.deployment.servers[second.servers[2]];
+        holds_for(
+            "the other deployment keeps its replica",
+            Duration::from_secs(10),
+            || {
+                let commands = visitor.ask(&["INFO", "commandstats"])?;
+                ensure!(
+                    !commands.contains("replicaof") && !commands.contains("slaveof"),
+                    "{commands}"
+                );
+                contains(visitor.ask(&["GET", "second"])?, "deployment")
+            },
+        )
+    })
+}
+
 #[test]
 fn retired_sentinels_do_not_undo_a_failover() -> Result<()> {
     running(APART, |case| {
@@ -517,4 +556,10 @@ fn seed_1_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
 #[test]
 fn seed_70_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
     passes(70)
+}
+
+/// Hosts are replaced while the cluster forms, and another deployment takes an address.
+#[test]
+fn seed_134_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
+    passes(134)
 }
