@@ -16,7 +16,7 @@ SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-
 	deploy/dist deploy/debian/p* deploy/container/* $(filter-out %.py,$(wildcard integration/install/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help dist dist-test container-test rotation-test release-check reference demo cluster test console-test parity chaos upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help dist dist-test container-test rotation-test release-check reference demo cluster test console-test parity chaos proxy-test upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -88,6 +88,10 @@ chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync s
 	@for conditions in $(or $(CONDITIONS),mixed); do \
 		python3 integration/chaos --node $(TARGET)/release/sentinel-node --conditions $$conditions $(ARGS) || exit; \
 	done
+
+proxy-test: deps ## Compare the proxy with Redis itself, in 2,000 generated sessions on each server version
+	@integration/install-servers
+	$(CARGO) test --workspace --tests -- --ignored --nocapture --test-threads=1 proxy_errors:: proxy_differential::
 
 upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
 	@integration/build-releases

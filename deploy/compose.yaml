@@ -82,13 +82,14 @@ services:
       REDISCLI_AUTH: ${REDIS_PASSWORD}
       SENTINEL_PROXY_PASSWORD: ${REDIS_PASSWORD}
       SENTINEL_PROXY_SENTINEL_PASSWORD: ${REDIS_PASSWORD}
-    ports: ["127.0.0.1:6379:6379"]
+    # The master, and the replicas.
+    ports: ["127.0.0.1:6379:6379", "127.0.0.1:${REPLICA_PORT:-6380}:6380"]
     healthcheck: { test: [CMD-SHELL, "timeout 3 redis-cli PING | grep -q PONG"], interval: 5s }
     command:
       - sh
       - -ec
       - |
         [ "${DURABILITY:-async}" = async ] || set -- --require-sync
-        exec sentinel-node proxy mymaster 0.0.0.0:6379 --http 0.0.0.0:7379 --sentinel sentinel-1:26379 sentinel-2:26379 sentinel-3:26379 "$$@"
+        exec sentinel-node proxy mymaster 0.0.0.0:6379 --replica-listen 0.0.0.0:6380 --http 0.0.0.0:7379 --sentinel sentinel-1:26379 sentinel-2:26379 sentinel-3:26379 "$$@"
 
 volumes: { tools, redis-1, redis-2, redis-3, sentinel-1, sentinel-2, sentinel-3 }

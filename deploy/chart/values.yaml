@@ -92,12 +92,15 @@ redis:
   storageClass: ""
   resources: { requests: { cpu: 100m, memory: 256Mi } }
 
-# The Service <release>-master leads to the master through these pods.
+# The Service <release>-master leads to the master through these pods, and <release>-replicas to the replicas.
 proxy:
-  # 0 omits the proxy and its Service.
+  # 0 omits the proxy and its Services.
   replicas: 2
   maxConnections: 10000
   service: { type: ClusterIP, annotations: {} }
+  replicaService: { type: ClusterIP, annotations: {} }
+  # A replica that is further behind gets no clients.
+  replicaMaxLagBytes: 1048576
   resources: { requests: { cpu: 100m, memory: 64Mi } }
 
 networkPolicy:

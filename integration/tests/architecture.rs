@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
 /// what those are built from does not.
-const PURE_MAY_USE: [&str; 13] = [
+const PURE_MAY_USE: [&str; 14] = [
     "arrayvec",
     "bytes",
     "itoa",
@@ -20,6 +20,7 @@ const PURE_MAY_USE: [&str; 13] = [
     "serde",
     "serde_core",
     "serde_derive",
+    "sha1_smol",
     "smallvec",
     "smol_str",
     "thiserror",
@@ -74,7 +75,7 @@ const ROOMS: [&str; 25] = [
 const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
 
 /// The same for the modules of `sentinel-core`.
-const LAYERS_OF_CORE: &str = "time deadlines few route proxy names overload acl scripts history fitness durability instance replicated infrastructure standstill odown watching \
+const LAYERS_OF_CORE: &str = "time deadlines few route names overload acl scripts history fitness durability instance replicated proxy infrastructure standstill odown watching \
     settle stale switching events boot drain preflight requests membership operation monitor data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];

@@ -7,7 +7,7 @@
 pub(crate) const LONGEST_SILENCE_MS: u64 = 5_000;
 
 /// A server that has been silent for longer than this is not relied on to be serving.
-pub(crate) const ANSWERING_MS: u64 = 1_000;
+pub const ANSWERING_MS: u64 = 1_000;
 
 /// A new connection and its first command: TCP, TLS 1.2, `AUTH`, `CLIENT SETNAME` and the command.
 pub(crate) const ROUND_TRIPS_TO_ASK: u64 = 6;
@@ -48,3 +48,6 @@ pub const HOLD_LEASE_MS: u64 = 3_000;
 
 /// Covers a planned failover at 500 ms per `fsync`.
 pub const LONGEST_HOLD_MS: u64 = 10_000;
+
+/// How long a proxy's clients get to finish their commands on a replica that it no longer uses. `drain` waits for [`HOLD_LEASE_MS`].
+pub const LEAVE_REPLICA_MS: u64 = 2_000;

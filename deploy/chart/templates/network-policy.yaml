@@ -9,7 +9,7 @@ spec:
   ingress:
     - from: [{ podSelector: { matchLabels: {{ include "sentinel.releaseLabels" . }} } }]
     - from: {{ .Values.networkPolicy.clients | default $namespace | toJson }}
-      ports: [{ port: 6379 }, { port: 26379 }]
+      ports: [{ port: 6379 }, { port: 6380 }, { port: 26379 }]
     - from: {{ .Values.networkPolicy.monitoring | default $namespace | toJson }}
       ports: [{ port: 27379 }, { port: 7379 }, { port: 9121 }]
 {{- end }}

@@ -12,6 +12,17 @@ spec:
   selector: {{ include "sentinel.labels" $this }}
   ports: [{ name: redis, port: 6379 }]
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "sentinel.name" (list . "replicas") }}
+  labels: {{ include "sentinel.labels" $this }}
+  annotations: {{ (.Values.proxy.replicaService).annotations | default dict | toJson }}
+spec:
+  type: {{ (.Values.proxy.replicaService).type | default "ClusterIP" }}
+  selector: {{ include "sentinel.labels" $this }}
+  ports: [{ name: redis, port: 6379, targetPort: 6380 }]
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: { name: {{ include "sentinel.name" $this }} }
@@ -33,6 +44,8 @@ spec:
             - proxy
             - {{ quote .Values.masterName }}
             - 0.0.0.0:6379
+            - --replica-listen=0.0.0.0:6380
+            - --replica-max-lag={{ int64 (.Values.proxy.replicaMaxLagBytes | default 1048576) }}
             - --http=0.0.0.0:7379
             - --max-connections={{ int .Values.proxy.maxConnections }}
             {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}
@@ -52,7 +65,7 @@ spec:
             - --tls-auth-clients
             {{- end }}
             {{- end }}
-          ports: [{ name: redis, containerPort: 6379 }, { name: http, containerPort: 7379 }]
+          ports: [{ name: redis, containerPort: 6379 }, { name: replicas, containerPort: 6380 }, { name: http, containerPort: 7379 }]
           # New connections arrive until every node has removed this pod from the Service.
           lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }
           livenessProbe: { httpGet: { path: /healthz, port: 7379 }, timeoutSeconds: 5 }

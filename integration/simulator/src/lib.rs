@@ -26,7 +26,7 @@ mod node;
 mod raft_log;
 mod raft_model;
 mod replication;
-mod rng;
+pub mod rng;
 mod run;
 mod schedule;
 mod script;

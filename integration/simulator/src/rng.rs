@@ -1,10 +1,13 @@
 //! The only source of chance: SplitMix64, so that a seed means the same on every machine and in every build.
 
+/// Random numbers that depend only on a seed.
 #[derive(Debug, Clone)]
-pub(crate) struct Rng(u64);
+pub struct Rng(u64);
 
 impl Rng {
-    pub(crate) fn new(seed: u64) -> Self {
+    /// Starts the sequence of a seed.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
         let mut rng = Self(seed.wrapping_mul(0xD134_2543_DE82_EF95) ^ 0x0123_4567);
         rng.next();
         rng
@@ -19,7 +22,7 @@ impl Rng {
     }
 
     /// From `low` to below `high`; `low` if there is nothing between.
-    pub(crate) fn range(&mut self, low: u64, high: u64) -> u64 {
+    pub fn range(&mut self, low: u64, high: u64) -> u64 {
         if high <= low {
             low
         } else {
@@ -32,11 +35,12 @@ impl Rng {
     }
 
     /// True in so many of ten thousand cases.
-    pub(crate) fn chance(&mut self, of_ten_thousand: u32) -> bool {
+    pub fn chance(&mut self, of_ten_thousand: u32) -> bool {
         self.next() % 10_000 < u64::from(of_ten_thousand)
     }
 
-    pub(crate) fn pick<T: Clone>(&mut self, from: &[T]) -> T {
+    /// One element of a slice that is not empty.
+    pub fn pick<T: Clone>(&mut self, from: &[T]) -> T {
         let at = self.index(from.len());
         from[at].clone()
     }

@@ -20,6 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(45);
 pub struct Proxy {
     /// Its process.
     pub process: Process,
+    args: Vec<String>,
     port: Port,
     http: Port,
     folder: TempDir,
@@ -44,6 +45,7 @@ impl Proxy {
         let process = Process::spawn("proxy", program, &args, folder.path(), &folder.path().join("log"))?;
         let proxy = Self {
             process,
+            args,
             port,
             http,
             folder,
@@ -91,6 +93,31 @@ impl Proxy {
     /// Waits for a sample, given without the prefix of its name.
     pub fn await_metric(&self, sample: &str) -> Result<()> {
         self.await_page("/metrics", 200, &format!("\nsentinel_proxy_{sample}\n"))
+    }
+
+    /// The sum of a metric's samples. Its name is given without the prefix.
+    pub fn total(&self, metric: &str) -> Result<u64> {
+        let (_, page) = http::get(self.http.number(), "/metrics")?;
+        let name = format!("sentinel_proxy_{metric}");
+        let samples = page
+            .lines()
+            .filter(|line| line.split(['{', ' ']).next() == Some(&name));
+        samples
+            .map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<u64>()?))
+            .sum()
+    }
+
+    /// Starts another process with the same arguments, and returns the previous one, which still runs.
+    pub fn start_successor(&mut self) -> Result<Process> {
+        let folder = self.folder.path();
+        let next = Process::spawn(
+            "proxy",
+            &Program::ours()?,
+            &self.args,
+            folder,
+            &folder.join("log"),
+        )?;
+        Ok(std::mem::replace(&mut self.process, next))
     }
 
     /// The reasons for which it has closed clients, with their counts.

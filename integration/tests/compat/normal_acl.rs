@@ -9,6 +9,7 @@ const ADDITIONS: &[&str] = &[
     "sentinel|boot-role",
     "sentinel|add-replica",
     "sentinel|declare-destroyed",
+    "sentinel|readable",
     "sentinel|downtime",
     "sentinel|drain",
     "sentinel|hold",

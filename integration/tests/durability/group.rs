@@ -37,11 +37,17 @@ fn server_programs() -> Vec<PathBuf> {
     if std::env::var_os("SENTINEL_TEST_SOAK").is_none() {
         return vec![redis::program().unwrap()];
     }
+    ["redis-7.0", "redis-8", "valkey-9"].map(installed).into()
+}
+
+pub(crate) fn installed(version: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/servers");
     assert!(folder.is_dir(), "run integration/install-servers first");
-    ["redis-7.0", "redis-8", "valkey-9"]
-        .map(|name| folder.join(name).join("bin/redis-server"))
-        .into()
+    folder.join(version).join("bin/redis-server")
+}
+
+pub(crate) fn is_redis_6(program: &Path) -> Result<bool> {
+    Ok(String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?.contains("v=6."))
 }
 
 /// Runs a test with a master and two replicas. It starts the sentinels itself.
@@ -112,10 +118,16 @@ impl Group<'_> {
             &self.server_program,
             ("127.0.0.1", port),
         )?;
+        let since_7 = match is_redis_6(&self.server_program)? {
+            true => String::new(),
+            false => format!(
+                "enable-debug-command yes\nbind-source-addr 127.0.0.{}\n",
+                SERVERS[index]
+            ),
+        };
         server.write(&format!(
-            "bind 127.0.0.1\nport {port}\nlogfile process.log\nsave \"\"\nrepl-diskless-sync-delay 0\nenable-debug-command yes\n\
-             bind-source-addr 127.0.0.{}\nreplica-announce-ip 127.0.0.1\nreplica-announce-port {}\n",
-            SERVERS[index],
+            "bind 127.0.0.1\nport {port}\nlogfile process.log\nsave \"\"\nrepl-diskless-sync-delay 0\n{since_7}\
+             replica-announce-ip 127.0.0.1\nreplica-announce-port {}\n",
             relay.port()
         ))?;
         self.relays.push(relay);

@@ -20,8 +20,12 @@ mod plain_clients;
 mod proxy_access;
 mod proxy_applications;
 mod proxy_crashes;
+mod proxy_differential;
+mod proxy_errors;
 mod proxy_lifecycle;
 mod proxy_moves;
+mod proxy_replicas;
+mod proxy_restarts;
 mod proxy_traffic;
 mod server_faults;
 

@@ -10,21 +10,25 @@ use crate::group::{Group, with_async, with_sync};
 use crate::wait;
 use integration::harness::proxy::Proxy;
 
-fn start_drivers(proxy: &Proxy) -> Result<Vec<Driver>> {
+const WRITERS: [(&str, &str); 3] = [
+    ("redis-py", "plain_redis_py.py"),
+    ("ioredis", "plain_ioredis.js"),
+    ("redis (crate)", "plain_redis_rs"),
+];
+
+/// Starts each library with its driver.
+pub(crate) fn start_drivers_at(port: u16, programs: &[(&str, &'static str)]) -> Result<Vec<Driver>> {
     let mut drivers = Vec::new();
     for library in wanted()? {
-        let driver = match library.name {
-            "redis-py" => "plain_redis_py.py",
-            "ioredis" => "plain_ioredis.js",
-            "redis (crate)" => "plain_redis_rs",
-            _ => continue,
+        let Some(&(_, driver)) = programs.iter().find(|(name, _)| *name == library.name) else {
+            continue;
         };
         let (program, folder) = Library { driver, ..library }.program()?;
         drivers.push(Driver::start(&Task {
             program,
             folder,
             library: library.package().to_owned(),
-            sentinels: vec![proxy.port()],
+            sentinels: vec![port],
             master: GROUP.to_owned(),
             key: library.name.to_owned(),
             sentinel_access: None,
@@ -55,7 +59,7 @@ fn await_writes(drivers: &mut [Driver]) -> Result<()> {
 /// Ends with the first master as the master again.
 fn crash_and_switch_back(group: &mut Group, master: usize, is_sync: bool) -> Result<()> {
     let proxy = Proxy::start(&group.sentinels, "")?;
-    let mut drivers = start_drivers(&proxy)?;
+    let mut drivers = start_drivers_at(proxy.port(), &WRITERS)?;
     await_writes(&mut drivers)?;
     group.kill(master)?;
     let new = group.await_failover(master)?;

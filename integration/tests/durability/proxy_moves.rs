@@ -24,7 +24,7 @@ pub(crate) fn start_proxy(group: &Group, options: &str) -> Result<Proxy> {
 }
 
 /// A connection on which these commands have been answered.
-fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
+pub(crate) fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
     let mut client = proxy.connect()?;
     for line in lines.split(", ") {
         let reply = client.command(&words(line))?;
@@ -33,13 +33,13 @@ fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
     Ok(client)
 }
 
-fn blocked(proxy: &Proxy, lines: &str) -> Result<Client> {
+pub(crate) fn blocked(proxy: &Proxy, lines: &str) -> Result<Client> {
     let mut client = proxy.session()?;
     lines.split(", ").try_for_each(|line| client.send(&words(line)))?;
     Ok(client)
 }
 
-fn await_blocked(group: &mut Group, count: usize) -> Result<()> {
+pub(crate) fn await_blocked(group: &mut Group, count: usize) -> Result<()> {
     let master = group.master()?;
     await_blocked_at(group, master, count)
 }
@@ -290,7 +290,14 @@ fn the_flag_closes_connections_as_before() {
 #[test]
 #[ignore = "needs integration/build-releases; make upgrade-test runs it"]
 fn mixed_versions_of_proxy_and_sentinels_work_together() {
-    let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/releases/b786344");
+    work_together("b786344", false);
+    work_together("957bfe04", true);
+}
+
+fn work_together(release: &str, has_holds: bool) {
+    let earlier = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../target/releases")
+        .join(release);
     for (durability, is_proxy_older) in [("async", true), ("async", false), ("sync", true), ("sync", false)] {
         with_servers(|group| {
             let mut program = earlier.clone();
@@ -298,7 +305,19 @@ fn mixed_versions_of_proxy_and_sentinels_work_together() {
                 std::mem::swap(&mut program, &mut group.sentinel_program);
             }
             group.start_sentinels(durability)?;
-            let proxy = Proxy::start_program(&program, &group.sentinels, "")?;
+            let replica_port = group.world.port()?;
+            let options = if is_proxy_older {
+                String::new()
+            } else {
+                format!("--replica-listen {replica_port}")
+            };
+            let proxy = Proxy::start_program(&program, &group.sentinels, &options)?;
+            if !is_proxy_older {
+                contains(
+                    Client::connect(replica_port, PATIENCE)?.command(&["ROLE"])?,
+                    "master",
+                )?;
+            }
             let port = proxy.port();
             let writer = Writer::through(
                 move || Client::connect(port, PATIENCE),
@@ -318,7 +337,8 @@ fn mixed_versions_of_proxy_and_sentinels_work_together() {
                     .is_empty()
             );
             ensure!(
-                proxy.log().matches("refuses SENTINEL HOLD").count() == usize::from(!is_proxy_older),
+                proxy.log().matches("refuses SENTINEL HOLD").count()
+                    == usize::from(!is_proxy_older && !has_holds),
                 "{}",
                 proxy.log()
             );

@@ -1,6 +1,7 @@
 //! The commands that matter to the proxy, and what their replies will mean.
 
 use super::blocking::{Blocking, Timeout};
+use super::scripts::Script;
 use super::settings::{Settings, Slot};
 use super::{Reason, Words, is, parse};
 
@@ -34,6 +35,8 @@ pub(super) enum Command {
     Auth,
     Hello,
     Select,
+    /// `READONLY` or `READWRITE`.
+    ReadMode(&'static str),
     Client,
     Eval,
     EvalSha,
@@ -58,6 +61,8 @@ impl Command {
             b"AUTH" => Self::Auth,
             b"HELLO" => Self::Hello,
             b"SELECT" => Self::Select,
+            b"READONLY" => Self::ReadMode("READONLY"),
+            b"READWRITE" => Self::ReadMode("READWRITE"),
             b"CLIENT" => Self::Client,
             b"EVAL" | b"EVAL_RO" => Self::Eval,
             b"EVALSHA" | b"EVALSHA_RO" => Self::EvalSha,
@@ -81,11 +86,14 @@ impl Command {
     /// How many of its arguments are needed, and how many bytes they may take.
     pub(super) fn needs(self) -> Option<(usize, usize)> {
         match self {
-            Self::Auth | Self::Hello | Self::Select | Self::Client | Self::Blocking(_) => {
-                Some((usize::MAX, COMMAND_BYTES))
-            }
-            Self::Eval => Some((1, SCRIPT_BYTES)),
-            Self::Script => Some((2, SCRIPT_BYTES)),
+            Self::Auth
+            | Self::Hello
+            | Self::Select
+            | Self::ReadMode(_)
+            | Self::Client
+            | Self::Blocking(_) => Some((usize::MAX, COMMAND_BYTES)),
+            Self::Eval | Self::EvalSha => Some((1, SCRIPT_BYTES)),
+            Self::Script => Some((usize::MAX, SCRIPT_BYTES)),
             Self::Scan(count) => Some((count, COMMAND_BYTES)),
             _ => None,
         }
@@ -109,10 +117,24 @@ pub(super) enum Expected {
     Ended,
     /// If it succeeds, the connection cannot move. With the target of a tracking redirect.
     Pins(Reason, Option<u64>),
-    Script(Vec<u8>),
+    /// The connection cannot move, whatever the reply.
+    Unknown(Reason),
+    /// Of a request that runs or loads a script.
+    Script(Script),
+    /// Of `EVALSHA` in a transaction after a move. If the script stayed behind, only the other commands would be applied.
+    QueuedScript(Script),
+    /// Of the client's `SCRIPT EXISTS`.
+    ScriptsChecked(Vec<Script>),
+    /// Of the proxy's `SCRIPT EXISTS`. It is hidden.
+    ScriptVerified(Script),
     ScriptsFlushed,
     /// With the command, if it can be sent again.
     Blocked(Option<Box<Blocking>>),
+    /// Of the `CLIENT ID` that follows an interrupted command. Redis 6.2 and 7.0 report a paused command as interrupted and still
+    /// run it. In that case its reply arrives first.
+    Marker(Box<Blocking>),
+    /// Of a scan, which starts with its next cursor.
+    Cursor,
     /// The reply would mislead the client, which is closed instead.
     Misleading(Reason),
 }
@@ -123,7 +145,12 @@ impl Expected {
         let settings = match (command, arguments.split_first()) {
             (Command::Auth, _) => Some(Settings::of(Slot::Login, "AUTH", arguments)),
             (Command::Select, _) => Some(Settings::of(Slot::Database, "SELECT", arguments)),
-            (Command::Hello, _) => Settings::of_hello(arguments),
+            (Command::ReadMode(name), _) => Some(Settings::of(Slot::ReadOnly, name, arguments)),
+            (Command::Hello, _) => {
+                return Some(
+                    Settings::of_hello(arguments).map_or(Self::Unknown(Reason::Unsupported), Self::Setting),
+                );
+            }
             (_, Some((word, _))) if is(word, "REPLY") => return None,
             (_, Some((word, []))) if is(word, "ID") => return Some(Self::Id { is_hidden: false }),
             (_, Some((word, _))) if STATELESS.iter().any(|known| is(word, known)) => {
@@ -141,14 +168,20 @@ impl Expected {
         Some(settings.map_or(Self::Pins(Reason::Unsupported, None), Self::Setting))
     }
 
-    /// For `EVAL` and `SCRIPT`. `None` if replies can no longer be counted.
+    /// For `EVAL`, `EVALSHA` and `SCRIPT`. `None` if replies can no longer be counted.
     pub(super) fn of_script(command: Command, arguments: Option<Words>) -> Option<Self> {
         let Some(mut arguments) = arguments else {
-            return Some(Self::Pins(Reason::Scripts, None));
+            return Some(Self::Unknown(Reason::Scripts));
         };
         Some(match (command, arguments.as_mut_slice()) {
-            (Command::Eval, [body]) => Self::Script(std::mem::take(body)),
-            (Command::Script, [word, body]) if is(word, "LOAD") => Self::Script(std::mem::take(body)),
+            (Command::Eval, [body]) => Self::Script(Script::Body(std::mem::take(body))),
+            (Command::Script, [word, body]) if is(word, "LOAD") => {
+                Self::Script(Script::Body(std::mem::take(body)))
+            }
+            (Command::EvalSha, [name]) => Script::named(name).map_or(Self::Plain(1), Self::Script),
+            (Command::Script, [word, names @ ..]) if is(word, "EXISTS") => {
+                Self::ScriptsChecked(names.iter().filter_map(|name| Script::named(name)).collect())
+            }
             (Command::Script, [word, ..]) if is(word, "FLUSH") => Self::ScriptsFlushed,
             (Command::Script, [word, ..]) if is(word, "DEBUG") => return None,
             _ => Self::Plain(1),
@@ -160,13 +193,17 @@ impl Expected {
         size_of::<Self>()
             + match self {
                 Self::Setting(settings) => settings.requests().map(|request| request.len() + 512).sum(),
-                Self::Script(body) => body.len(),
+                Self::Script(script) => script.bytes(),
+                Self::ScriptsChecked(scripts) => size_of_val(scripts.as_slice()),
                 Self::Blocked(Some(blocking)) => blocking.bytes() + size_of::<Blocking>(),
                 _ => 0,
             }
     }
 
     pub(super) fn is_hidden(&self) -> bool {
-        matches!(self, Self::Id { is_hidden: true } | Self::Restored)
+        matches!(
+            self,
+            Self::Id { is_hidden: true } | Self::Restored | Self::ScriptVerified(_) | Self::Marker(_)
+        )
     }
 }

@@ -1,59 +1,19 @@
 //! One client's connection, across the servers that it is attached to.
 
-use std::collections::VecDeque;
-
-use sentinel_proto::resp::{Malformed, ReplyScanner, RequestScanner, Scanned};
+use sentinel_proto::resp::{Malformed, RequestScanner, Scanned};
 
 use crate::time::MonoTime;
 
 use super::blocking::{Blocking, Parsed};
 use super::commands::{Command, Expected};
-use super::settings::{Settings, Slot};
+use super::scripts::{Script, Scripts};
+use super::server::{Delivery, Server, Unblock};
+use super::settings::{History, Slot};
 use super::{Memory, Reason, encode, parse};
 
 /// A connection whose unanswered requests need more memory than this is only copied.
 const MAX_EXPECTED_BYTES: usize = 2 << 20;
-/// This much of a reply is enough to understand it: `HELLO` has the client's ID early on.
-const REPLY_HEAD_BYTES: usize = 256;
-/// An empty queue keeps its memory up to this many entries.
-const KEPT_ENTRIES: usize = 8;
-
-/// The progress of `CLIENT UNBLOCK`. While it is not idle, nothing more is forwarded.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Unblock {
-    #[default]
-    Idle,
-    Asked,
-    /// The server has confirmed it, so its error is on the way.
-    Confirmed,
-}
-
-/// Where the bytes of the current reply go.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Delivery {
-    #[default]
-    Forwarded,
-    Push,
-    Hidden,
-    /// An error that may be the result of the proxy's `CLIENT UNBLOCK`.
-    Withheld,
-}
-
-/// What belongs to one server connection.
-#[derive(Debug, Default)]
-struct Server {
-    config_epoch: u64,
-    replies: ReplyScanner,
-    expected: VecDeque<Expected>,
-    expected_bytes: usize,
-    delivery: Delivery,
-    reply_head: Vec<u8>,
-    client_id: Option<u64>,
-    has_asked_for_id: bool,
-    unblock: Unblock,
-    /// The current blocking command cannot be interrupted.
-    is_unblock_refused: bool,
-}
+const QUEUED: &[u8] = b"+QUEUED\r\n";
 
 /// Counts one client's requests and replies, and remembers what is needed to move it.
 #[derive(Default)]
@@ -61,11 +21,13 @@ pub struct Connection {
     requests: RequestScanner,
     /// The start of a request, which is not forwarded until its command is known.
     request_head: Vec<u8>,
+    /// Part of the current request has been forwarded.
+    is_mid_request: bool,
     command: Command,
     is_in_multi: bool,
     is_watching: bool,
-    settings: Settings,
-    uses_scripts: bool,
+    settings: History,
+    scripts: Scripts,
     has_forwarded: bool,
     has_moved: bool,
     has_quit: bool,
@@ -90,10 +52,11 @@ impl Connection {
     }
 
     /// Begins a server connection: the first, or one after [`Self::obstacle`] has found none. Appends the restoring requests.
-    pub fn attach(&mut self, config_epoch: u64, to_server: &mut Vec<u8>) {
+    pub fn attach(&mut self, config_epoch: u64, is_replica: bool, to_server: &mut Vec<u8>) {
         self.has_moved = self.has_forwarded;
         self.server = Server {
             config_epoch,
+            is_replica,
             ..Server::default()
         };
         for request in self.settings.requests() {
@@ -105,24 +68,45 @@ impl Connection {
     /// Why it cannot leave its server now. `has_scripts` says whether the next server has all remembered scripts.
     #[must_use]
     pub fn obstacle(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
+        self.pinned
+            .or(self.unfinished())
+            .or(self.tie(memory, has_scripts))
+    }
+
+    /// Whether it could leave a server that still works, once it is clean, at no cost to the client.
+    #[must_use]
+    pub fn is_movable(&self, memory: &Memory, has_scripts: bool) -> bool {
+        self.pinned.or(self.tie(memory, has_scripts)).is_none() && self.server.cursor.is_none()
+    }
+
+    /// Whether its next server needs the remembered scripts.
+    #[must_use]
+    pub fn uses_scripts(&self) -> bool {
+        self.scripts.are_used
+    }
+
+    /// What it shares with other connections, and would lose.
+    fn tie(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
         let Server {
             config_epoch,
             client_id,
             ..
         } = self.server;
         let is_target = client_id.is_some_and(|id| memory.is_redirect_target(config_epoch, id));
-        self.pinned
-            .or(self.unfinished())
-            .or(is_target.then_some(Reason::Tracking))
-            .or((self.uses_scripts && !has_scripts).then_some(Reason::Scripts))
+        let lacks_scripts = self.scripts.are_used && !(has_scripts && self.scripts.are_loadable(memory));
+        is_target
+            .then_some(Reason::Tracking)
+            .or(lacks_scripts.then_some(Reason::Scripts))
     }
 
     /// What keeps it from being clean.
     fn unfinished(&self) -> Option<Reason> {
         match self.server.expected.back() {
-            Some(Expected::Blocked(_)) => Some(Reason::Blocked),
-            Some(Expected::Restored) | None if !self.requests.is_named() => {
-                self.is_in_transaction().then_some(Reason::Transaction)
+            Some(Expected::Blocked(_) | Expected::Marker(_)) => Some(Reason::Blocked),
+            None if self.server.unproven.is_some() => Some(Reason::Blocked),
+            Some(Expected::Restored) | None if !self.is_mid_request => {
+                let transaction = self.is_in_transaction().then_some(Reason::Transaction);
+                transaction.or(self.scripts.has_question().then_some(Reason::Scripts))
             }
             _ => Some(Reason::InFlight),
         }
@@ -157,10 +141,10 @@ impl Connection {
         !self.is_copying
     }
 
-    /// Whether [`Self::client_sent`] has a blocking command to send again, even without input.
+    /// Whether [`Self::client_sent`] may have a request to send even without input.
     #[must_use]
-    pub fn is_interrupted(&self) -> bool {
-        self.interrupted.is_some()
+    pub fn has_own_request(&self) -> bool {
+        self.interrupted.is_some() || self.server.unproven.is_some() || self.scripts.has_question()
     }
 
     /// Whether the client has asked the server to close.
@@ -170,8 +154,55 @@ impl Connection {
     }
 
     /// Appends what may be forwarded, and takes that from `input`. What stays must be offered again after any other call.
-    pub fn client_sent(&mut self, input: &mut &[u8], is_held: bool, now: MonoTime, to_server: &mut Vec<u8>) {
+    pub fn client_sent(
+        &mut self,
+        input: &mut &[u8],
+        is_held: bool,
+        now: MonoTime,
+        memory: &Memory,
+        to_server: &mut Vec<u8>,
+    ) {
         to_server.reserve(input.len());
+        self.send_own_requests(is_held, now, to_server);
+        while !self.is_copying {
+            if !self.is_mid_request && (input.is_empty() || self.must_wait(is_held)) {
+                return;
+            }
+            let before = *input;
+            let scanned = self.requests.scan(input);
+            let piece = &before[..before.len() - input.len()];
+            if scanned == Ok(Scanned::More) && !self.is_mid_request && !self.requests.may_be_rejected() {
+                return self.request_head.extend_from_slice(piece);
+            }
+            if scanned == Ok(Scanned::Named) {
+                self.begin_request(to_server);
+            }
+            if !self.request_head.is_empty() {
+                to_server.extend(std::mem::take(&mut self.request_head));
+            }
+            to_server.extend_from_slice(piece);
+            self.is_mid_request = matches!(scanned, Ok(Scanned::More | Scanned::Named));
+            match scanned {
+                Ok(Scanned::More) => return,
+                Ok(Scanned::Empty | Scanned::Named) => {}
+                Ok(Scanned::Complete) => self.end_request(now, memory),
+                Err(Malformed) => self.stop_counting(Reason::Unsupported),
+            }
+        }
+        to_server.extend(std::mem::take(&mut self.request_head));
+        to_server.extend_from_slice(std::mem::take(input));
+    }
+
+    fn send_own_requests(&mut self, is_held: bool, now: MonoTime, to_server: &mut Vec<u8>) {
+        if let Some(command) = self.server.unproven.take() {
+            encode(b"CLIENT", &["ID"], to_server);
+            self.server.expect(Expected::Marker(command));
+        }
+        if self.server.expected.is_empty() && !(self.is_mid_request || self.is_in_multi || self.is_copying) {
+            while let Some(script) = self.scripts.ask(to_server) {
+                self.server.expect(Expected::ScriptVerified(script));
+            }
+        }
         if !self.must_wait(is_held)
             && let Some(mut command) = self.interrupted.take()
         {
@@ -179,33 +210,6 @@ impl Connection {
             command.resend(now, to_server);
             self.server.expect(Expected::Blocked(Some(command)));
         }
-        while !self.is_copying {
-            let (before, is_named) = (*input, self.requests.is_named());
-            if !is_named && (input.is_empty() || self.must_wait(is_held)) {
-                return;
-            }
-            let scanned = self.requests.scan(input);
-            let piece = &before[..before.len() - input.len()];
-            if is_named {
-                to_server.extend_from_slice(piece);
-            } else if scanned == Ok(Scanned::More) {
-                self.request_head.extend_from_slice(piece);
-            } else {
-                if scanned == Ok(Scanned::Named) {
-                    self.begin_request(to_server);
-                }
-                to_server.extend(std::mem::take(&mut self.request_head));
-                to_server.extend_from_slice(piece);
-            }
-            match scanned {
-                Ok(Scanned::More) => return,
-                Ok(Scanned::Empty | Scanned::Named) => {}
-                Ok(Scanned::Complete) => self.end_request(now),
-                Err(Malformed) => self.stop_counting(Reason::Unsupported),
-            }
-        }
-        to_server.extend(std::mem::take(&mut self.request_head));
-        to_server.extend_from_slice(std::mem::take(input));
     }
 
     /// Whether the next request must wait. An open transaction may finish during a hold.
@@ -214,7 +218,12 @@ impl Connection {
             || self.server.unblock != Unblock::Idle
             || matches!(
                 self.server.expected.back(),
-                Some(Expected::Restored | Expected::Misleading(_))
+                Some(
+                    Expected::Restored
+                        | Expected::Misleading(_)
+                        | Expected::Marker(_)
+                        | Expected::QueuedScript(_)
+                )
             )
     }
 
@@ -227,7 +236,7 @@ impl Connection {
         if let Some((arguments, bytes)) = self.command.needs() {
             self.requests.keep(arguments, bytes);
         }
-        if matches!(self.command, Command::Blocking(_)) {
+        if matches!(self.command, Command::Blocking(_)) && !self.is_mid_request {
             self.ask_for_id(to_server);
         }
     }
@@ -239,8 +248,8 @@ impl Connection {
         }
     }
 
-    fn end_request(&mut self, now: MonoTime) {
-        match self.expectation(now) {
+    fn end_request(&mut self, now: MonoTime, memory: &Memory) {
+        match self.expectation(now, memory) {
             Ok(expected) => self.server.expect(expected),
             Err(reason) => self.stop_counting(reason),
         }
@@ -250,9 +259,8 @@ impl Connection {
     }
 
     /// What the reply to the request that has just ended will mean, or why replies can no longer be counted.
-    fn expectation(&mut self, now: MonoTime) -> Result<Expected, Reason> {
+    fn expectation(&mut self, now: MonoTime, memory: &Memory) -> Result<Expected, Reason> {
         let (command, arguments) = (self.command, self.requests.take_arguments());
-        self.uses_scripts |= matches!(command, Command::Eval | Command::EvalSha | Command::Script);
         let before = (self.is_in_multi, self.is_watching);
         (self.is_in_multi, self.is_watching) = match command {
             Command::Multi => (true, self.is_watching),
@@ -267,16 +275,18 @@ impl Connection {
                 Expected::Ended
             }
             Command::Reset => Expected::Reset,
-            Command::Auth | Command::Hello | Command::Select | Command::Client => {
+            Command::Auth | Command::Hello | Command::Select | Command::ReadMode(_) | Command::Client => {
                 match arguments.and_then(|arguments| Expected::of_setting(command, &arguments)) {
-                    Some(Expected::Setting(_)) if self.is_in_multi => {
-                        Expected::Pins(Reason::Unsupported, None)
-                    }
+                    Some(Expected::Setting(_)) if self.is_in_multi => Expected::Unknown(Reason::Unsupported),
                     expected => expected.ok_or(Reason::Unsupported)?,
                 }
             }
-            Command::Eval | Command::Script => {
-                Expected::of_script(command, arguments).ok_or(Reason::Unsupported)?
+            Command::Eval | Command::EvalSha | Command::Script => {
+                self.scripts.are_used = true;
+                match Expected::of_script(command, arguments).ok_or(Reason::Unsupported)? {
+                    Expected::Script(script @ Script::Digest(_)) => self.expect_named(script, memory),
+                    expected => expected,
+                }
             }
             Command::Blocking(timeout) => {
                 match arguments
@@ -287,12 +297,8 @@ impl Connection {
                     Some(Parsed::Unrepeatable) | None => Expected::Blocked(None),
                 }
             }
-            Command::Wait => self.bound_to_server(Reason::Wait),
-            Command::Scan(_)
-                if arguments.is_none_or(|words| words.last().is_some_and(|cursor| cursor != b"0")) =>
-            {
-                self.bound_to_server(Reason::Scan)
-            }
+            Command::Wait => self.bound_to_server(Reason::Wait, Expected::Plain(1)),
+            Command::Scan(_) => self.expect_scan(arguments.and_then(|words| parse(words.last()?))),
             Command::Uncounted(reason) => return Err(reason),
             Command::Quit => {
                 self.has_quit = true;
@@ -302,12 +308,33 @@ impl Connection {
         })
     }
 
+    fn expect_named(&self, script: Script, memory: &Memory) -> Expected {
+        if memory.has_script(&script) {
+            Expected::Plain(1)
+        } else if self.is_in_multi && self.has_moved && !self.scripts.has(&script) {
+            Expected::QueuedScript(script)
+        } else {
+            Expected::Script(script)
+        }
+    }
+
+    fn expect_scan(&mut self, cursor: Option<u64>) -> Expected {
+        match cursor {
+            Some(0) => Expected::Cursor,
+            Some(_) if cursor == self.server.cursor => {
+                self.pinned.get_or_insert(Reason::Scan);
+                Expected::Cursor
+            }
+            _ => self.bound_to_server(Reason::Scan, Expected::Cursor),
+        }
+    }
+
     /// For a command that refers to earlier ones on the same server.
-    fn bound_to_server(&mut self, reason: Reason) -> Expected {
+    fn bound_to_server(&mut self, reason: Reason, expected: Expected) -> Expected {
         self.pinned.get_or_insert(reason);
         match self.has_moved {
             true => Expected::Misleading(reason),
-            false => Expected::Plain(1),
+            false => expected,
         }
     }
 
@@ -329,6 +356,10 @@ impl Connection {
         let mut needs_barrier = false;
         while let Some(&first) = input.first() {
             let is_start = self.server.replies.is_between();
+            // The interrupted command has run before its marker could be sent.
+            if is_start && first != b'>' && self.server.unproven.take().is_some() {
+                self.server.expect(Expected::Plain(1));
+            }
             if self.server.expected.is_empty() && (self.is_copying || is_start && first != b'>') {
                 // For example a protocol error, after which the server closes.
                 self.stop_counting(self.pinned.unwrap_or(Reason::Unsupported));
@@ -364,6 +395,12 @@ impl Connection {
                 Delivery::Push
             }
             Some(Expected::Misleading(reason)) => return Err(*reason),
+            // An error could answer either request. No blocking command returns a number.
+            Some(Expected::Marker(_)) if first == b'-' => return Err(Reason::Blocked),
+            Some(Expected::Marker(_)) if first != b':' => {
+                self.server.expect_reply_before_marker();
+                Delivery::Forwarded
+            }
             Some(expected) if expected.is_hidden() => Delivery::Hidden,
             Some(Expected::Blocked(_)) if first == b'-' && self.server.unblock != Unblock::Idle => {
                 Delivery::Withheld
@@ -393,7 +430,22 @@ impl Connection {
                 pin = Some(Reason::Transaction)
             }
             Expected::Reset if is_error => pin = Some(Reason::Transaction),
+            Expected::Setting(settings) if is_error && settings.is_compound() => {
+                pin = Some(Reason::Unsupported)
+            }
+            Expected::Unknown(reason) => pin = Some(reason),
+            Expected::Script(_)
+            | Expected::QueuedScript(_)
+            | Expected::ScriptsChecked(_)
+            | Expected::ScriptVerified(_) => {
+                self.end_script(expected, &reply, memory)?;
+            }
             _ if is_error => {}
+            Expected::Marker(command) => self.interrupted = Some(command),
+            Expected::Cursor => {
+                let line = reply.split(|byte| *byte == b'\n').nth(2).unwrap_or_default();
+                self.server.cursor = parse(line.trim_ascii_end()).filter(|cursor| *cursor != 0);
+            }
             Expected::Id { .. } => {
                 self.server.client_id = number_after(&reply, b":").or(self.server.client_id)
             }
@@ -401,7 +453,7 @@ impl Connection {
                 self.server.client_id = number_after(&reply, b"\nid\r\n:").or(self.server.client_id);
                 // The new user may be allowed to ask.
                 self.server.has_asked_for_id &= !settings.has(Slot::Login) || self.server.client_id.is_some();
-                self.settings.update(settings);
+                self.settings.current.update(settings);
             }
             Expected::Reset => self.settings.reset(),
             Expected::Pins(reason, redirect) => {
@@ -410,12 +462,43 @@ impl Connection {
                     .for_each(|id| memory.remember_redirect(self.server.config_epoch, id));
                 pin = Some(reason);
             }
-            Expected::Script(body) => pin = (!memory.remember_script(body)).then_some(Reason::Scripts),
-            Expected::ScriptsFlushed => memory.forget_scripts(),
+            Expected::ScriptsFlushed => {
+                let is_everywhere = reply != QUEUED && !self.server.is_replica;
+                memory.flush_scripts(is_everywhere);
+                pin = (!is_everywhere).then_some(Reason::Scripts);
+            }
             Expected::Plain(_) | Expected::Restored | Expected::Ended | Expected::Misleading(_) => {}
         }
         self.pinned = self.pinned.or(pin);
         Ok(false)
+    }
+
+    fn end_script(&mut self, expected: Expected, reply: &[u8], memory: &mut Memory) -> Result<(), Reason> {
+        let (scripts, is_queued) = (&mut self.scripts, reply == QUEUED);
+        match expected {
+            Expected::QueuedScript(script)
+                if is_queued && !memory.has_script(&script) && !scripts.has(&script) =>
+            {
+                return Err(Reason::Scripts);
+            }
+            Expected::Script(script) | Expected::QueuedScript(script) => {
+                match is_queued || matches!(reply.first(), Some(b'-' | b'!')) {
+                    true if script.bytes() == 0 && reply.starts_with(b"-NOSCRIPT") => {}
+                    true => scripts.doubt(script, memory),
+                    false => scripts.confirm(script, memory),
+                }
+            }
+            Expected::ScriptsChecked(checked) => checked
+                .into_iter()
+                .for_each(|script| scripts.doubt(script, memory)),
+            Expected::ScriptVerified(script) => match reply {
+                b"*1\r\n:0\r\n" => {}
+                b"*1\r\n:1\r\n" => scripts.confirm(script, memory),
+                _ => scripts.depend_on(&script),
+            },
+            _ => {}
+        }
+        Ok(())
     }
 
     fn end_blocking(
@@ -431,11 +514,11 @@ impl Connection {
         if self.server.delivery != Delivery::Withheld {
             return false;
         }
-        self.interrupted = command.filter(|_| reply.starts_with(b"-UNBLOCKED"));
-        if self.interrupted.is_none() {
+        self.server.unproven = command.filter(|_| reply.starts_with(b"-UNBLOCKED"));
+        if self.server.unproven.is_none() {
             to_client.extend_from_slice(reply);
         }
-        self.interrupted.is_none()
+        self.server.unproven.is_none()
     }
 
     /// During a hold: the client ID for `CLIENT UNBLOCK <id> ERROR`, if that would make it clean. [`Self::unblocked`] must follow.
@@ -446,7 +529,7 @@ impl Connection {
             && !(self.server.is_unblock_refused
                 || self.is_copying
                 || self.is_in_transaction()
-                || self.requests.is_named());
+                || self.is_mid_request);
         let id = self.server.client_id.filter(|_| is_due)?;
         self.server.unblock = Unblock::Asked;
         Some(id)
@@ -454,7 +537,7 @@ impl Connection {
 
     /// Takes the result of `CLIENT UNBLOCK`: whether the client was blocked, or `None` if it was refused.
     pub fn unblocked(&mut self, was_blocked: Option<bool>) {
-        let is_unanswered = !self.server.expected.is_empty();
+        let is_unanswered = matches!(self.server.expected.front(), Some(Expected::Blocked(_)));
         self.server.is_unblock_refused = is_unanswered && was_blocked.is_none();
         self.server.unblock = match is_unanswered && was_blocked == Some(true) {
             true => Unblock::Confirmed,
@@ -465,72 +548,6 @@ impl Connection {
     /// A hold has ended, so the next one may try again to interrupt the same command.
     pub fn resumed(&mut self) {
         self.server.is_unblock_refused = false;
-    }
-}
-
-impl Server {
-    fn expect(&mut self, expected: Expected) {
-        // A pipeline may repeat a script many times.
-        let expected = match expected {
-            Expected::Script(body)
-                if self
-                    .expected
-                    .iter()
-                    .rev()
-                    .take(8)
-                    .any(|other| matches!(other, Expected::Script(other) if *other == body)) =>
-            {
-                Expected::Plain(1)
-            }
-            other => other,
-        };
-        if let (Some(Expected::Plain(count)), Expected::Plain(_)) = (self.expected.back_mut(), &expected) {
-            *count += 1;
-        } else {
-            self.expected_bytes += expected.bytes();
-            self.expected.push_back(expected);
-        }
-    }
-
-    fn only(&self) -> Option<&Expected> {
-        self.expected.front().filter(|_| self.expected.len() == 1)
-    }
-
-    /// Returns whether the client has been given this piece of a reply.
-    fn deliver(&mut self, piece: &[u8], to_client: &mut Vec<u8>) -> bool {
-        let room = REPLY_HEAD_BYTES - self.reply_head.len();
-        if self.delivery == Delivery::Withheld && piece.len() > room {
-            to_client.extend_from_slice(&self.reply_head);
-            self.delivery = Delivery::Forwarded;
-        }
-        if self.delivery != Delivery::Push && !matches!(self.expected.front(), Some(Expected::Plain(_))) {
-            self.reply_head.extend_from_slice(&piece[..piece.len().min(room)]);
-        }
-        let is_given = matches!(self.delivery, Delivery::Forwarded | Delivery::Push);
-        if is_given {
-            to_client.extend_from_slice(piece);
-        }
-        is_given
-    }
-
-    /// Removes the oldest expectation. `None` for one of several plain ones.
-    fn answered(&mut self, now: MonoTime) -> Option<Expected> {
-        if let Some(Expected::Plain(count @ 2..)) = self.expected.front_mut() {
-            *count -= 1;
-            return None;
-        }
-        let expected = self.expected.pop_front()?;
-        self.expected_bytes -= expected.bytes();
-        // A command behind a blocked one starts only now. After the proxy's own request, it has not waited.
-        if let Some(Expected::Blocked(Some(next))) =
-            self.expected.front_mut().filter(|_| !expected.is_hidden())
-        {
-            next.since = now;
-        }
-        if self.expected.is_empty() {
-            self.expected.shrink_to(KEPT_ENTRIES);
-        }
-        Some(expected)
     }
 }
 

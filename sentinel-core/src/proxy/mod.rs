@@ -4,13 +4,19 @@
 //!
 //! A [`Connection`] forwards bytes as they come, and counts requests and replies. It is *clean* when every forwarded request is
 //! answered, none is forwarded in part, and no transaction is open. Only a clean connection moves, and it first restores its
-//! settings on the new server. A blocked command is made clean with `CLIENT UNBLOCK`, whose error proves that it did nothing.
+//! settings on the new server. A blocked command is made clean with `CLIENT UNBLOCK`.
+//!
+//! An error reply does not prove that a command had no effect, and servers differ in what they leave behind. The proxy then asks
+//! the server with a hidden request, or does not move the connection.
 
 mod blocking;
 mod commands;
 mod connection;
 mod memory;
 mod pace;
+pub mod replicas;
+mod scripts;
+mod server;
 mod settings;
 
 pub use connection::Connection;

@@ -11,11 +11,13 @@ pub(super) enum Slot {
     Name,
     Protocol,
     Database,
+    // `RESET` clears the slots above on every server.
     LibraryName,
     LibraryVersion,
     NoEvict,
     NoTouch,
     Capabilities,
+    ReadOnly,
 }
 
 /// The latest request for each slot.
@@ -77,15 +79,41 @@ impl Settings {
         self.0.append(&mut newer.0);
     }
 
-    pub(super) fn reset(&mut self) {
-        self.0.clear();
+    /// Whether a server could apply one part of the request, and then reject another.
+    pub(super) fn is_compound(&self) -> bool {
+        self.0.len() > 1
     }
 
     pub(super) fn has(&self, slot: Slot) -> bool {
         self.0.contains_key(&slot)
     }
 
-    pub(super) fn requests(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.0.values()
+    pub(super) fn requests(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.values().map(Vec::as_slice)
+    }
+}
+
+/// All that a connection has set.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// Servers differ in which settings outlast `RESET`, so these are sent first, followed by `RESET`.
+    before_reset: Settings,
+    pub(super) current: Settings,
+}
+
+impl History {
+    pub(super) fn reset(&mut self) {
+        let current = std::mem::take(&mut self.current);
+        if current.0.keys().any(|slot| *slot > Slot::Database) {
+            self.before_reset.update(current);
+        }
+    }
+
+    pub(super) fn requests(&self) -> impl Iterator<Item = &[u8]> {
+        let reset = (!self.before_reset.0.is_empty()).then_some(&b"*1\r\n$5\r\nRESET\r\n"[..]);
+        self.before_reset
+            .requests()
+            .chain(reset)
+            .chain(self.current.requests())
     }
 }

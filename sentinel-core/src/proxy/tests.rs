@@ -93,8 +93,10 @@ impl Model {
         self.run();
     }
 
+    /// A command with a tag of even length stands for one that is paused, which Redis 7.0 runs all the same.
     fn unblock(&mut self) -> bool {
-        let was_blocked = self.blocked.take().is_some();
+        let was_blocked = self.blocked.is_some();
+        self.blocked.take_if(|tag| tag.len() % 2 == 1);
         if was_blocked {
             self.reply(&Frame::Error(
                 "UNBLOCKED client unblocked via CLIENT UNBLOCK".into(),
@@ -148,7 +150,7 @@ impl Run {
                 let offered = most.min(self.unsent.len());
                 let mut input = &self.unsent[..offered];
                 self.connection
-                    .client_sent(&mut input, self.is_held, now, &mut out);
+                    .client_sent(&mut input, self.is_held, now, &self.memory, &mut out);
                 self.unsent.drain(..offered - input.len());
             }
             Step::Run => self.server.run(),
@@ -172,7 +174,7 @@ impl Run {
                 let ran = std::mem::take(&mut self.server.ran);
                 (self.server, self.unblock) = (Model { ran, ..Model::new() }, None);
                 self.config_epoch += 1;
-                self.connection.attach(self.config_epoch, &mut out);
+                self.connection.attach(self.config_epoch, false, &mut out);
             }
             Step::Move => {}
         }
@@ -274,7 +276,7 @@ impl Scripted {
     fn send(&mut self, mut bytes: &[u8]) -> String {
         let mut out = Vec::new();
         self.connection
-            .client_sent(&mut bytes, false, MonoTime(self.now), &mut out);
+            .client_sent(&mut bytes, false, MonoTime(self.now), &self.memory, &mut out);
         words(&out)
     }
 
@@ -305,7 +307,7 @@ impl Scripted {
 
     fn moved(&mut self) -> String {
         let mut out = Vec::new();
-        self.connection.attach(1, &mut out);
+        self.connection.attach(1, false, &mut out);
         words(&out)
     }
 }
@@ -328,6 +330,10 @@ fn what_keeps_a_connection_from_moving() {
         ("WATCH k, UNWATCH", None),
         ("MULTI, DISCARD => -NOPERM", Some(Transaction)),
         ("MULTI, RESET", None),
+        ("HELLO 2 AUTH a x SETNAME n => -ERR", Some(Unsupported)),
+        ("HELLO 2 AUTH a x BOGUS => -ERR", Some(Unsupported)),
+        ("HELLO 3 => -NOAUTH, AUTH a x => -WRONGPASS", None),
+        ("GET k => -ERR a\n-b", None),
         ("MULTI, SELECT 1 => +QUEUED, EXEC", Some(Unsupported)),
         ("SUBSCRIBE news", Some(Subscriber)),
         ("CLIENT TRACKING ON", Some(Tracking)),
@@ -378,6 +384,10 @@ fn only_successful_settings_are_restored_and_the_login_comes_first() {
     );
     assert_eq!(scripted.receive("-NOPERM\r\n"), Err(Reason::Restore));
     assert_eq!(Scripted::after("SELECT 3, RESET").moved(), "");
+    assert_eq!(
+        Scripted::after("CLIENT NO-EVICT on, RESET, SELECT 1").moved(),
+        "CLIENT NO-EVICT on RESET SELECT 1"
+    );
 }
 
 #[test]
@@ -408,6 +418,9 @@ fn an_interrupted_command_gets_the_rest_of_its_timeout() {
         assert_eq!(scripted.connection.to_unblock(), Some(9));
         scripted.connection.unblocked(Some(true));
         assert_eq!(scripted.receive("-UNBLOCKED\r\n"), Ok((String::new(), false)));
+        assert_eq!(scripted.obstacle(), Some(Reason::Blocked));
+        assert_eq!(scripted.send(b""), "CLIENT ID");
+        assert_eq!(scripted.receive(":9\r\n"), Ok((String::new(), false)));
         assert_eq!(scripted.obstacle(), None);
         scripted.now = after_ms;
         scripted.moved();
@@ -497,8 +510,41 @@ fn input_that_cannot_be_followed_is_copied() {
     ] {
         let (mut connection, mut out) = (Connection::default(), Vec::new());
         for mut chunk in bytes.chunks(7) {
-            connection.client_sent(&mut chunk, false, MonoTime(0), &mut out);
+            connection.client_sent(&mut chunk, false, MonoTime(0), &Memory::default(), &mut out);
         }
         assert!(out == bytes && !connection.is_counting());
+    }
+}
+
+#[test]
+fn a_scan_that_begins_after_a_move_continues() {
+    let mut scripted = Scripted::after("SET k v");
+    scripted.moved();
+    for (line, next) in [("SCAN 0", 17), ("SCAN 17", 42), ("SCAN 42", 11)] {
+        scripted.send(&request(line));
+        scripted
+            .receive(&format!("*2\r\n$2\r\n{next}\r\n*0\r\n"))
+            .unwrap();
+        assert!(!scripted.connection.is_movable(&scripted.memory, true));
+    }
+}
+
+#[test]
+fn the_server_is_asked_whether_it_has_cached_a_failed_script() {
+    for (answer, count, obstacle) in [
+        ("*1\r\n:1\r\n", 1, None),
+        ("*1\r\n:0\r\n", 0, None),
+        ("-NOPERM\r\n", 0, Some(Reason::Scripts)),
+    ] {
+        let mut scripted = Scripted::after("EVAL a 0 => -ERR");
+        assert_eq!(
+            scripted.send(b""),
+            "SCRIPT EXISTS 86f7e437faa5a7fce15d1ddcb9eaeaea377667b8"
+        );
+        assert_eq!(scripted.receive(answer), Ok((String::new(), false)));
+        assert_eq!(
+            (scripted.memory.scripts().count(), scripted.obstacle()),
+            (count, obstacle)
+        );
     }
 }

@@ -93,22 +93,16 @@ fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known>
         true => &group.address,
         false => group.replicas.keys().find(|replica| same(replica))?,
     };
-    let view = reader.instance(group, address);
-    let master = reader.instance(group, &group.address);
-    let follows = view.as_ref().and_then(|view| view.follows.as_ref());
-    let attached = follows.is_some_and(|master| reader.view.names.same(master, &group.address));
-    let offsets = master.as_ref().zip(view.as_ref());
+    let seen = reader.replication(group, address);
     Some(Known {
         is_master,
         is_current: reader.may_route(group),
         is_odown: reader
             .group_view(group)
             .is_some_and(|soft| soft.odown_since.is_some()),
-        is_alive: view
-            .as_ref()
-            .is_some_and(|view| view.connected && view.sdown_since.is_none()),
-        is_attached: attached && view.as_ref().is_some_and(|view| view.master_link_up),
-        lag: offsets.map(|(master, view)| master.offset().saturating_sub(view.offset())),
+        is_alive: seen.is_alive,
+        is_attached: seen.is_attached,
+        lag: seen.lag,
     })
 }
 

@@ -117,6 +117,7 @@ impl Connection {
         }
         context.clients.remove(self.info.id);
         context.view.holds.forget(self.info.id);
+        context.view.replica_users.forget(self.info.id);
         context.counters.connected.fetch_sub(1, Ordering::Relaxed);
         if self.session.labels.tracking.is_on() {
             context.counters.tracking.fetch_sub(1, Ordering::Relaxed);

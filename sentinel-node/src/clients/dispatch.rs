@@ -164,7 +164,7 @@ fn perform(context: &Context, session: &mut Session, request: Request, words: &[
         }
         Request::Shutdown => return Action::Shutdown,
         Request::Acl(request) => return acl::perform(context, session, request),
-        Request::Sentinel(request) => return sentinel::perform(context, request),
+        Request::Sentinel(request) => return sentinel::perform(context, session.id, request),
     };
     Action::Reply(frame)
 }

@@ -11,6 +11,7 @@ use sentinel_proto::command::{
     FailoverKind, MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply,
 };
 use sentinel_proto::reply::sentinel::{CachedInfo, ScriptTiming};
+use sentinel_proto::reply::session::integer;
 use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
 use sentinel_proto::{HostPort, MasterName, glob};
@@ -29,8 +30,8 @@ use crate::file::{Change, Parameters, changes};
 use crate::read::instances::{Reader, master_address};
 
 /// Answers a SENTINEL request.
-pub(super) fn perform(context: &Context, request: SentinelRequest) -> Action {
-    match try_perform(context, request) {
+pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
+    match try_perform(context, client, request) {
         Ok(action) => action,
         Err(error) => error.into(),
     }
@@ -44,7 +45,23 @@ fn known<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, Error
     reader.group(name).ok_or_else(ErrorReply::no_such_master)
 }
 
-fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
+fn readable(context: &Context, client: u64, name: &str, used: &[HostPort]) -> Result<Frame, ErrorReply> {
+    let reader = reader(context);
+    let report = reader.readable(known(&reader, name)?, (client, used), context.clock.wall());
+    let replicas = report.replicas.iter().map(|(address, lag)| {
+        Frame::Array(vec![
+            Frame::bulk(address.to_string()),
+            lag.map_or(Frame::NullBulk, integer),
+        ])
+    });
+    Ok(Frame::Array(vec![
+        integer(report.config_epoch),
+        Frame::Integer(report.has_majority.into()),
+        Frame::Array(replicas.collect()),
+    ]))
+}
+
+fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Result<Action, ErrorReply> {
     use SentinelRequest as R;
     let frame = match request {
         R::GetMasterAddr(name) => return Ok(discover(context, Some(&name))),
@@ -86,6 +103,7 @@ fn try_perform(context: &Context, request: SentinelRequest) -> Result<Action, Er
             waited_ms,
         } => return Ok(Action::Control(Deferred::BootRole(server, has_data, waited_ms))),
         R::Hold(name, drained) => return Ok(Action::Hold(existing(context, &name)?, drained)),
+        R::Readable(name, used) => readable(context, client, &name, &used)?,
         R::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
         R::RaftStatus => replies::text_map(context.control.raft_status()),
         R::RaftAudit(count) => audit::latest(&context.view.state.load(), count),

@@ -65,6 +65,9 @@ impl Operations {
             self.change(by.clone(), mark).await?;
         }
         let Some(target) = successor else {
+            if takes_marks && state.may_stop() {
+                self.view.replica_users.left(server).await;
+            }
             // Only now are the marks known that precede this one.
             let (group, server, seen) = self.observe(server)?;
             return Ok(drained(&group, &server, &seen, now));

@@ -1,10 +1,10 @@
-//! One client: waits for a master, is relayed to it, and moves to its successor if it can.
+//! One client: waits for a server, is relayed to it, and moves to the next one if it can.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use sentinel_core::proxy::{Connection, Memory, Reason};
+use sentinel_core::deadlines::ANSWERING_MS;
+use sentinel_core::proxy::{Connection, Reason};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -17,12 +17,14 @@ use crate::deadlines::STEP;
 use crate::net::stream::Stream;
 use crate::tls::Tls;
 
+use super::control::Servers;
 use super::handshakes::Handshakes;
 use super::hold::Gate;
-use super::master::{Offer, Session};
+use super::pool::{Lease, Pool};
 use super::relay::{Client, End};
+use super::session::{Offer, Session};
 use super::status;
-use super::upstream::{Upstream, tune};
+use super::upstream::tune;
 
 const RETRY: Duration = Duration::from_millis(100);
 const UNBLOCK_AGAIN: Duration = Duration::from_millis(5);
@@ -32,20 +34,32 @@ const IDLE_MOVE_MS: u64 = 1_000;
 /// What all clients share.
 pub(super) struct Front {
     pub(super) tls: Option<Tls>,
-    pub(super) servers: Upstream,
-    /// `None` if the servers do not use TLS.
+    pub(super) servers: Rc<Servers>,
+    pub(super) pool: Rc<Pool>,
+    /// Those with the master. `None` if the servers do not use TLS.
     pub(super) handshakes: Option<Rc<Handshakes>>,
     pub(super) sessions: watch::Receiver<Offer>,
     /// How long a client waits for a master.
     pub(super) hold: Duration,
     pub(super) closes_on_switch: bool,
     pub(super) gate: Rc<Gate>,
-    pub(super) memory: Rc<RefCell<Memory>>,
     pub(super) clock: SystemClock,
 }
 
+/// The server that a client is attached to.
+pub(super) struct Target {
+    pub(super) session: Session,
+    /// `None` for the master.
+    pub(super) lease: Option<Lease>,
+}
+
 impl Front {
-    pub(super) async fn serve(self: Rc<Self>, stream: TcpStream, _slot: OwnedSemaphorePermit) {
+    pub(super) async fn serve(
+        self: Rc<Self>,
+        stream: TcpStream,
+        is_reader: bool,
+        _slot: OwnedSemaphorePermit,
+    ) {
         let open = metrics::gauge!("sentinel_proxy_connections");
         open.increment(1);
         metrics::counter!("sentinel_proxy_connections_total").increment(1);
@@ -56,8 +70,8 @@ impl Front {
                     true => Connection::copying(),
                     false => Connection::default(),
                 };
-                let mut client = Client::new(stream, connection);
-                let dropped = self.follow_masters(&mut client).await;
+                let mut client = Client::new(stream, connection, is_reader);
+                let dropped = self.follow_servers(&mut client).await;
                 dropped.err().into_iter().for_each(status::dropped);
                 let _ = timeout(STEP, client.stream.shutdown()).await;
             }
@@ -91,26 +105,33 @@ impl Front {
     }
 
     /// The error is the reason for which the proxy closes the client.
-    async fn follow_masters(&self, client: &mut Client) -> Result<(), &'static str> {
+    async fn follow_servers(&self, client: &mut Client) -> Result<(), &'static str> {
         let mut previous = None;
         loop {
-            let reached = timeout(self.hold, Box::pin(self.reach_master(client, previous))).await;
-            let (server, session) = reached.map_err(|_| "no-master")??;
+            let reached = timeout(self.hold, Box::pin(self.reach(client, previous))).await;
+            let (server, target) = reached.map_err(|_| "no-master")??;
+            let session = &target.session;
             if previous.replace(session.route.config_epoch).is_some() {
                 metrics::counter!("sentinel_proxy_moved_total").increment(1);
             }
-            let obstacle = match client.relay(server, &session, self).await {
+            if client.is_reader && !session.is_replica {
+                metrics::counter!("sentinel_proxy_replica_fallbacks_total").increment(1);
+            }
+            let obstacle = match client.relay(server, &target, self).await {
                 End::Left => return Ok(()),
+                End::Moving => continue,
                 End::Closed(reason) => return Err(reason),
                 End::Lost(_) if client.connection.has_quit() => return Ok(()),
                 End::Lost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
-                End::Lost(reason) => reason.or(client.connection.obstacle(&self.memory.borrow(), true)),
+                End::Lost(reason) => {
+                    reason.or(client.connection.obstacle(&self.servers.memory.borrow(), true))
+                }
             };
             if obstacle.is_some() {
                 let _ = timeout(STEP, client.stream.shutdown()).await;
             }
-            // A close by a master that still serves, as for CLIENT KILL, is passed on.
-            if Box::pin(self.still_serves(&session)).await {
+            // A close by a server that still serves, as for CLIENT KILL, is passed on.
+            if Box::pin(self.still_serves(session)).await {
                 return Ok(());
             }
             obstacle.map_or(Ok(()), |reason| Err(reason.name()))?;
@@ -120,44 +141,48 @@ impl Front {
     async fn still_serves(&self, session: &Session) -> bool {
         let check = async {
             self.gate.opened().await;
-            self.same_master(session)?.check().await
+            self.same_server(session)?.check().await
         };
         session.ended.run_until_cancelled(check).await.flatten().is_some()
     }
 
-    /// The session's master, through the current control connection.
-    fn same_master(&self, session: &Session) -> Option<Session> {
+    /// The session's server, through the current control connection. A replica's clients never outlast theirs.
+    fn same_server(&self, session: &Session) -> Option<Session> {
+        if session.is_replica {
+            return Some(session.clone());
+        }
         let offer = self.sessions.borrow().clone().ok();
         offer.filter(|offer| offer.address == session.address && offer.is_current())
     }
 
     /// Whether the client was blocked; `None` if the server could not be asked.
     pub(super) async fn unblock(&self, session: &Session, id: u64) -> Option<bool> {
-        let was_blocked = self.same_master(session)?.unblock(id).await?;
+        let was_blocked = self.same_server(session)?.unblock(id).await?;
         if !was_blocked {
             sleep(UNBLOCK_AGAIN).await;
         }
         Some(was_blocked)
     }
 
-    /// Connects to a master. After one with the config epoch `previous`, it must be a later one.
-    async fn reach_master(
-        &self,
-        client: &Client,
-        previous: Option<u64>,
-    ) -> Result<(Stream, Session), &'static str> {
+    /// Connects to a server. `previous` is the config epoch of the one that the client has left.
+    async fn reach(&self, client: &Client, previous: Option<u64>) -> Result<(Stream, Target), &'static str> {
         let mut sessions = self.sessions.clone();
         loop {
-            let offer = sessions.borrow_and_update().clone();
-            if let Some(session) = offer.ok().filter(Session::is_current) {
-                if previous.is_some() {
-                    self.may_move(client, previous, &session)
-                        .await
-                        .map_err(Reason::name)?;
-                }
-                let connect = self.connect(client, &session);
-                if let Some(Some(server)) = session.ended.run_until_cancelled(connect).await {
-                    return Ok((server, session));
+            let master = sessions
+                .borrow_and_update()
+                .clone()
+                .ok()
+                .filter(Session::is_current);
+            let lease = client.is_reader.then(|| self.pool.lease()).flatten();
+            if let Some(session) = lease.as_ref().map(|lease| lease.0.session.clone()).or(master) {
+                let target = Target { session, lease };
+                let server = tokio::select! {
+                    biased;
+                    () = self.withdrawn(&target) => None,
+                    server = self.attach(client, previous, &target) => server.map_err(Reason::name)?,
+                };
+                if let Some(server) = server {
+                    return Ok((server, target));
                 }
             }
             let _ = timeout(RETRY, sessions.changed()).await;
@@ -167,42 +192,86 @@ impl Front {
         }
     }
 
-    async fn connect(&self, client: &Client, session: &Session) -> Option<Stream> {
-        let Some(handshakes) = &self.handshakes else {
-            return self.servers.connect(&session.address).await.ok();
+    async fn withdrawn(&self, target: &Target) {
+        match &target.lease {
+            Some(Lease(replica)) => self.pool.closed(replica).await,
+            None => target.session.ended.cancelled().await,
+        }
+    }
+
+    /// `None` if the server cannot be used at the moment.
+    async fn attach(
+        &self,
+        client: &Client,
+        previous: Option<u64>,
+        target: &Target,
+    ) -> Result<Option<Stream>, Reason> {
+        let session = &target.session;
+        if let Some(previous) = previous {
+            // The same master may have restarted with other data, which a writer must notice.
+            if session.route.config_epoch <= previous && !client.is_reader {
+                return Err(Reason::InFlight);
+            }
+            if let Some(tcp) = client.stream.tcp().filter(|_| client.is_idle()) {
+                let _ = timeout(
+                    Duration::from_millis(rand::random::<u64>() % IDLE_MOVE_MS),
+                    tcp.readable(),
+                )
+                .await;
+            }
+            let has_scripts = match client.connection.uses_scripts() {
+                true => session.load_scripts().await,
+                false => Some(true),
+            };
+            let Some(has_scripts) = has_scripts else {
+                return Ok(None);
+            };
+            let obstacle = client
+                .connection
+                .obstacle(&self.servers.memory.borrow(), has_scripts);
+            obstacle.map_or(Ok(()), Err)?;
+        }
+        let server = self.connect(client, target).await;
+        // A promotion closes only the connections that precede it, and a later one would write without barriers.
+        let has_role = !session.is_replica || session.check().await.is_some();
+        Ok(server.filter(|_| has_role))
+    }
+
+    async fn connect(&self, client: &Client, Target { session, lease }: &Target) -> Option<Stream> {
+        let upstream = &self.servers.upstream;
+        let Some(with_master) = &self.handshakes else {
+            return upstream.connect(&session.address).await.ok();
         };
-        let arrived = Moment::now();
+        let (handshakes, arrived) = (
+            lease.as_ref().map_or(with_master, |lease| &lease.0.handshakes),
+            Moment::now(),
+        );
         let turn = handshakes.turn(session.route.down_after_ms).await;
         // Handshakes for clients that have timed out would make their next attempts time out too.
         if arrived.elapsed() >= RETRY && client.has_hung_up() {
             return None;
         }
-        let session = self.same_master(session)?;
-        let server = self.servers.connect(&session.address).await.ok();
+        let session = self.same_server(session)?;
+        let server = upstream.connect(&session.address).await.ok();
         spawn_local(turn.finish(server.is_some(), session));
         server
     }
 
-    async fn may_move(
-        &self,
-        client: &Client,
-        previous: Option<u64>,
-        session: &Session,
-    ) -> Result<(), Reason> {
-        if Some(session.route.config_epoch) <= previous {
-            return Err(Reason::InFlight);
+    /// Whether a new connection has reached a master. Stepping down closes only the connections that precede it.
+    pub(super) async fn is_master(&self, session: &Session) -> bool {
+        let mut sessions = self.sessions.clone();
+        if session.check().await.is_some() {
+            return true;
         }
-        let obstacle = client
-            .connection
-            .obstacle(&self.memory.borrow(), session.has_scripts);
-        obstacle.map_or(Ok(()), Err)?;
-        if let Some(tcp) = client.stream.tcp().filter(|_| client.is_idle()) {
-            let _ = timeout(
-                Duration::from_millis(rand::random::<u64>() % IDLE_MOVE_MS),
-                tcp.readable(),
-            )
-            .await;
-        }
-        Ok(())
+        // The client itself may have closed the control connection, with `CLIENT KILL`. The next one checks the role too.
+        let is_back = |offer: &Offer| {
+            offer
+                .as_ref()
+                .is_ok_and(|offer| offer.address == session.address && !offer.requests.is_closed())
+        };
+        matches!(
+            timeout(Duration::from_millis(ANSWERING_MS), sessions.wait_for(is_back)).await,
+            Ok(Ok(_))
+        )
     }
 }

@@ -1,47 +1,113 @@
 //! The commands of the control connection, which it runs for all clients together.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use bytes::BytesMut;
-use sentinel_core::route::Route;
+use sentinel_core::proxy::Memory;
+use sentinel_core::route::{Mode, Route};
 use sentinel_proto::resp::{Frame, encode_command};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::upstream::{ask, has_code, next};
+use super::session::Session;
+use super::upstream::{Upstream, ask, has_code, next};
 use crate::deadlines::STEP;
 use crate::redis::dialogue::Dialogue;
 
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// Also keeps the server's `timeout` from closing an idle control connection.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+const QUEUE: usize = 4096;
 const WAIT_MS: &str = "100";
 
 /// Each is answered only if it succeeds.
 pub(super) enum Request {
     /// A barrier that is sent after this request.
     Barrier(oneshot::Sender<()>),
-    /// The same for a check that the server is still a master.
+    /// The same for a check that the server still has its role.
     Check(oneshot::Sender<()>),
     /// `CLIENT UNBLOCK`. The answer says whether that client was blocked.
     Unblock(u64, oneshot::Sender<bool>),
+    /// Loads the remembered scripts. The answer says whether the server has them all.
+    Scripts(oneshot::Sender<bool>),
 }
 
 pub(super) fn down_after(routes: &watch::Receiver<Option<Route>>) -> Duration {
     Duration::from_millis(routes.borrow().as_ref().map_or(0, |route| route.down_after_ms))
 }
 
-pub(super) struct Control<'a> {
-    pub(super) server: Dialogue,
-    pub(super) routes: &'a watch::Receiver<Option<Route>>,
+/// What the control connections to all servers share.
+pub(super) struct Servers {
+    pub(super) upstream: Upstream,
+    pub(super) routes: watch::Receiver<Option<Route>>,
+    pub(super) memory: RefCell<Memory>,
+    /// The proxy listens beyond loopback.
+    pub(super) is_exposed: bool,
+    pub(super) require_sync: bool,
     /// Whether a refusal of `CLIENT UNBLOCK`, and of `SCRIPT LOAD`, has been logged.
-    pub(super) has_warned: &'a [Cell<bool>; 2],
+    pub(super) has_warned: [Cell<bool>; 2],
+}
+
+impl Servers {
+    /// Connects, and checks that the server may be offered to clients in this role.
+    pub(super) async fn control(&self, address: &str, is_replica: bool) -> Result<Control<'_>> {
+        let (server, reached) = self.upstream.log_in(address).await?;
+        let mut control = Control {
+            server,
+            address: reached.to_string(),
+            servers: self,
+            is_replica,
+            scripts_version: 0,
+            has_scripts: true,
+        };
+        control.check_role().await?;
+        if self.is_exposed {
+            let mut anonymous = Dialogue::new(self.upstream.connect(&control.address).await?);
+            ensure!(
+                has_code(&ask(&mut anonymous, &["PING"], STEP).await?, "NOAUTH"),
+                "it does not require a password, and the proxy would bypass its protected mode; set requirepass, or listen on loopback"
+            );
+        }
+        control.load_scripts().await?;
+        Ok(control)
+    }
+}
+
+pub(super) struct Control<'a> {
+    server: Dialogue,
+    /// The IP and port that it has reached.
+    pub(super) address: String,
+    servers: &'a Servers,
+    is_replica: bool,
+    /// The [`Memory::version`] that was last loaded, and whether that worked.
+    scripts_version: u64,
+    has_scripts: bool,
 }
 
 impl Control<'_> {
+    /// A session, and its requests for [`Self::run`].
+    pub(super) fn session(
+        &self,
+        route: &Route,
+        ended: CancellationToken,
+    ) -> (Session, mpsc::Receiver<Request>) {
+        let (requests, receiver) = mpsc::channel(QUEUE);
+        let session = Session {
+            address: self.address.clone(),
+            route: route.clone(),
+            ended,
+            has_barriers: route.mode != Mode::Async && !self.is_replica,
+            is_replica: self.is_replica,
+            requests,
+            routes: self.servers.routes.clone(),
+        };
+        (session, receiver)
+    }
+
     pub(super) async fn run(&mut self, mut requests: mpsc::Receiver<Request>) -> Result<Infallible> {
         let [confirmed, failed] = ["confirmed", "failed"]
             .map(|result| metrics::counter!("sentinel_proxy_barriers_total", "result" => result));
@@ -59,6 +125,7 @@ impl Control<'_> {
                     Request::Barrier(done) => barriers.push(done),
                     Request::Check(done) => checks.push(done),
                     Request::Unblock(id, done) => unblocks.push((id, done)),
+                    Request::Scripts(done) => drop(done.send(self.load_scripts().await?)),
                 }
             }
             self.unblock(std::mem::take(&mut unblocks)).await?;
@@ -98,14 +165,20 @@ impl Control<'_> {
         }
     }
 
-    /// An error reply passes: without barriers, the proxy needs no rights on the server.
-    pub(super) async fn check_role(&mut self) -> Result<()> {
-        let reply = ask(&mut self.server, &["ROLE"], down_after(self.routes)).await?;
-        let role = reply.elements().and_then(|fields| fields.first()?.as_str());
-        ensure!(
-            role.is_none_or(|role| role == "master"),
-            "it is not a master at the moment"
-        );
+    /// A master's error reply passes: without barriers, the proxy needs no rights on it.
+    async fn check_role(&mut self) -> Result<()> {
+        let reply = ask(&mut self.server, &["ROLE"], down_after(&self.servers.routes)).await?;
+        let field = |index: usize| reply.elements()?.get(index)?.as_str();
+        if !self.is_replica {
+            ensure!(
+                field(0).is_none_or(|role| role == "master"),
+                "it is not a master at the moment"
+            );
+        } else if lacks_rights(&reply) {
+            bail!("it refuses ROLE; set --user and --password to a user with +role");
+        } else {
+            ensure!(field(0) == Some("slave"), "it does not answer as a replica");
+        }
         Ok(())
     }
 
@@ -128,43 +201,46 @@ impl Control<'_> {
             let reply = self.reply().await?;
             match reply.as_i64() {
                 Some(count) => drop(done.send(count > 0)),
-                None => warn_once(&self.has_warned[0], &reply, "blocked clients", "+client|unblock"),
+                None => warn_once(
+                    &self.servers.has_warned[0],
+                    &reply,
+                    "blocked clients",
+                    "+client|unblock",
+                ),
             }
         }
         Ok(())
     }
 
-    /// Queues the scripts, and returns their number for [`Self::loaded`].
-    pub(super) fn load<'s>(&mut self, scripts: impl Iterator<Item = &'s [u8]>) -> usize {
-        let mut requests = BytesMut::new();
-        let count = scripts
-            .map(|body| encode_command(&[b"SCRIPT", &b"LOAD"[..], body], &mut requests))
-            .count();
+    /// Returns whether the server has all remembered scripts.
+    async fn load_scripts(&mut self) -> Result<bool> {
+        let (memory, mut requests) = (&self.servers.memory, BytesMut::new());
+        let version = memory.borrow().version();
+        if std::mem::replace(&mut self.scripts_version, version) == version {
+            return Ok(self.has_scripts);
+        }
+        let load = |body: &[u8]| encode_command(&[b"SCRIPT", &b"LOAD"[..], body], &mut requests);
+        let count = memory.borrow().scripts().map(load).count();
         self.server.say_encoded(&requests);
-        count
-    }
-
-    /// Whether the server has all of them now. One that does not compile was only queued in a transaction, and never ran.
-    pub(super) async fn loaded(&mut self, count: usize) -> Result<bool> {
-        let mut has_all = true;
+        self.has_scripts = true;
         for _ in 0..count {
             let reply = self.reply().await?;
-            if reply.as_error().is_some() && !has_code(&reply, "ERR Error compiling") {
-                has_all = false;
+            if reply.as_error().is_some() {
+                self.has_scripts = false;
                 warn_once(
-                    &self.has_warned[1],
+                    &self.servers.has_warned[1],
                     &reply,
                     "clients that use scripts",
                     "+script|load",
                 );
             }
         }
-        Ok(has_all)
+        Ok(self.has_scripts)
     }
 
     async fn reply(&mut self) -> Result<Frame> {
         timeout(
-            down_after(self.routes).saturating_add(STEP),
+            down_after(&self.servers.routes).saturating_add(STEP),
             next(&mut self.server),
         )
         .await?
@@ -188,8 +264,14 @@ fn warn_once(has_warned: &Cell<bool>, reply: &Frame, clients: &str, right: &str)
             .as_error()
             .and_then(|error| error.split(' ').next())
             .unwrap_or_default();
-        tracing::warn!(
-            "The master answers the proxy with {code}, so a failover closes {clients}. Set --user and --password to a user with {right}"
-        );
+        let remedy = match lacks_rights(reply) {
+            true => format!("Set --user and --password to a user with {right}"),
+            false => "Check that all servers have the same version and commands".to_owned(),
+        };
+        tracing::warn!("A server answers the proxy with {code}, so a failover closes {clients}. {remedy}");
     }
+}
+
+fn lacks_rights(reply: &Frame) -> bool {
+    has_code(reply, "NOAUTH") || has_code(reply, "NOPERM")
 }

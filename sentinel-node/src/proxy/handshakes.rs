@@ -1,4 +1,4 @@
-//! Clients take turns at TLS handshakes with the master, in order of arrival. [`Pace`] says how many at once.
+//! Clients take turns at TLS handshakes with a server, in order of arrival. [`Pace`] says how many at once.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -8,7 +8,7 @@ use tokio::sync::{Mutex, Notify};
 
 use crate::clock::Moment;
 
-use super::master::Session;
+use super::session::Session;
 
 #[derive(Default)]
 pub(super) struct Handshakes {

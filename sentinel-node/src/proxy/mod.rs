@@ -1,18 +1,25 @@
-//! `sentinel-node proxy`: one address that leads to the master.
+//! `sentinel-node proxy`: one address that leads to the master, and optionally one for the replicas.
 //!
 //! `discovery` follows the sentinels. `master` keeps one control connection to the master that they name, and offers a
 //! session while it is usable. `client` ties each client to a session, and `relay` carries its bytes by the rules of
 //! [`sentinel_core::proxy`]. Under `durability sync`, replies first wait for a barrier on the control connection. `hold` stops
-//! the clients for a planned failover. Everything runs on one thread.
+//! the clients for a planned failover. `replicas` does for the replicas what `discovery` and `master` do for the master, and `pool`
+//! spreads clients over them. Everything runs on one thread.
 
 mod client;
 mod control;
+mod detach;
 mod discovery;
+mod handover;
 mod handshakes;
 mod hold;
+mod listeners;
 mod master;
 mod options;
+mod pool;
 mod relay;
+mod replicas;
+mod session;
 mod status;
 mod upstream;
 
@@ -21,9 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::{JoinSet, LocalSet, spawn_local};
 use tokio_util::sync::CancellationToken;
 
 use crate::clients::{OpenFiles, raise_open_files};
@@ -32,83 +39,130 @@ use crate::file::Config;
 use crate::service::signals::stop_on_signals;
 
 use client::Front;
+use control::Servers;
+use handover::Handover;
 use hold::Holder;
+use listeners::{Listeners, register};
 use master::Keeper;
 pub(crate) use options::ProxyArgs;
+use replicas::Replicas;
 
-const BACKLOG: u32 = 4096;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// So many clients beyond the limit are being answered at a time. Further ones are closed without an answer.
 const REFUSALS: usize = 64;
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// Runs until SIGTERM or SIGINT.
+/// Runs until SIGTERM or SIGINT, or until another proxy takes over.
 pub(crate) fn run(args: &ProxyArgs) -> anyhow::Result<()> {
+    if args.detach && !detach::is_detached() {
+        return detach::start();
+    }
+    let inherited = listeners::from_systemd();
     crate::log::init(&Config::new(), SystemClock::start())
         .map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let result = LocalSet::new().block_on(&runtime, serve(args));
+    let result = LocalSet::new().block_on(&runtime, serve(args, inherited));
     runtime.shutdown_background();
     crate::log::flush();
     result
 }
 
-async fn serve(args: &ProxyArgs) -> anyhow::Result<()> {
-    let stop = CancellationToken::new();
+async fn serve(args: &ProxyArgs, mut inherited: Vec<std::net::TcpListener>) -> anyhow::Result<()> {
+    let (stop, replaced) = (CancellationToken::new(), CancellationToken::new());
     stop_on_signals(&stop)?;
-    let (tls, servers, sentinels) = args.links(&stop)?;
-    let listener = listen(&args.listen).await.with_context(|| {
-        format!(
-            "cannot listen on {}; choose a free address of this host",
-            args.listen
-        )
-    })?;
-    let (routes, route) = watch::channel(None);
-    let (offer, sessions) = watch::channel(Err("no sentinel has named the master yet".to_owned()));
-    if let Some(address) = &args.http {
-        let listener = listen(address)
-            .await
-            .with_context(|| format!("cannot listen on {address}; change --http"))?;
-        status::serve(listener, sessions.clone(), stop.clone())?;
+    let (limit, mut handover) = (connection_limit(args.max_connections)?, None);
+    if let Some(path) = &args.handover {
+        let opened = Handover::open(path, &args.master, &mut inherited).await;
+        handover = Some(opened.with_context(|| format!("cannot use --handover {}", path.display()))?);
     }
-    let front = Rc::new(Front {
-        tls,
-        servers: servers.clone(),
-        handshakes: args.tls_servers.then(Rc::default),
-        sessions,
-        hold: Duration::from_secs(args.hold.into()),
-        closes_on_switch: args.close_on_switch,
-        gate: Rc::default(),
-        memory: Rc::default(),
-        clock: SystemClock::start(),
-    });
-    follow_sentinels(args, &sentinels, &routes, &front);
-    let keeper = Keeper {
-        servers,
-        route,
-        offer,
-        is_exposed: !listener.local_addr()?.ip().is_loopback(),
-        require_sync: args.require_sync,
-        memory: Rc::clone(&front.memory),
-        has_warned: Default::default(),
-    };
-    spawn_local(keeper.run());
-
-    let limit = connection_limit(args.max_connections)?;
-    let slots = Arc::new(Semaphore::new(limit as usize));
+    let listeners = Listeners::open(args, inherited).await?;
+    let front = start(args, listeners.is_exposed(), &stop)?;
+    let pages = args
+        .http
+        .is_some()
+        .then(|| status::routes(front.sessions.clone(), stop.clone()))
+        .transpose()?;
+    if let Some(handover) = &handover {
+        let caught_up = stop.run_until_cancelled(handover.catch_up(&listeners, front.sessions.clone()));
+        caught_up.await.context("stopped before taking over")??;
+    }
+    if let Some((socket, pages)) = listeners.http.as_ref().zip(pages) {
+        tokio::spawn(crate::admin::serve_routes(
+            register(socket)?,
+            None,
+            pages,
+            replaced.clone(),
+        ));
+    }
+    let (slots, mut accepting) = (Arc::new(Semaphore::new(limit as usize)), JoinSet::new());
+    for (socket, is_reader) in [
+        (Some(&listeners.master), false),
+        (listeners.replicas.as_ref(), true),
+    ] {
+        if let Some(socket) = socket {
+            accepting.spawn_local(accept(
+                register(socket)?,
+                is_reader,
+                Rc::clone(&front),
+                Arc::clone(&slots),
+            ));
+        }
+    }
     tracing::info!("Proxy for {} listening on {}", args.master, args.listen);
-    stop.run_until_cancelled(accept(listener, &front, &slots)).await;
+    listeners.announce();
+    detach::report_ready();
+    if let Some(handover) = handover
+        && stop
+            .run_until_cancelled(handover.run(&listeners, &front.sessions))
+            .await
+            .is_some()
+    {
+        replaced.cancel();
+        stop.cancel();
+    }
+    stop.cancelled().await;
+    drop((accepting, listeners));
     front.gate.stop();
-    if tokio::time::timeout(Duration::from_secs(args.grace.into()), slots.acquire_many(limit))
+    let grace = Duration::from_secs(args.grace.into());
+    if tokio::time::timeout(grace, slots.acquire_many(limit))
         .await
         .is_err()
     {
         tracing::info!("Closing the remaining clients");
     }
     Ok(())
+}
+
+/// Starts the tasks that follow the sentinels and the servers.
+fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow::Result<Rc<Front>> {
+    let (tls, upstream, sentinels) = args.links(stop)?;
+    let (routes, route) = watch::channel(None);
+    let (offer, sessions) = watch::channel(Err("no sentinel has named the master yet".to_owned()));
+    let servers = Rc::new(Servers {
+        upstream,
+        routes: route,
+        memory: Default::default(),
+        is_exposed,
+        require_sync: args.require_sync,
+        has_warned: Default::default(),
+    });
+    let front = Rc::new(Front {
+        tls,
+        servers: Rc::clone(&servers),
+        pool: Rc::default(),
+        handshakes: args.tls_servers.then(Rc::default),
+        sessions,
+        hold: Duration::from_secs(args.hold.into()),
+        closes_on_switch: args.close_on_switch,
+        gate: Rc::default(),
+        clock: SystemClock::start(),
+    });
+    follow_sentinels(args, &sentinels, &routes, &front);
+    spawn_local(Keeper { servers, offer }.run());
+    Ok(front)
 }
 
 fn follow_sentinels(
@@ -124,7 +178,20 @@ fn follow_sentinels(
         gate: Rc::clone(&front.gate),
         has_warned: Default::default(),
     });
+    let replicas = Rc::new(Replicas {
+        sentinels: sentinels.clone(),
+        master: args.master.clone(),
+        servers: Rc::clone(&front.servers),
+        pool: Rc::clone(&front.pool),
+        max_lag: args.replica_max_lag,
+        reports: Default::default(),
+        chosen: Default::default(),
+        has_warned: Default::default(),
+    });
     for address in &args.sentinel {
+        if args.replica_listen.is_some() {
+            spawn_local(Rc::clone(&replicas).follow(address.to_string()));
+        }
         spawn_local(discovery::follow(
             sentinels.clone(),
             address.to_string(),
@@ -135,21 +202,6 @@ fn follow_sentinels(
             spawn_local(Rc::clone(&holder).follow(address.to_string()));
         }
     }
-}
-
-async fn listen(address: &str) -> anyhow::Result<TcpListener> {
-    let address = tokio::net::lookup_host(address)
-        .await?
-        .next()
-        .context("the name has no address")?;
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket.listen(BACKLOG)?)
 }
 
 /// Each client takes two descriptors.
@@ -167,11 +219,13 @@ fn connection_limit(wanted: u32) -> anyhow::Result<u32> {
     }
 }
 
-async fn accept(listener: TcpListener, front: &Rc<Front>, slots: &Arc<Semaphore>) {
+async fn accept(listener: TcpListener, is_reader: bool, front: Rc<Front>, slots: Arc<Semaphore>) {
     let (refusals, mut warned) = (Arc::new(Semaphore::new(REFUSALS)), None::<Moment>);
     loop {
-        match (listener.accept().await, Arc::clone(slots).try_acquire_owned()) {
-            (Ok((stream, _)), Ok(slot)) => drop(spawn_local(Rc::clone(front).serve(stream, slot))),
+        match (listener.accept().await, Arc::clone(&slots).try_acquire_owned()) {
+            (Ok((stream, _)), Ok(slot)) => {
+                drop(spawn_local(Rc::clone(&front).serve(stream, is_reader, slot)))
+            }
             (Ok((stream, _)), Err(_)) => {
                 status::dropped("limit");
                 if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
@@ -181,7 +235,7 @@ async fn accept(listener: TcpListener, front: &Rc<Front>, slots: &Arc<Semaphore>
                     );
                 }
                 if let Ok(slot) = Arc::clone(&refusals).try_acquire_owned() {
-                    spawn_local(Rc::clone(front).refuse(stream, slot));
+                    spawn_local(Rc::clone(&front).refuse(stream, slot));
                 }
             }
             (Err(error), _) => {

@@ -27,6 +27,18 @@ pub(crate) struct ProxyArgs {
     /// The client ports of the sentinels; list them all
     #[arg(long, value_name = "HOST:PORT", num_args = 1.., value_delimiter = ',', default_value = "127.0.0.1:26379")]
     pub(super) sentinel: Vec<HostPort>,
+    /// A second address, which spreads its clients over the replicas, and uses the master if there is none
+    #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]
+    pub(super) replica_listen: Option<String>,
+    /// Do not use a replica that is more than this many bytes behind the master
+    #[arg(long, value_name = "BYTES", default_value_t = 1 << 20, requires = "replica_listen")]
+    pub(super) replica_max_lag: u64,
+    /// Take over the ports of the proxy that was started with the same Unix socket, and offer them to the next
+    #[arg(long, value_name = "FILE")]
+    pub(super) handover: Option<PathBuf>,
+    /// Continue in the background once clients are served
+    #[arg(long)]
+    pub(super) detach: bool,
     /// Serve no client unless durability sync is in force
     #[arg(long)]
     pub(super) require_sync: bool,

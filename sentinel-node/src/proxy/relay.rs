@@ -13,9 +13,10 @@ use sentinel_core::proxy::{Connection, Reason};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, Interest, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::client::Front;
+use super::client::{Front, Target};
 use super::hold::Draining;
-use super::master::Session;
+use super::pool::Lease;
+use super::session::Session;
 use crate::clock::Clock as _;
 use crate::net::stream::Stream;
 
@@ -34,6 +35,8 @@ thread_local! {
 pub(super) struct Client {
     pub(super) stream: Stream,
     pub(super) connection: Connection,
+    /// It has connected to the replica address.
+    pub(super) is_reader: bool,
     /// Requests that are held.
     unread: Vec<u8>,
     replies: Outbox,
@@ -43,6 +46,8 @@ pub(super) struct Client {
 pub(super) enum End {
     /// The client has gone.
     Left,
+    /// The connection is clean, and another server suits it better.
+    Moving,
     /// The client must be closed, for the reason that the metric shows.
     Closed(&'static str),
     /// The server connection has ended, or its master was replaced. With the reason if that interrupted a reply.
@@ -50,10 +55,11 @@ pub(super) enum End {
 }
 
 impl Client {
-    pub(super) fn new(stream: Stream, connection: Connection) -> Self {
+    pub(super) fn new(stream: Stream, connection: Connection, is_reader: bool) -> Self {
         Self {
             stream,
             connection,
+            is_reader,
             unread: Vec::new(),
             replies: Outbox::default(),
         }
@@ -72,10 +78,23 @@ impl Client {
         self.unread.is_empty() && self.replies.bytes.is_empty() && self.connection.is_at_rest()
     }
 
-    pub(super) async fn relay(&mut self, server: Stream, session: &Session, front: &Front) -> End {
-        let mut requests = Outbox::default();
-        self.connection
-            .attach(session.route.config_epoch, &mut requests.bytes);
+    pub(super) async fn relay(&mut self, server: Stream, target: &Target, front: &Front) -> End {
+        let (session, mut requests) = (&target.session, Outbox::default());
+        // A barrier proves the role too.
+        let needs_check = !session.is_replica && !session.has_barriers;
+        let mut role_check = needs_check.then(|| front.is_master(session).boxed_local());
+        if let Some(check) = &mut role_check {
+            // The control connection sends first, because the client's request could pause the server.
+            if let Some(is_master) = check.now_or_never() {
+                *check = std::future::ready(is_master).boxed_local();
+            }
+            tokio::task::yield_now().await;
+        }
+        self.connection.attach(
+            session.route.config_epoch,
+            session.is_replica,
+            &mut requests.bytes,
+        );
         let mut relay = Relay {
             client: self,
             server,
@@ -83,7 +102,9 @@ impl Client {
             front,
             requests,
             sending: Sending::Open,
+            lease: target.lease.as_ref(),
             is_held: true,
+            role_check,
             barrier: None,
             unblock: None,
             unblock_attempts: 0,
@@ -92,12 +113,16 @@ impl Client {
             draining: None,
         };
         let (mut ended, mut changed) = (pin!(session.ended.cancelled()), pin!(front.gate.changed()));
+        let mut replicas_changed = pin!(front.pool.changed.notified());
         poll_fn(|cx| {
             if ended.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(relay.lost());
             }
             while changed.as_mut().poll(cx).is_ready() {
                 changed.set(front.gate.changed());
+            }
+            while relay.client.is_reader && replicas_changed.as_mut().poll(cx).is_ready() {
+                replicas_changed.set(front.pool.changed.notified());
             }
             relay.poll(cx)
         })
@@ -122,7 +147,10 @@ struct Relay<'a> {
     front: &'a Front,
     requests: Outbox,
     sending: Sending,
+    lease: Option<&'a Lease>,
     is_held: bool,
+    /// No reply is read before this. It runs beside the first request, so it costs no round trip.
+    role_check: Option<LocalBoxFuture<'a, bool>>,
     /// The client's replies wait for this.
     barrier: Option<LocalBoxFuture<'a, bool>>,
     unblock: Option<LocalBoxFuture<'a, Option<bool>>>,
@@ -137,15 +165,12 @@ struct Relay<'a> {
 impl Relay<'_> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let gate = &*self.front.gate;
-        let was_held = self.is_held;
-        self.is_held = gate.is_held() || was_held && !self.session.is_current();
-        if was_held && !self.is_held {
-            self.client.connection.resumed();
-            self.unblock_attempts = 0;
-        }
         loop {
+            if self.update_hold() {
+                return Poll::Ready(End::Moving);
+            }
             let steps = [Self::poll_replies, Self::poll_unblock, Self::poll_requests];
-            let mut has_progressed = false;
+            let (mut has_progressed, was_sending) = (false, self.client.replies.state());
             for step in steps {
                 match step(self, cx) {
                     Poll::Ready(Err(end)) => return Poll::Ready(end),
@@ -153,7 +178,7 @@ impl Relay<'_> {
                     Poll::Pending => {}
                 }
             }
-            if !has_progressed {
+            if !has_progressed && (!self.client.is_reader || self.client.replies.state() == was_sending) {
                 break;
             }
             if self.sending == Sending::Open {
@@ -172,6 +197,30 @@ impl Relay<'_> {
             Some(timer) => timer.as_mut().poll(cx).map(|()| End::Left),
             None => Poll::Pending,
         }
+    }
+
+    /// Decides whether new requests wait. Returns whether a client of the replica address is ready for another server.
+    fn update_hold(&mut self) -> bool {
+        let (client, memory) = (&mut *self.client, self.front.servers.memory.borrow());
+        let is_switching = self.front.gate.is_held();
+        // A client may send its whole pipeline before it reads, so it is held only while it takes its replies.
+        let is_leaving = client.is_reader
+            && self.sending == Sending::Open
+            && self.closing.is_none()
+            && !client.replies.is_stuck
+            && self.front.pool.should_move(self.lease, |has_scripts| {
+                client.connection.is_movable(&memory, has_scripts)
+            });
+        let was_held = self.is_held;
+        self.is_held = is_switching || is_leaving || was_held && !self.session.is_current();
+        if was_held && !self.is_held {
+            client.connection.resumed();
+            self.unblock_attempts = 0;
+        }
+        is_leaving
+            && !is_switching
+            && client.replies.bytes.is_empty()
+            && client.connection.obstacle(&memory, true).is_none()
     }
 
     fn lost(&self) -> End {
@@ -204,8 +253,9 @@ impl Relay<'_> {
             unread,
             ..
         } = &mut *self.client;
+        let memory = &self.front.servers.memory;
         let mut offer = |mut input: &[u8]| {
-            connection.client_sent(&mut input, is_held, clock.mono(), out);
+            connection.client_sent(&mut input, is_held, clock.mono(), &memory.borrow(), out);
             input.to_vec()
         };
         let has_read = match unread.is_empty() {
@@ -215,11 +265,11 @@ impl Relay<'_> {
         match has_read {
             Poll::Ready(None) => return self.end_requests(Sending::Ending),
             Poll::Ready(Some(())) => return Poll::Ready(Ok(())),
-            Poll::Pending if !unread.is_empty() || connection.is_interrupted() => {}
+            Poll::Pending if !unread.is_empty() || connection.has_own_request() => {}
             Poll::Pending => return Poll::Pending,
         }
         let mut input = &unread[..];
-        connection.client_sent(&mut input, is_held, clock.mono(), out);
+        connection.client_sent(&mut input, is_held, clock.mono(), &memory.borrow(), out);
         let taken = unread.len() - input.len();
         *unread = unread.split_off(taken);
         match taken > 0 || !out.is_empty() {
@@ -250,7 +300,13 @@ impl Relay<'_> {
         if let Some(reason) = self.closing {
             return Poll::Ready(Err(End::Closed(reason.name())));
         }
-        let Front { clock, memory, .. } = self.front;
+        if let Some(check) = &mut self.role_check {
+            if !ready!(check.as_mut().poll(cx)) {
+                return Poll::Ready(Err(self.lost()));
+            }
+            self.role_check = None;
+        }
+        let (clock, memory) = (&self.front.clock, &self.front.servers.memory);
         let take = |chunk: &[u8]| {
             replies.bytes.reserve(chunk.len());
             connection.server_sent(chunk, clock.mono(), &mut memory.borrow_mut(), &mut replies.bytes)
@@ -298,10 +354,18 @@ fn poll_chunk<T>(cx: &mut Context<'_>, from: &mut Stream, take: impl FnOnce(&[u8
 struct Outbox {
     bytes: Vec<u8>,
     sent: usize,
+    /// The socket has not taken everything at the first attempt.
+    is_stuck: bool,
 }
 
 impl Outbox {
+    /// What [`Relay::update_hold`] depends on.
+    fn state(&self) -> (bool, bool) {
+        (self.bytes.is_empty(), self.is_stuck)
+    }
+
     fn poll_send(&mut self, cx: &mut Context<'_>, to: &mut Stream) -> Poll<io::Result<()>> {
+        self.is_stuck = true;
         while self.sent < self.bytes.len() {
             match ready!(Pin::new(&mut *to).poll_write(cx, &self.bytes[self.sent..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),

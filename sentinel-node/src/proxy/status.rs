@@ -8,11 +8,10 @@ use axum::routing::get;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use sentinel_core::proxy::Reason;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::master::Offer;
+use super::session::Offer;
 
 /// Counts a client that the proxy closed.
 pub(super) fn dropped(reason: &'static str) {
@@ -34,8 +33,22 @@ fn declare_metrics() {
     );
     describe_counter!(
         "sentinel_proxy_moved_total",
-        "Client connections moved to a new master."
+        "Client connections moved to another server."
     );
+    describe_gauge!(
+        "sentinel_proxy_replicas",
+        "Replicas that take clients of the replica address."
+    );
+    describe_gauge!(
+        "sentinel_proxy_replica_connections",
+        "Client connections on each replica."
+    );
+    describe_counter!(
+        "sentinel_proxy_replica_fallbacks_total",
+        "Clients of the replica address that were sent to the master."
+    );
+    gauge!("sentinel_proxy_replicas").set(0);
+    counter!("sentinel_proxy_replica_fallbacks_total").increment(0);
     describe_histogram!(
         "sentinel_proxy_hold_seconds",
         "How long planned failovers held the clients."
@@ -65,12 +78,8 @@ fn declare_metrics() {
     }
 }
 
-/// Starts serving, until the process ends.
-pub(super) fn serve(
-    listener: TcpListener,
-    sessions: watch::Receiver<Offer>,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+/// Starts to record metrics, and returns the pages.
+pub(super) fn routes(sessions: watch::Receiver<Offer>, stop: CancellationToken) -> anyhow::Result<Router> {
     let recorded = PrometheusBuilder::new().install_recorder()?;
     declare_metrics();
     let readiness = move || {
@@ -86,15 +95,8 @@ pub(super) fn serve(
             recorded.render(),
         ))
     };
-    let routes = Router::new()
+    Ok(Router::new()
         .route("/healthz", get("ok\n"))
         .route("/readyz", get(readiness))
-        .route("/metrics", get(metrics));
-    tokio::spawn(crate::admin::serve_routes(
-        listener,
-        None,
-        routes,
-        CancellationToken::new(),
-    ));
-    Ok(())
+        .route("/metrics", get(metrics)))
 }

@@ -7,6 +7,7 @@ pub(crate) mod counted;
 pub mod freshness;
 pub mod holds;
 pub(crate) mod instances;
+pub mod replicas;
 pub mod tuning;
 pub mod view;
 mod watchers;

@@ -86,6 +86,8 @@ pub struct NodeView {
     pub tuning: Arc<Tuning>,
     /// What proxies are asked during a planned failover.
     pub holds: super::holds::Holds,
+    /// The replicas that proxies send clients to.
+    pub replica_users: super::replicas::ReplicaUsers,
     /// Host names.
     pub names: Resolver,
 }
@@ -160,6 +162,7 @@ impl NodeView {
             is_seeding: AtomicBool::new(false),
             tuning: Arc::default(),
             holds: Default::default(),
+            replica_users: Default::default(),
             names: Resolver::default(),
         }
     }

@@ -8,6 +8,7 @@
 //! References: server.c `redisIsSupervised`, `redisCommunicateSystemd`; sd_notify(3), sd_watchdog_enabled(3).
 
 use std::ffi::{OsStr, OsString};
+use std::os::fd::BorrowedFd;
 #[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -131,8 +132,20 @@ fn watchdog(usec: Option<String>, pid: Option<String>, me: u32) -> Option<Durati
     (usec > 0).then(|| Duration::from_micros(usec / 2))
 }
 
-/// One datagram; a leading `@` stands for the zero byte of an abstract name.
+/// Sends a notification with descriptors, if systemd has started this process.
+pub(crate) fn notify_if_supervised(text: &str, descriptors: &[BorrowedFd<'_>]) {
+    let socket = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty());
+    if let Some(Err(error)) = socket.map(|socket| notify_with(&socket, text.as_bytes(), descriptors)) {
+        tracing::warn!("Cannot notify systemd: {error}");
+    }
+}
+
 fn notify(socket: &OsStr, text: &[u8]) -> std::io::Result<()> {
+    notify_with(socket, text, &[])
+}
+
+/// One datagram. A leading `@` stands for the zero byte of an abstract name, which the `sd-notify` crate does not support.
+fn notify_with(socket: &OsStr, text: &[u8], descriptors: &[BorrowedFd<'_>]) -> std::io::Result<()> {
     let address = match socket.as_bytes() {
         #[cfg(target_os = "linux")]
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
@@ -141,7 +154,8 @@ fn notify(socket: &OsStr, text: &[u8]) -> std::io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     // A service manager that does not read must not hold this process up.
     sender.set_nonblocking(true)?;
-    sender.send_to_addr(text, &address).map(|_| ())
+    sender.connect_addr(&address)?;
+    crate::net::descriptors::send(sender, text, descriptors)
 }
 
 #[cfg(test)]

@@ -129,6 +129,15 @@ pub(super) fn hold(words: &[Bytes]) -> Parsed {
     }
 }
 
+pub(super) fn readable(words: &[Bytes]) -> Parsed {
+    match (3..words.len()).map(|at| text_at(words, at).parse()).collect() {
+        Ok(used) => request(SentinelRequest::Readable(text_at(words, 2), used)),
+        Err(_) => Err(ErrorReply::err(
+            "READABLE takes the replicas in use, each as host:port",
+        )),
+    }
+}
+
 pub(super) fn add_replica(words: &[Bytes]) -> Parsed {
     match rest(words, 2) {
         [name, host, port] => request(SentinelRequest::AddReplica(

@@ -76,6 +76,8 @@ pub enum SentinelRequest {
     DeclareDestroyed(String, HostPort),
     /// HOLD (ours): a proxy of this master names the hold for which it has drained, and asks for the next.
     Hold(String, u64),
+    /// READABLE (ours): a proxy of this master names the replicas that it uses, and asks which it may use.
+    Readable(String, Vec<HostPort>),
     /// DOWNTIME (ours) without an address: all of them.
     Downtimes,
     /// DOWNTIME (ours): somebody works on this server.

@@ -8,6 +8,8 @@ use super::split_words;
 const NAME_BYTES: usize = 16;
 /// Redis's own limit.
 const INLINE_BYTES: usize = 64 * 1024;
+/// Redis rejects a request with more words from a client that has not logged in. Its other limits are higher.
+const ALWAYS_ACCEPTED_WORDS: u64 = 10;
 /// What a kept argument costs beside its bytes.
 const WORD_BYTES: usize = 32;
 
@@ -77,7 +79,8 @@ pub struct ReplyScanner {
 enum ReplyPart {
     #[default]
     Type,
-    Line,
+    /// With whether its last byte so far is a carriage return.
+    Line(bool),
     Header(u8),
     Body(usize),
 }
@@ -100,15 +103,19 @@ impl ReplyScanner {
                 ReplyPart::Type => {
                     take(input, 1);
                     self.at = match first {
-                        b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => ReplyPart::Line,
+                        b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => ReplyPart::Line(false),
                         b'$' | b'!' | b'=' | b'*' | b'~' | b'>' | b'%' | b'|' => ReplyPart::Header(first),
                         _ => return Err(Malformed),
                     };
                     false
                 }
-                ReplyPart::Line => {
-                    let end = input.iter().position(|byte| *byte == b'\n');
+                // A script's error can contain a bare line feed.
+                ReplyPart::Line(mut is_after_return) => {
+                    let end = input.iter().position(|byte| {
+                        std::mem::replace(&mut is_after_return, *byte == b'\r') && *byte == b'\n'
+                    });
                     take(input, end.map_or(usize::MAX, |end| end.saturating_add(1)));
+                    self.at = ReplyPart::Line(is_after_return);
                     end.is_some()
                 }
                 ReplyPart::Header(kind) => match self.number.read(input)? {
@@ -202,10 +209,10 @@ enum Target {
 }
 
 impl RequestScanner {
-    /// Whether the current request has been [`Scanned::Named`], and has not ended.
+    /// Whether a server might reject the current request for its header alone, before the command's name arrives.
     #[must_use]
-    pub fn is_named(&self) -> bool {
-        self.is_named
+    pub fn may_be_rejected(&self) -> bool {
+        self.left > ALWAYS_ACCEPTED_WORDS
     }
 
     /// The command's name in upper case; empty if it is longer than any that matters.

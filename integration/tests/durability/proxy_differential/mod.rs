@@ -1,0 +1,211 @@
+//! Compares the proxy with Redis itself. Each generated session runs against a control server, and through the proxy while the
+//! master changes. The replies must be equal up to a close. Without a close, the data must be equal too.
+
+mod player;
+mod session;
+
+use std::ops::Range;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use integration::harness::proxy::Proxy;
+use integration::harness::time::pause_ms;
+use integration::harness::{Daemon, redis};
+use simulator::rng::Rng;
+
+use crate::group::{Group, installed, is_redis_6, with_program};
+use crate::proxy_moves::start_proxy;
+use crate::{wait, words};
+use player::Side;
+use session::Session;
+
+/// Sessions at a time. Their scripts must fit into the 500 that newer servers keep of `EVAL`.
+const CONCURRENT: u64 = 200;
+const LIBRARY: &str = "#!lua name=library
+    redis.register_function('add', function(keys) return redis.call('INCR', keys[1]) end)
+    redis.register_function('fail', function(keys) redis.call('INCR', keys[1]) error('failed') end)";
+
+#[test]
+fn sessions_get_the_replies_of_redis_under_async() {
+    compare(&redis::program().unwrap(), "async", 0..60);
+}
+
+#[test]
+fn sessions_get_the_replies_of_redis_under_sync() {
+    compare(&redis::program().unwrap(), "sync", 60..120);
+}
+
+#[test]
+#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+fn two_thousand_sessions_get_the_replies_of_each_server_version() {
+    compare(&installed("redis-6.2"), "async", 0..2_000);
+    for version in ["redis-7.0", "redis-8", "valkey-9"] {
+        compare(&installed(version), "async", 0..1_000);
+        compare(&installed(version), "sync", 1_000..2_000);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    closed: u64,
+    switchovers: u64,
+    aborted: u64,
+}
+
+fn compare(program: &Path, durability: &str, seeds: Range<u64>) {
+    with_program(program, &|group| {
+        let control = prepare_servers(group)?;
+        group.start_sentinels(durability)?;
+        let (mut proxy, mut tally) = (start_proxy(group, "")?, Tally::default());
+        for first in seeds.clone().step_by(CONCURRENT as usize) {
+            group.await_calm()?;
+            proxy.session()?.command(&["SCRIPT", "FLUSH"])?.text()?;
+            let seeds = first..seeds.end.min(first + CONCURRENT);
+            round(group, &mut proxy, &control, seeds, &mut tally).with_context(|| proxy.log())?;
+        }
+        wait("every close has a reason", || {
+            ensure!(
+                proxy.total("dropped_total")? >= tally.closed,
+                "{tally:?} {:?}",
+                proxy.dropped()
+            );
+            Ok(())
+        })?;
+        let (moved, dropped) = (proxy.total("moved_total")?, proxy.dropped()?);
+        println!(
+            "{durability}, seeds {seeds:?}: {moved} moves, {tally:?}, {}",
+            dropped.join(" ")
+        );
+        for reason in dropped.iter().filter_map(|sample| sample.split('"').nth(1)) {
+            let manual = include_str!("../../../../docs/PROXY.md");
+            ensure!(
+                manual.contains(&format!("`{reason}`")),
+                "the manual lacks {reason}"
+            );
+        }
+        // A proxy that closed every connection would show no difference either.
+let sessions = seeds.end - seeds.start;
+ensure!(moved * 2 > sessions && tally.closed < sessions, "too few connections have moved");
+        Ok(())
+    });
+}
+
+/// Returns the control server.
+fn prepare_servers(group: &mut Group) -> Result<Daemon> {
+    let port = group.world.port()?;
+    let mut control = Daemon::prepare(
+        "control",
+        group.world.base(),
+        &group.server_program,
+        ("127.0.0.1", port),
+    )?;
+    control.write(&format!(
+        "bind 127.0.0.1\nport {port}\nlogfile process.log\nsave \"\"\n"
+    ))?;
+    control.start()?;
+    for server in group.world.servers.iter().chain([&control]) {
+        server.do_it(&words("ACL SETUSER app on >secret +@all ~* &*"))?;
+        server.do_it(&words(
+            "ACL SETUSER limited on >secret +@all ~* &* -client -select -script -multi -incrby",
+        ))?;
+        if server.role()? == "master" && !is_redis_6(server.program())? {
+            server.ask(&["FUNCTION", "LOAD", LIBRARY])?;
+        }
+    }
+    Ok(control)
+}
+
+fn round(
+    group: &mut Group,
+    proxy: &mut Proxy,
+    control: &Daemon,
+    seeds: Range<u64>,
+    tally: &mut Tally,
+) -> Result<()> {
+    let direct = &Side {
+        port: control.port(),
+        servers: vec![control.port()],
+        has_pauses: false,
+    };
+    let proxied = &Side {
+        port: proxy.port(),
+        servers: group.world.servers.iter().map(Daemon::port).collect(),
+        has_pauses: true,
+    };
+    let mut rng = Rng::new(seeds.start);
+    std::thread::scope(|scope| {
+        let start = |seed| {
+            scope.spawn(move || {
+                was_closed(&Session::draw(seed), direct, proxied).with_context(|| format!("seed {seed}"))
+            })
+        };
+        let sessions: Vec<_> = seeds.map(start).collect();
+        let mut is_first = true;
+        while !sessions.iter().all(|session| session.is_finished()) {
+            pause_ms(rng.range(1_000, 2_000));
+            match std::mem::take(&mut is_first) {
+                true => group.switch_over().map(|_| tally.switchovers += 1)?,
+                false => disturb(group, proxy, &mut rng, tally)?,
+            }
+        }
+        for session in sessions {
+            tally.closed += u64::from(session.join().unwrap()?);
+        }
+        Ok(())
+    })
+}
+
+/// A switchover, perhaps during a write pause, to a replica that lags, or while the proxy stalls.
+fn disturb(group: &mut Group, proxy: &mut Proxy, rng: &mut Rng, tally: &mut Tally) -> Result<()> {
+    let master = group.await_calm()?;
+    let target = (master + rng.pick(&[1, 2])) % 3;
+    if rng.chance(3_500) {
+        group.tell(target, "CLIENT PAUSE 3000 WRITE")?;
+        group.tell(master, "INCR scratch")?;
+    }
+    if rng.chance(4_000) {
+        group.tell(master, &format!("CLIENT PAUSE {} WRITE", rng.range(300, 1_200)))?;
+        pause_ms(rng.range(0, 400));
+    }
+    let is_accepted = group
+        .ask("FAILOVER", &format!("TO {}", group.host_port(target)))?
+        .is_ok();
+    if rng.chance(3_000) {
+        pause_ms(rng.range(0, 80));
+        proxy.process.freeze()?;
+        pause_ms(rng.range(50, 900));
+        proxy.process.thaw()?;
+    }
+    match group.await_calm()? == master {
+        true => tally.aborted += u64::from(is_accepted),
+        false => tally.switchovers += 1,
+    }
+    Ok(())
+}
+
+/// Fails at the first difference.
+fn was_closed(session: &Session, direct: &Side, proxied: &Side) -> Result<bool> {
+    let (expected, replies) = (direct.play(session)?, proxied.play(session)?);
+    let requests = session.batches.iter().flat_map(|batch| &batch.requests);
+    let mut transcript = String::new();
+    for (index, (request, reply)) in requests.zip(&replies).enumerate() {
+        let request = String::from_utf8_lossy(request);
+        let words: Vec<_> = request
+            .lines()
+            .filter(|line| !line.starts_with(['*', '$']))
+            .collect();
+        transcript += &format!("{} => {reply}\n", words.join(" "));
+        if expected.get(index) != Some(reply) {
+            bail!("{transcript}but Redis replies {:?}", expected.get(index));
+        }
+    }
+    if replies.len() < expected.len() {
+        return Ok(true);
+    }
+    let (expected, data) = (direct.data(session)?, proxied.data(session)?);
+    ensure!(
+        data == expected,
+        "{transcript}leaves {data:?} instead of {expected:?}"
+    );
+    Ok(false)
+}

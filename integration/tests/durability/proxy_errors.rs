@@ -1,0 +1,139 @@
+//! Commands that fail or half fail must not lead the proxy to a wrong answer.
+
+use anyhow::{Result, ensure};
+use integration::harness::resp::{Client, Value, encode};
+
+use crate::group::{Group, installed, with_async, with_program};
+use crate::proxy_moves::{after, await_blocked, blocked, start_proxy};
+use crate::{contains, expect_closed, words};
+
+const SCRIPT: &str = "if ARGV[1] then error('failed') end return redis.call('INCR', KEYS[1])";
+
+fn send_transaction(client: &mut Client, digest: &str) -> Result<()> {
+    let lines = ["MULTI", &format!("EVALSHA {digest} 1 a"), "INCR b", "EXEC"];
+    client.send_raw(&lines.map(|line| encode(&words(line))).concat())
+}
+
+#[test]
+fn a_paused_blocking_command_runs_once_when_the_switchover_aborts() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        group.await_calm()?;
+        group.cut(0, 1);
+        group.tell(0, "RPUSH jobs first second")?;
+        group.tell(0, "CLIENT PAUSE 3000 WRITE")?;
+        let mut worker = blocked(&proxy, "BLPOP jobs 0")?;
+        await_blocked(group, 1)?;
+        group
+            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .text()?;
+        proxy.await_metric("hold_seconds_count 1")?;
+        contains(worker.read()?, "first")?;
+        contains(worker.command(&["PING"])?, "PONG")?;
+        contains(group.tell(0, "LLEN jobs")?, "1")
+    });
+}
+
+#[test]
+fn a_script_whose_first_run_failed_moves_too() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        let mut client = proxy.session()?;
+        contains(client.command(&["EVAL", SCRIPT, "1", "a", "fail"])?, "failed")?;
+        let digest = group.world.servers[0].ask(&["SCRIPT", "LOAD", SCRIPT])?;
+        group.switch_over()?;
+        send_transaction(&mut client, &digest)?;
+        ["OK", "QUEUED", "QUEUED", "[:1, :1]"]
+            .iter()
+            .try_for_each(|reply| contains(client.read()?, reply))
+    });
+}
+
+#[test]
+fn a_script_that_the_proxy_never_saw_does_not_halve_a_transaction() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        let digest = group.world.servers[0].ask(&["SCRIPT", "LOAD", SCRIPT])?;
+        let mut user = after(&proxy, &format!("EVALSHA {digest} 1 a"))?;
+        let mut checker = after(&proxy, &format!("SCRIPT EXISTS {digest}"))?;
+        let mut other = proxy.session()?;
+        let master = group.switch_over()?;
+        send_transaction(&mut other, &digest)?;
+        contains(other.read()?, "OK")?;
+        contains(other.read()?, "QUEUED")?;
+        [&mut other, &mut user, &mut checker]
+            .into_iter()
+            .try_for_each(expect_closed)?;
+        contains(group.tell(master, "EXISTS b")?, "0")?;
+        proxy.await_metric("dropped_total{reason=\"scripts\"} 3")
+    });
+}
+
+fn compare_bytes(group: &Group, port: u16, requests: &[u8]) -> Result<()> {
+    let replies = |port| -> Result<String> {
+        let mut client = Client::connect(port, crate::PATIENCE)?;
+        client.send_raw(requests)?;
+        Ok(std::io::read_to_string(client.handle()?)?)
+    };
+    let (expected, proxied) = (replies(group.world.servers[0].port())?, replies(port)?);
+    ensure!(
+        !expected.is_empty() && proxied == expected,
+        "{proxied:?} instead of {expected:?}"
+    );
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+fn a_line_feed_in_an_error_does_not_end_the_reply() {
+    with_program(&installed("redis-8"), &|group| {
+        group.start_sentinels("async")?;
+        let proxy = start_proxy(group, "")?;
+        ["error('a\\nb')", "error('a\\n-b')"]
+            .iter()
+            .try_for_each(|script| {
+                let requests = [&["EVAL", script, "0"][..], &["BLPOP", "none", "0.01"], &["QUIT"]];
+                compare_bytes(group, proxy.port(), &requests.map(encode).concat())
+            })
+    });
+}
+
+#[test]
+fn a_connection_whose_hello_half_failed_is_not_moved() {
+    with_async(|group| {
+        (0..3).try_for_each(|server| group.tell(server, "ACL SETUSER app on >secret +@all").map(drop))?;
+        let proxy = start_proxy(group, "")?;
+        let mut client = proxy.session()?;
+        contains(
+            client.command(&["HELLO", "2", "AUTH", "app", "secret", "SETNAME", "my app"])?,
+            "-ERR",
+        )?;
+        group.switch_over()?;
+        client.send(&["ACL", "WHOAMI"])?;
+        expect_closed(&mut client)
+    });
+}
+
+#[test]
+fn an_invalid_script_in_a_transaction_does_not_affect_other_clients() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        let (mut careless, mut other) = (after(&proxy, "MULTI")?, after(&proxy, "EVAL return(1) 0")?);
+        careless.command(&["EVAL", "#!lua flags=nosuch\nreturn 1", "0"])?;
+        contains(careless.command(&["EXEC"])?, "-ERR")?;
+        group.switch_over()?;
+        ensure!(other.command(&words("EVAL return(1) 0"))? == Value::Int(1));
+        ensure!(!proxy.log().contains("+script|load"), "{}", proxy.log());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_header_that_redis_rejects_gets_its_error() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        compare_bytes(group, proxy.port(), b"*3000000000\r\n")?;
+        group.tell(0, "CONFIG SET requirepass secret")?;
+        compare_bytes(group, proxy.port(), b"*11\r\n")
+    });
+}

@@ -1,0 +1,67 @@
+//! A server that clients may use, with the way to its control connection.
+
+use sentinel_core::route::Route;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::control::{Request, down_after};
+
+/// A session, or the reason why there is none.
+pub(super) type Offer = Result<Session, String>;
+
+#[derive(Clone)]
+pub(super) struct Session {
+    /// The IP and port that the control connection reached.
+    pub(super) address: String,
+    /// The master at the time when the session began.
+    pub(super) route: Route,
+    /// Detaches the clients.
+    pub(super) ended: CancellationToken,
+    pub(super) has_barriers: bool,
+    pub(super) is_replica: bool,
+    pub(super) requests: mpsc::Sender<Request>,
+    pub(super) routes: watch::Receiver<Option<Route>>,
+}
+
+impl Session {
+    /// False as soon as another master is known, which is a moment before [`Self::ended`].
+    pub(super) fn is_current(&self) -> bool {
+        self.routes
+            .borrow()
+            .as_ref()
+            .is_some_and(|latest| self.route.keeps_clients(latest))
+    }
+
+    /// The session has ended because the durability has changed, so no later master is to be expected.
+    pub(super) fn has_changed_mode(&self) -> bool {
+        let is_changed =
+            |latest: &Route| latest.address == self.route.address && latest.mode != self.route.mode;
+        self.ended.is_cancelled() && self.routes.borrow().as_ref().is_some_and(is_changed)
+    }
+
+    /// Waits for a barrier that is sent after this call. Returns whether the bytes read so far may be released.
+    pub(super) async fn confirm(&self) -> bool {
+        timeout(down_after(&self.routes), self.request(Request::Barrier)).await == Ok(Some(()))
+    }
+
+    /// `Some` if the server still answers in its role, on the connection that it had before.
+    pub(super) async fn check(&self) -> Option<()> {
+        self.request(Request::Check).await
+    }
+
+    /// Loads the scripts that the proxy remembers, and returns whether the server has accepted them all.
+    pub(super) async fn load_scripts(&self) -> Option<bool> {
+        self.request(Request::Scripts).await
+    }
+
+    pub(super) async fn unblock(&self, id: u64) -> Option<bool> {
+        self.request(|done| Request::Unblock(id, done)).await
+    }
+
+    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+        let (done, answer) = oneshot::channel();
+        self.requests.send(request(done)).await.ok()?;
+        answer.await.ok()
+    }
+}
