@@ -5,6 +5,43 @@ use sentinel_proto::{EvidenceClass, HostPort};
 use crate::instance::{InstanceFacts, ReplicationLink, Report};
 use crate::time::MonoTime;
 
+/// An idle master sends a `PING` to its replicas every 10 s by default, and Redis reports ages in whole seconds.
+const PING_GAP_MS: u64 = 12_000;
+/// A replica may lack this much merely because its master was asked later.
+const UNSEEN_BYTES: u64 = 1_024;
+
+/// From when data on a replica shows that the master works. A link that has stopped since then looks up for `repl-timeout`.
+pub(crate) fn evidence_since(silent_since: MonoTime, down_after_ms: u64, now: MonoTime) -> MonoTime {
+    silent_since.max(MonoTime(now.0.saturating_sub(down_after_ms.max(PING_GAP_MS))))
+}
+
+/// Whether a master that answers takes writes which have reached none of its linked replicas for a while.
+pub(crate) fn is_cut_off(
+    master: &InstanceFacts,
+    replicas: &[&InstanceFacts],
+    down_after_ms: u64,
+    now: MonoTime,
+) -> bool {
+    let Some(written) = master.report.as_ref().filter(|_| master.is_well()) else {
+        return false;
+    };
+    let reports = replicas
+        .iter()
+        .filter(|replica| replica.is_well())
+        .filter_map(|replica| replica.report.as_ref());
+    let mut linked = reports
+        .filter(|report| {
+            report.link == ReplicationLink::Up && report.follows.as_ref() == Some(&master.address)
+        })
+        .peekable();
+    let has_stopped = |report: &Report| {
+        let quiet_ms = now.ms_since(report.received_after.unwrap_or(report.role_since));
+        written.offset > report.offset.saturating_add(UNSEEN_BYTES)
+            && quiet_ms >= crate::deadlines::answer_ms(down_after_ms)
+    };
+    linked.peek().is_some() && linked.all(has_stopped)
+}
+
 /// Whether the master itself reports a failure. No replica outweighs that: a master whose disk is full refuses all
 /// writes, but still sends PINGs.
 pub(crate) fn is_own_error(class: EvidenceClass) -> bool {

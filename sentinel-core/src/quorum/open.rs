@@ -13,7 +13,7 @@ use crate::data::GroupView;
 use crate::data::protection::promoted_by_redis_sentinel;
 use crate::data::restart::{Verdict, verdict};
 use crate::data::selection::{Criteria, Selection, is_to_serve_again, select};
-use crate::data::witness::{is_own_error, linked_replica, witness_against};
+use crate::data::witness::{evidence_since, is_own_error, linked_replica, witness_against};
 use crate::groups::GroupsCore;
 use crate::groups::Hold;
 use crate::groups::attention::{TURN_MS, Turn};
@@ -141,12 +141,17 @@ fn heeds_witnesses(group: &Group, soft: &GroupSoft) -> bool {
         .values()
         .filter(|(o, _)| o.class == EvidenceClass::PersistFail)
         .map(|(o, _)| o.class);
-    group.options.replica_witness && !own.into_iter().chain(others).any(is_own_error)
+    // See `own_opinion`: a sentinel that the master answers has found it cut off from its replicas.
+    let is_cut_off = soft.opinions.values().any(|(o, _)| {
+        o.class == EvidenceClass::Unreachable && o.is_calm() && o.config_epoch == group.config_epoch
+    });
+    group.options.replica_witness && !is_cut_off && !own.into_iter().chain(others).any(is_own_error)
 }
 
 /// A replica that received from the master after that fell silent for this node.
 pub(crate) fn witness<'a>(group: &Group, soft: &'a GroupSoft, now: MonoTime) -> Option<&'a HostPort> {
     let silent = soft.instances.get(&group.address)?.silent_since?;
+    let silent = evidence_since(silent, group.options.down_after_ms, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
     let wanted = heeds_witnesses(group, soft);
     wanted.then(|| witness_against(&soft.replicas(group), &group.address, silent, recent))?

@@ -7,6 +7,7 @@ use sentinel_proto::types::WallTime;
 
 use super::open;
 use crate::data::restart::{Verdict, verdict};
+use crate::data::witness::is_cut_off;
 use crate::groups::digests::gist;
 use crate::groups::{GroupSoft, GroupsEffect};
 use crate::instance::{InstanceFacts, Report};
@@ -43,6 +44,9 @@ pub(super) fn own_opinion(
     // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
+    // This only withdraws the objection of rule 6. The others still need their quorum.
+    let is_cut_off = soft.reached_since.is_some()
+        && is_cut_off(facts, &soft.replicas(group), group.options.down_after_ms, now);
     Some(Opinion {
         master: group.name.clone(),
         address: group.address.clone(),
@@ -51,6 +55,7 @@ pub(super) fn own_opinion(
         class: match (wrong_role, replaced) {
             (true, _) => EvidenceClass::WrongRole,
             (_, true) => EvidenceClass::Foreign,
+            _ if is_cut_off => EvidenceClass::Unreachable,
             _ => facts.class,
         },
         class_age_ms: now.ms_since(facts.class_since),

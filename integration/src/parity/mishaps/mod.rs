@@ -35,22 +35,25 @@ const GAP: Duration = Duration::from_millis(1_500);
 fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
     let mut site = Site::new(plan.setup, program)?;
     let mut after = Aftermath::default();
-    let mut apply = |site: &mut Site, timed: &Timed| {
+    let apply = |site: &mut Site, after: &mut Aftermath, timed: &Timed| {
         pause(Duration::from_secs(timed.after_s));
         timed
             .step
-            .apply(site, &mut after)
+            .apply(site, after)
             .with_context(|| format!("{:?}", timed.step))
     };
     let (early, late): (Vec<_>, Vec<_>) = plan
         .during(Stage::Forming)
         .partition(|timed| timed.step.needs_no_process());
-    early.into_iter().try_for_each(|timed| apply(&mut site, timed))?;
+    early
+        .into_iter()
+        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
     site.start()?;
-    late.into_iter().try_for_each(|timed| apply(&mut site, timed))?;
+    late.into_iter()
+        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
     pause(FORMING);
     plan.during(Stage::Running)
-        .try_for_each(|timed| apply(&mut site, timed))?;
+        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
     pause(CALM);
     let forecasts = |site: &Site| -> Vec<Forecast> {
         let asked = site.team.sentinels.iter().filter(|_| program.is_ours());
@@ -59,8 +62,9 @@ fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
     let (before, master) = (forecasts(&site), site.master());
     site.deployment.servers[master].discard();
     let killed_at = now();
+    after.killed = site.team.servers.iter().position(|server| *server == master);
     plan.during(Stage::Outage)
-        .try_for_each(|timed| apply(&mut site, timed))?;
+        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
     let last_step_at = now();
     let working = || working_since(&site, last_step_at);
     let since = wait_for_every(

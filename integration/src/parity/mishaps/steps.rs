@@ -26,8 +26,22 @@ pub(super) struct Aftermath {
     pub(super) second: Option<Team>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,
+    /// The slot of the killed master. It keeps that role in later steps. Otherwise a step could hit the new master under the faster implementation only.
+    pub(super) killed: Option<usize>,
     /// Each timer runs until its sender is dropped.
     timers: Vec<Sender<()>>,
+}
+
+impl Aftermath {
+    /// The master, then the replicas.
+    fn roles(&self, site: &Site) -> Vec<usize> {
+        let Some(slot) = self.killed else {
+            return site.roles();
+        };
+        let mut servers = site.team.servers.clone();
+        servers[..=slot].rotate_right(1);
+        servers
+    }
 }
 
 impl Step {
@@ -41,12 +55,14 @@ impl Step {
     }
 
     pub(super) fn apply(&self, site: &mut Site, after: &mut Aftermath) -> Result<()> {
-        let (team, roles) = (site.team.clone(), site.roles());
+        let (team, roles) = (site.team.clone(), after.roles(site));
         let sentinels =
             |slots: &[usize]| -> Vec<usize> { slots.iter().map(|slot| team.sentinels[*slot]).collect() };
         match self {
             Self::Differ(slot, mistake) => differ(site, after, *slot, *mistake),
-            Self::ClosePort(slots, target, block) => close_port(site, &sentinels(slots), *target, *block),
+            Self::ClosePort(slots, target, block) => {
+                close_port(site, &roles, &sentinels(slots), *target, *block)
+            }
             Self::OpenPorts => site.hosts.open_all(),
             Self::SecondDeployment => second_deployment(site, after).map(drop),
             Self::ReuseAddress(role) => reuse_address(site, after, roles[*role]),
@@ -132,8 +148,14 @@ fn differ(site: &mut Site, after: &Aftermath, slot: usize, mistake: Mistake) -> 
 }
 
 /// The rule covers the whole host, so a replica that shares it is affected too.
-fn close_port(site: &mut Site, sentinels: &[usize], target: Target, block: Block) -> Result<()> {
-    let (roles, all) = (site.roles(), site.team.sentinels.clone());
+fn close_port(
+    site: &mut Site,
+    roles: &[usize],
+    sentinels: &[usize],
+    target: Target,
+    block: Block,
+) -> Result<()> {
+    let all = site.team.sentinels.clone();
     let (places, indices, port) = match target {
         Target::Sentinel(slot) => (&site.sentinels, &all[slot..=slot], SENTINEL_PORT),
         Target::AllSentinels => (&site.sentinels, &all[..], SENTINEL_PORT),

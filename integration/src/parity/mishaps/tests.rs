@@ -322,6 +322,21 @@ fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
     })
 }
 
+/// The sentinel on the master's host still reaches it, and the replicas' links look up until `repl-timeout`.
+#[test]
+fn a_master_whose_writes_reach_no_replica_is_replaced() -> Result<()> {
+    running(PLAIN, |case| {
+        for server in &case.site.deployment.servers {
+            server.do_it(&["CONFIG", "SET", "repl-timeout", "600"])?;
+        }
+        case.apply(&Step::ClosePort(vec![1, 2], Target::Master, Block::Drop))?;
+        wait("the client writes to another master", || {
+            ensure!(case.site.master() != 0, "not yet");
+            Ok(())
+        })
+    })
+}
+
 #[test]
 fn retired_sentinels_do_not_undo_a_failover() -> Result<()> {
     running(APART, |case| {

@@ -84,8 +84,11 @@ fn compare(program: &Path, durability: &str, seeds: Range<u64>) {
             );
         }
         // A proxy that closed every connection would show no difference either.
-let sessions = seeds.end - seeds.start;
-ensure!(moved * 2 > sessions && tally.closed < sessions, "too few connections have moved");
+        let sessions = seeds.end - seeds.start;
+        ensure!(
+            moved * 2 > sessions && tally.closed < sessions,
+            "too few connections have moved"
+        );
         Ok(())
     });
 }
