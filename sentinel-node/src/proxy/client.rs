@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use sentinel_core::deadlines::ANSWERING_MS;
 use sentinel_core::proxy::{Connection, Reason};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -263,15 +262,12 @@ impl Front {
         if session.check().await.is_some() {
             return true;
         }
-        // The client itself may have closed the control connection, with `CLIENT KILL`. The next one checks the role too.
+        // A stall or `CLIENT KILL` may have ended the control connection. The next one checks the role too.
         let is_back = |offer: &Offer| {
             offer
                 .as_ref()
                 .is_ok_and(|offer| offer.address == session.address && !offer.requests.is_closed())
         };
-        matches!(
-            timeout(Duration::from_millis(ANSWERING_MS), sessions.wait_for(is_back)).await,
-            Ok(Ok(_))
-        )
+        matches!(timeout(self.hold, sessions.wait_for(is_back)).await, Ok(Ok(_)))
     }
 }

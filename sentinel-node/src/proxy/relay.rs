@@ -149,7 +149,7 @@ struct Relay<'a> {
     sending: Sending,
     lease: Option<&'a Lease>,
     is_held: bool,
-    /// No reply is read before this. It runs beside the first request, so it costs no round trip.
+    /// The barrier of the first reply under `async`. It runs beside the first request, so it costs no round trip.
     role_check: Option<LocalBoxFuture<'a, bool>>,
     /// The client's replies wait for this.
     barrier: Option<LocalBoxFuture<'a, bool>>,
@@ -300,12 +300,6 @@ impl Relay<'_> {
         if let Some(reason) = self.closing {
             return Poll::Ready(Err(End::Closed(reason.name())));
         }
-        if let Some(check) = &mut self.role_check {
-            if !ready!(check.as_mut().poll(cx)) {
-                return Poll::Ready(Err(self.lost()));
-            }
-            self.role_check = None;
-        }
         let (clock, memory) = (&self.front.clock, &self.front.servers.memory);
         let take = |chunk: &[u8]| {
             replies.bytes.reserve(chunk.len());
@@ -317,6 +311,8 @@ impl Relay<'_> {
         self.closing = taken.err();
         if self.session.has_barriers && taken != Ok(false) && !replies.bytes.is_empty() {
             self.barrier = Some(self.session.confirm().boxed_local());
+        } else if !replies.bytes.is_empty() {
+            self.barrier = self.role_check.take();
         }
         Poll::Ready(Ok(()))
     }
