@@ -19,7 +19,7 @@ use super::peers::Peer;
 use super::phase::Transition;
 use super::types::Effect;
 use super::{HELLO_MS, HELLO_SETTLED_MS, RECENT_MS, admission};
-use crate::replicated::BY_OPERATOR;
+use crate::replicated::{BY_OPERATOR, is_cluster};
 use crate::time::MonoTime;
 
 /// All conditions must hold for this long.
@@ -339,9 +339,11 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
         // A master that an operator has paused is never suspended.
         let is_paused = |name: &_| membership.suspended.get(name) == Some(&BY_OPERATOR);
         let is_all_paused = !membership.settled.is_empty() && membership.settled.iter().all(is_paused);
+        // The cluster that caused the suspension may have a successor by now.
+        let is_suspended = membership.suspended.values().any(|gid| is_cluster(*gid));
         let has_suspended_us = raft.state.recovery.recovered_at.is_some()
             && (membership.suspended.values().any(|gid| *gid == other.gid)
-                || is_all_paused && (other.rank, other.gid) < (raft.rank, raft.gid));
+                || (is_all_paused || is_suspended) && (other.rank, other.gid) < (raft.rank, raft.gid));
         // Of two branches without a Raft leader the later one remains, and can recover with the other's members.
         let is_later =
             (other.rank, other.gid) > (raft.rank, raft.gid) && !membership.predecessors.contains(&other.gid);

@@ -85,6 +85,12 @@ fn a_sentinel_that_arrives_after_a_merge_has_its_master_protected() {
     assert_eq!(run_many(500_002_305..500_002_306, 1, None).failures, []);
 }
 
+/// A branch inherits a suspension, and the cluster that caused it is replaced by a successor too.
+#[test]
+fn a_suspended_branch_yields_to_the_successor_of_its_rival() {
+    assert_eq!(run_many(500_016_680..500_016_681, 1, None).failures, []);
+}
+
 /// Each script has its number of automatic recoveries, and depends on the rule that its mutation disables.
 #[test]
 fn every_rule_of_automatic_recovery_is_needed() {
