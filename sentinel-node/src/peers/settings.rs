@@ -169,7 +169,7 @@ impl PeerSecret {
 
 /// Compares without stopping at the first difference, so that time tells nothing about a secret but its length.
 fn same_bytes(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0u8, |acc, (x, y)| acc | (x ^ y)) == 0
+    subtle::ConstantTimeEq::ct_eq(a, b).into()
 }
 
 #[cfg(test)]
