@@ -12,6 +12,8 @@ export CARGO
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node
+# The benchmarks compare with Redis 8's Sentinel, or with the system's where that cannot be installed. They print its version.
+WITH_REDIS_8 = integration/install-servers; PATH="$(CURDIR)/target/servers/redis-8/bin:$$PATH"
 SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-python integration/time-test integration/bench-latency integration/install-servers integration/build-releases integration/release-check \
 	deploy/dist deploy/debian/p* deploy/container/* $(filter-out %.py,$(wildcard integration/install/*))
 
@@ -120,20 +122,20 @@ soak: deps ## The real-process tests with their full repetitions, one at a time,
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture
 	SENTINEL_TEST_SOAK=1 $(CARGO) test --profile soak --workspace --tests --no-fail-fast -- --test-threads=1 --nocapture --ignored stops:: total_outage:: dual_channel_ over_a_slow_link_
 
-bench: deps ## Failover time and address queries beside the system's redis-sentinel (RUNS=10 BEFORE=another/sentinel-node)
-	@deploy/install-deps.sh bench $(if $(CONDITIONS),network python)
+bench: deps ## Outages, failover time, queries and idle CPU beside Redis Sentinel (RUNS=10 BEFORE=another/sentinel-node)
+	@deploy/install-deps.sh bench network python
 	$(BUILD) --release --bin bench
-	@$(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE)) $(UNDER) $(ARGS)
+	@$(WITH_REDIS_8) $(TARGET)/release/bench --runs $(RUNS) $(if $(BEFORE),--before $(BEFORE)) $(UNDER) $(ARGS)
 
 bench-proxy: deps ## The proxy beside HAProxy, and the cost of durability sync (BEFORE=another/sentinel-node)
 	@deploy/install-deps.sh bench tools
 	$(BUILD) --release --bin bench-proxy
 	@$(TARGET)/release/bench-proxy $(if $(BEFORE),--before $(BEFORE)) $(ARGS)
 
-bench-scale: deps ## Hundreds of masters beside the system's redis-sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
+bench-scale: deps ## Hundreds of masters beside Redis Sentinel (MASTERS=10,100 ONLY=ours ARGS="--down-after 6000")
 	@deploy/install-deps.sh bench
 	$(BUILD) --release --bin bench-scale
-	@$(TARGET)/release/bench-scale --masters $(MASTERS) $(if $(ONLY),--only $(ONLY)) $(ARGS)
+	@$(WITH_REDIS_8) $(TARGET)/release/bench-scale --masters $(MASTERS) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 bench-latency: deps ## Reaction times in the scenarios of the tests, beside redis-sentinel and the budgets
 	@deploy/install-deps.sh bench

@@ -35,6 +35,7 @@ x-sentinel: &sentinel
       sentinel monitor mymaster redis-1 6379 2
       sentinel auth-pass mymaster $$REDISCLI_AUTH
       sentinel down-after-milliseconds mymaster 2000
+      sentinel crash-down-after-milliseconds mymaster 100
       sentinel durability mymaster ${DURABILITY:-async}
       END
 

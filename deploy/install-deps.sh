@@ -10,7 +10,7 @@
 #   deploy/install-deps.sh lint       shellcheck                                     (check)
 #   deploy/install-deps.sh python     python3 with venv                              (check, chaos, bench-proxy)
 #   deploy/install-deps.sh package    dpkg-dev                                       (dist)
-#   deploy/install-deps.sh network    iproute2, for network namespaces               (test)
+#   deploy/install-deps.sh network    iproute2 and nftables, for network namespaces  (test)
 #   deploy/install-deps.sh bench      redis-sentinel and redis-benchmark             (bench)
 #   deploy/install-deps.sh clients    python3 with venv, node with npm, php with phpredis and predis, ruby with redis,
 #                                     redis-cli                                     (test, soak)
@@ -149,7 +149,9 @@ need_package() {
 }
 
 need_network() {
-    if have ip || [ "$(uname -s)" != Linux ]; then return 0; fi
+    [ "$(uname -s)" = Linux ] || return 0
+    have nft || install nftables nftables nftables nftables || say "nft could not be installed: tests with a firewall will be skipped"
+    have ip && return 0
     say "ip is missing, installing it"
     install iproute2 iproute iproute2 iproute2 || say "ip could not be installed: tests in network namespaces will be skipped"
 }

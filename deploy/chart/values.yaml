@@ -72,6 +72,8 @@ sentinel:
   replicas: 3
   quorum: 2
   downAfterMilliseconds: 5000
+  # The same for a master whose process has ended. With 0, a quick restart causes no failover.
+  crashDownAfterMilliseconds: 100
   # More lines for sentinel.conf.
   config: ""
   storage: 1Gi

@@ -34,7 +34,9 @@ class Cluster:
         # The port at which the processes reach each other. Clients always use the plain one.
         self.port = TLS_PORT if conditions.tls else PORT
         self.down_after = 1000 * conditions.scale
-        self.timeouts = (f"down-after-milliseconds {self.down_after}", f"failover-timeout {3 * self.down_after}")
+        self.timeouts = [f"down-after-milliseconds {self.down_after}", f"failover-timeout {3 * self.down_after}"]
+        if mode != "sentinel":
+            self.timeouts.append("crash-down-after-milliseconds 100")
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def launch(self) -> None:

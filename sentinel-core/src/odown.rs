@@ -75,17 +75,17 @@ pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool
 /// nothing to promote either.
 #[must_use]
 pub fn crash_is_plausible(replicas: &[&InstanceFacts], reports_since: MonoTime) -> bool {
-    let mut witnesses = replicas
-        .iter()
-        .filter(|r| r.connected && r.sdown_since.is_none())
-        .filter_map(|r| {
-            r.report
-                .as_ref()
-                .filter(|report| report.at.plus(r.round_trip_ms) >= reports_since)
-        })
-        .filter(|r| r.role == ReportedRole::Replica)
-        .peekable();
-    witnesses.peek().is_some() && witnesses.all(|r| r.link != ReplicationLink::Up)
+    let reachable = replicas.iter().filter(|r| r.connected && r.sdown_since.is_none());
+    let mut has_witness = false;
+    for (replica, report) in reachable.filter_map(|r| Some((r, r.report.as_ref()?))) {
+        let is_fresh = report.at.plus(replica.round_trip_ms) >= reports_since;
+        // A replica that answers will report again in a moment.
+        if report.link == ReplicationLink::Up && (is_fresh || replica.silent_since.is_none()) {
+            return false;
+        }
+        has_witness |= is_fresh && report.role == ReportedRole::Replica;
+    }
+    has_witness
 }
 
 #[cfg(test)]

@@ -138,6 +138,8 @@ fn a_replica_with_a_working_link_contradicts_a_crash() {
     assert!(!crash_is_plausible(&[], NOW), "no witness");
     let stale = replica(ReplicationLink::Down, None, MonoTime(NOW.0 - 1));
     assert!(!crash_is_plausible(&[&stale], NOW));
+    let unheard = replica(ReplicationLink::Up, None, MonoTime(NOW.0 - 1));
+    assert!(!crash_is_plausible(&[&down, &unheard], NOW));
 }
 
 #[test]

@@ -28,6 +28,7 @@ data:
     sentinel announce-hostnames yes
     sentinel monitor {{ .Values.masterName }} {{ include "sentinel.name" $redis }}-0.{{ include "sentinel.domain" $redis }} 6379 {{ .Values.sentinel.quorum }}
     sentinel down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.downAfterMilliseconds }}
+    sentinel crash-down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.crashDownAfterMilliseconds }}
     sentinel durability {{ .Values.masterName }} {{ .Values.durability }}
     # The servers wait for the sentinels, so the sentinels cannot discover each other through them.
     {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}

@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use super::stats::percentile;
 use crate::harness::process::find_program;
-use crate::harness::sentinel::GROUP;
 
 /// One setting, measured several times.
 #[derive(Debug, Clone, Serialize)]
@@ -45,9 +44,13 @@ pub const SETTINGS: [(u32, u32, u32); 4] = [
 ];
 
 /// Measures all settings; the servers take turns, so that whatever else the machine does meets them alike.
-pub fn measure(servers: &[Server]) -> Result<Vec<Vec<Queries>>> {
+pub fn measure(
+    servers: &[Server],
+    command: &[&str],
+    settings: &[(u32, u32, u32)],
+) -> Result<Vec<Vec<Queries>>> {
     let mut measured = vec![Vec::new(); servers.len()];
-    for (connections, pipeline, requests) in SETTINGS {
+    for &(connections, pipeline, requests) in settings {
         let mut rounds = vec![(Vec::new(), Vec::new()); servers.len()];
         for _ in 0..ROUNDS {
             for (server, (per_second, cpu_us)) in servers.iter().zip(&mut rounds) {
@@ -57,7 +60,7 @@ pub fn measure(servers: &[Server]) -> Result<Vec<Vec<Queries>>> {
                     connections,
                     pipeline,
                     requests,
-                    &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP],
+                    command,
                 )?);
                 let spent = cpu_ns(server.pid)?.saturating_sub(before);
                 cpu_us.push(spent as f64 / 1_000.0 / f64::from(requests));
@@ -78,14 +81,23 @@ pub fn measure(servers: &[Server]) -> Result<Vec<Vec<Queries>>> {
 
 /// CPU time of all threads of a process so far.
 pub(crate) fn cpu_ns(pid: u32) -> Result<u64> {
+    scheduler_statistic(pid, 0)
+}
+
+/// How often its threads have been scheduled so far.
+pub(crate) fn scheduled(pid: u32) -> Result<u64> {
+    scheduler_statistic(pid, 2)
+}
+
+fn scheduler_statistic(pid: u32, field: usize) -> Result<u64> {
     let mut sum = 0;
     for task in std::fs::read_dir(format!("/proc/{pid}/task")).context("the server is gone")? {
         let path = task.context("a thread")?.path().join("schedstat");
         // A thread that ended meanwhile was not serving clients.
         let text = std::fs::read_to_string(path).unwrap_or_default();
         sum += text
-            .split(' ')
-            .next()
+            .split_whitespace()
+            .nth(field)
             .and_then(|ns| ns.parse::<u64>().ok())
             .unwrap_or(0);
     }

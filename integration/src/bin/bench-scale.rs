@@ -1,5 +1,5 @@
 //! `make bench-scale`: hundreds of masters with two replicas each (model servers) under three sentinels, ours and the
-//! system's `redis-sentinel`, one after the other with the same settings.
+//! `redis-sentinel` in `PATH`, in turns with the same settings. Exits with 1 if the medians at 500 masters miss a budget.
 //!
 //! Options: `--masters N,...` (default 10,100,500,1000,2000; a size may be named again), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
 //! they are watched at rest, default 10), `--deaths one,tenth,all|none` (default: all three), `--patience S` (default 120),
@@ -12,7 +12,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use integration::bench::budgets::Budgets;
 use integration::bench::scale::{Figures, Plan, measure, serve};
+use integration::bench::stats::percentile;
 use integration::harness::sentinel::Program;
 
 const OURS: &str = "sentinel-node";
@@ -84,7 +86,34 @@ fn run() -> Result<bool> {
     let json = serde_json::to_string_pretty(&figures).context("report")?;
     std::fs::write(&arguments.json, json).context("cannot write the report")?;
     println!("\nreport: {}", arguments.json.display());
-    Ok(!failed)
+    Ok(budgets(&figures).print() && !failed)
+}
+
+fn budgets(all: &[Figures]) -> Budgets {
+    let mut budgets = Budgets::default();
+    let mut judge = |what, budget, figure: fn(&Figures) -> Option<f64>| {
+        let [ours, stock] = [true, false].map(|is_ours| {
+            let runs = all
+                .iter()
+                .filter(|run| run.masters == 500 && (run.program == OURS) == is_ours);
+            Vec::from_iter(runs.filter_map(figure))
+        });
+        if !ours.is_empty() && !stock.is_empty() {
+            budgets.judge(what, percentile(&ours, 50), percentile(&stock, 50), budget);
+        }
+    };
+    judge("CPU with 500 masters, % of a core", 0.65, |run| {
+        Some(run.rest.cpu_percent)
+    });
+    judge("Memory with 500 masters, MiB", 0.85, |run| {
+        Some(run.rest.memory_mib)
+    });
+    judge(
+        "50 of 500 masters die: ODOWN to the last switch, ms",
+        0.2,
+        |run| Some(run.deaths.get("tenth")?.after_odown_ms),
+    );
+    budgets
 }
 
 fn arguments(words: Vec<String>) -> Result<Arguments> {

@@ -1,23 +1,30 @@
-//! `make bench`: failovers by `kill -9` and address queries, ours and the system's `redis-sentinel` in one run.
+//! `make bench`: outages, failover steps, queries and idle cost, beside the `redis-sentinel` in `PATH`. Exits with 1 if a budget is missed.
 //!
-//! Options: `--runs N` (default 10), `--down-after MS` (default 1000), `--only ours|stock`, `--json FILE`,
-//! `--before PROGRAM` (another build of ours, which takes turns with them), `--no-queries`, `--check` (exit 1 when a budget of the project is missed),
-//! `--conditions LIST` (may be repeated; adds rows such as `rtt=70,tls` or `none` to a table by condition), `--condition-runs N` (default 3).
+//! | Option | Meaning |
+//! |---|---|
+//! | `--runs N`, `--down-after MS` | Failovers that are timed step by step, and their timeout: 10 and 1000 |
+//! | `--outage-runs N` | Samples of each outage: 5. They need root |
+//! | `--conditions LIST`, `--condition-runs N` | Adds a row such as `rtt=70,tls` or `none`, with 5 samples. May be repeated |
+//! | `--only ours\|stock`, `--before PROGRAM` | Measures one side only, or also another build of ours |
+//! | `--no-queries`, `--json FILE` | Skips queries and idle cost; names the report |
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use integration::bench::conditions;
+use integration::bench::budgets::Budgets;
 use integration::bench::failover::{self, Run, Summary, summarize};
 use integration::bench::queries::{self, Queries};
+use integration::bench::stats::percentile;
+use integration::bench::{conditions, idle, outage};
 use integration::harness::cluster::{Cluster, ClusterOptions};
 use integration::harness::conditions::Conditions;
-use integration::harness::sentinel::Program;
+use integration::harness::firewall::Firewall;
+use integration::harness::sentinel::{GROUP, Program};
 use serde::Serialize;
 
-/// The budget for ODOWN to the new address on all nodes: median and 99th percentile in milliseconds.
-const BUDGET_MS: (f64, f64) = (25.0, 60.0);
+const OURS: &str = "sentinel-node";
+const STOCK: &str = "redis-sentinel";
 
 struct Arguments {
     runs: usize,
@@ -26,7 +33,7 @@ struct Arguments {
     before: Option<PathBuf>,
     json: PathBuf,
     queries: bool,
-    check: bool,
+    outage_runs: usize,
     conditions: Vec<Conditions>,
     condition_runs: usize,
 }
@@ -46,12 +53,16 @@ struct Side {
 struct QuerySide {
     program: String,
     queries: Vec<Queries>,
+    /// `SENTINEL MASTERS`, with 1 and 50 connections.
+    masters: Vec<Queries>,
+    idle: idle::Idle,
 }
 
 #[derive(Serialize)]
 struct Report {
     sentinels: usize,
     replicas: usize,
+    outages: Vec<outage::Row>,
     failovers: Vec<Side>,
     address_queries: Vec<QuerySide>,
     by_condition: Vec<conditions::Row>,
@@ -76,9 +87,9 @@ fn arguments() -> Result<Arguments> {
         before: None,
         json: PathBuf::from("target/bench/failover.json"),
         queries: true,
-        check: false,
+        outage_runs: 5,
         conditions: Vec::new(),
-        condition_runs: 3,
+        condition_runs: 5,
     };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
@@ -92,7 +103,9 @@ fn arguments() -> Result<Arguments> {
             "--conditions" => parsed.conditions.push(value()?.parse()?),
             "--condition-runs" => parsed.condition_runs = value()?.parse().context("--condition-runs")?,
             "--no-queries" => parsed.queries = false,
-            "--check" => parsed.check = true,
+            "--outage-runs" => parsed.outage_runs = value()?.parse().context("--outage-runs")?,
+            // Budgets are always checked.
+            "--check" => {}
             _ => bail!("unknown option {word}"),
         }
     }
@@ -105,14 +118,14 @@ fn run() -> Result<bool> {
     let wanted = |name: &str| arguments.only.as_deref().is_none_or(|only| only == name);
     if wanted("ours") {
         let ours = Program::built_here()?;
-        sides.push(("sentinel-node", ours.clone(), 0));
-        sides.push(("sentinel-node, crash-down-after 200", ours, 200));
+        sides.push((OURS, ours.clone(), 0));
+        sides.push(("sentinel-node, crash-down-after 100", ours, 100));
     }
     if let Some(before) = &arguments.before {
         sides.push(("the build of before", Program::Ours(before.clone()), 0));
     }
     if wanted("stock") {
-        sides.push(("redis-sentinel", Program::Stock, 0));
+        sides.push((STOCK, Program::Stock, 0));
     }
     let failovers = measure_failovers(&arguments, &sides);
     let address_queries = if arguments.queries {
@@ -133,6 +146,7 @@ fn run() -> Result<bool> {
     let report = Report {
         sentinels: 3,
         replicas: 2,
+        outages: measure_outages(&arguments)?,
         failovers,
         address_queries,
         by_condition: arguments.conditions.iter().flat_map(under).collect(),
@@ -146,18 +160,23 @@ fn run() -> Result<bool> {
     let json = serde_json::to_string_pretty(&report).context("report")?;
     std::fs::write(&arguments.json, json).context("cannot write the report")?;
     println!("\nreport: {}", arguments.json.display());
-    let failed = report
-        .failovers
-        .iter()
-        .filter(|side| side.program != "redis-sentinel");
+    let failed = report.failovers.iter().filter(|side| side.program != STOCK);
     let failed: usize = failed.map(|side| side.failed_runs).sum();
     let is_good = |row: &conditions::Row| {
-        row.program != "sentinel-node"
-            || row.failed_runs == 0 && row.runs.iter().all(|run| run.planned_lost == 0)
+        row.program != OURS || row.failed_runs == 0 && row.runs.iter().all(|run| run.planned_lost == 0)
     };
-    Ok(failed == 0
-        && report.by_condition.iter().all(is_good)
-        && (!arguments.check || within_budget(&report.failovers)))
+    Ok(budgets(&report).print() && failed == 0 && report.by_condition.iter().all(is_good))
+}
+
+fn measure_outages(arguments: &Arguments) -> Result<Vec<outage::Row>> {
+    if arguments.outage_runs == 0 || arguments.only.is_some() {
+        return Ok(Vec::new());
+    }
+    if let Err(why) = Firewall::enter() {
+        println!("SKIPPED for lack of root or nftables: the outages ({why:#})");
+        return Ok(Vec::new());
+    }
+    outage::measure(&Program::built_here()?, arguments.outage_runs)
 }
 
 /// The sides take turns, so that whatever else the machine does meets them alike.
@@ -206,29 +225,39 @@ fn measure_queries(sides: &[(&str, Program, u64)]) -> Result<Vec<QuerySide>> {
     for (name, program, _) in sides.iter().filter(|(_, _, crash)| *crash == 0) {
         let options = ClusterOptions {
             program: Some(program.clone()),
-            ..ClusterOptions::default()
+            ..ClusterOptions::down_after(30_000)
         };
         let mut cluster = Cluster::start(options)?;
         cluster.wait_ready()?;
         clusters.push((*name, cluster));
     }
-    let mut servers = Vec::new();
+    let (mut servers, mut processes) = (Vec::new(), Vec::new());
     for (_, cluster) in &mut clusters {
-        let node = cluster.node_mut(0)?;
+        let pids = cluster
+            .nodes
+            .iter_mut()
+            .map(|node| Ok(node.process()?.id()))
+            .collect::<Result<Vec<_>>>()?;
         servers.push(queries::Server {
-            port: node.port(),
-            pid: node.process()?.id(),
+            port: cluster.node(0)?.port(),
+            pid: pids[0],
         });
+        processes.push(pids);
     }
-    let measured = queries::measure(&servers)?;
-    let sides = clusters
-        .iter()
-        .zip(measured)
-        .map(|((name, _), queries)| QuerySide {
-            program: (*name).to_owned(),
-            queries,
-        });
-    Ok(sides.collect())
+    let idle = idle::measure(&processes)?;
+    let addresses = queries::measure(
+        &servers,
+        &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP],
+        &queries::SETTINGS,
+    )?;
+    let masters = queries::measure(&servers, &["SENTINEL", "MASTERS"], &queries::SETTINGS[..2])?;
+    let side = |(at, (name, _)): (usize, &(&str, _))| QuerySide {
+        program: (*name).to_owned(),
+        queries: addresses[at].clone(),
+        masters: masters[at].clone(),
+        idle: idle[at],
+    };
+    Ok(clusters.iter().enumerate().map(side).collect())
 }
 
 fn print_failovers(sides: &[Side]) {
@@ -276,31 +305,72 @@ fn print_queries(sides: &[QuerySide]) {
         }
         println!();
     }
+    for QuerySide {
+        program,
+        masters,
+        idle,
+        ..
+    } in sides
+    {
+        let costs: Vec<f64> = masters.iter().map(|query| query.cpu_us).collect();
+        println!(
+            "{program}: SENTINEL MASTERS costs {costs:.2?} µs with 1 and 50 connections; idle, it wakes {:.0} times a second",
+            idle.wakeups
+        );
+    }
 }
 
-fn within_budget(sides: &[Side]) -> bool {
-    let mut kept = true;
-    for side in sides
-        .iter()
-        .filter(|side| side.program.starts_with("sentinel-node"))
-    {
-        for line in side
-            .summary
-            .iter()
-            .filter(|line| line.part == "ODOWN to address on all")
-        {
-            let within = line.p50_ms <= BUDGET_MS.0 && line.p99_ms <= BUDGET_MS.1;
-            println!(
-                "budget {} of {}: median {:.1} <= {} ms, p99 {:.1} <= {} ms",
-                if within { "kept" } else { "MISSED" },
-                side.program,
-                line.p50_ms,
-                BUDGET_MS.0,
-                line.p99_ms,
-                BUDGET_MS.1
-            );
-            kept &= within;
+/// Our side and Redis Sentinel's, if both were measured.
+fn both<T>(sides: &[T], is: impl Fn(&T, &str) -> bool) -> Option<[&T; 2]> {
+    let find = |program| sides.iter().find(|side| is(side, program));
+    Some([find(OURS)?, find(STOCK)?])
+}
+
+fn budgets(report: &Report) -> Budgets {
+    let mut budgets = Budgets::default();
+    outage::report(&report.outages, &mut budgets);
+    if let Some(sides) = both(&report.failovers, |side, program| {
+        side.program == program && !side.runs.is_empty()
+    }) {
+        let [ours, stock] =
+            sides.map(|side| percentile(&Vec::from_iter(side.runs.iter().map(|run| run.odown_to_all)), 50));
+        budgets.judge("ODOWN to the new address on all sentinels, ms", ours, stock, 0.03);
+    }
+    for (conditions, what, budget) in [
+        ("rtt=70", "The same with a round trip of 70 ms", 0.8),
+        ("fsync=200", "The same with 200 ms per `fsync`", 0.8),
+        ("none", "Master and Raft leader die: kill to new address, ms", 0.6),
+    ] {
+        if let Some(rows) = both(&report.by_condition, |row, program| {
+            row.program == program && row.conditions == conditions
+        }) {
+            let [ours, stock] = rows.map(|row| {
+                let times = row.runs.iter().map(|run| {
+                    if conditions == "none" {
+                        run.crash_with_leader
+                    } else {
+                        run.odown
+                    }
+                });
+                percentile(&Vec::from_iter(times), 50)
+            });
+            budgets.judge(what, ours, stock, budget);
         }
     }
-    kept
+    if let Some([ours, stock]) = both(&report.address_queries, |side, program| side.program == program) {
+        for (own, other) in ours.queries.iter().zip(&stock.queries) {
+            let what = format!(
+                "CPU per address query, {} connections, pipeline {}, µs",
+                own.connections, own.pipeline
+            );
+            budgets.judge(&what, own.cpu_us, other.cpu_us, 1.0);
+        }
+        budgets.judge(
+            "CPU with one master, ms a second",
+            ours.idle.cpu_ms,
+            stock.idle.cpu_ms,
+            2.0,
+        );
+    }
+    budgets
 }

@@ -63,7 +63,9 @@ fn main() -> ExitCode {
 
 fn run(paint: &Paint) -> Result<()> {
     paint.title("One Redis master, two replicas, three sentinel nodes");
-    let mut cluster = Cluster::start(ClusterOptions::default())?;
+    let mut options = ClusterOptions::down_after(30_000);
+    options.settings.crash_down_after_ms = 100;
+    let mut cluster = Cluster::start(options)?;
     let outcome = cluster.wait_ready().and_then(|()| tell(paint, &mut cluster));
     if outcome.is_err() {
         println!("{}", cluster.tails(40));
@@ -81,7 +83,7 @@ fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
     paint.good(&format!("{} writes acknowledged", writer.acknowledged()));
 
     paint.title(&format!(
-        "kill -9 of the master at port {old} (down-after-milliseconds is 1000)"
+        "kill -9 of the master at port {old} (down-after 30 s, crash-down-after 100 ms)"
     ));
     let mut events = cluster.events()?;
     replicas_acknowledge(cluster, old)?;
@@ -118,7 +120,6 @@ fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
         written.longest_gap().as_secs_f64() * 1000.0,
     ));
     check_loss(paint, cluster, gone.len())?;
-    show_state(paint, cluster)?;
     ensure!(cluster.master_port()? == new, "the master has changed once more");
     switch_over(paint, cluster, new)
 }
@@ -199,15 +200,15 @@ fn show_state(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
             String::from("redis-sentinel")
         };
         println!(
-            "   sentinel-{index}  127.0.0.1:{}  {raft}; {}",
+            "   sentinel-{index}  127.0.0.1:{}  {raft}; names port {}",
             node.port(),
-            node.info_line()?
+            node.master_port()?
         );
     }
     Ok(())
 }
 
-/// Prints events as they arrive until every node names the new master and the failover has ended.
+/// Prints the main events, each once, until every node names the new master and the failover has ended.
 fn follow(
     paint: &Paint,
     cluster: &mut Cluster,
@@ -254,17 +255,20 @@ fn follow(
 
 fn print_events(paint: &Paint, events: &mut Events, zero: Instant, from: usize) -> usize {
     let all = events.all();
-    for event in all.iter().skip(from) {
+    let is_first =
+        |(at, event): &(usize, &Event)| all[..*at].iter().all(|earlier| earlier.name != event.name);
+    for (_, event) in all.iter().enumerate().skip(from).filter(is_first) {
         let name = match event.name.as_str() {
             "+sdown" | "+odown" => paint.code("31", &event.name),
             "+switch-master" | "+promoted-slave" | "+failover-end" => paint.code("1;32", &event.name),
-            _ => event.name.clone(),
+            "+elected-leader" | "+selected-slave" | "+slave-reconf-done" => event.name.clone(),
+            _ => continue,
         };
         println!(
             "   {:>8.1} ms  node {}  {name} {}",
             ms_between(zero, event.at),
             event.node,
-            paint.code("2", &event.payload)
+            paint.code("2", event.payload.split(" @ ").next().unwrap_or_default())
         );
     }
     all.len()
@@ -280,7 +284,7 @@ fn show_timeline(paint: &Paint, events: &mut Events, killed: Instant) {
         paint.code(
             "1",
             &format!(
-                "detected after {:.1} ms (down-after 1000), switched {:.1} ms later",
+                "detected after {:.1} ms, switched {:.1} ms later",
                 ms_between(killed, odown),
                 ms_between(odown, switched)
             )

@@ -13,6 +13,7 @@ pub mod deployment;
 pub mod driver;
 pub mod events;
 pub mod fate;
+pub mod firewall;
 pub mod hosts;
 pub mod http;
 pub mod latency;

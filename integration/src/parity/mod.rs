@@ -2,9 +2,12 @@
 
 #[cfg(test)]
 mod conditions_tests;
+#[cfg(test)]
+mod crash_tests;
 mod jobs;
 pub mod mishaps;
 mod operations;
+pub mod outage;
 mod scenarios;
 #[cfg(test)]
 mod sidecar_tests;

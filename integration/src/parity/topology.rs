@@ -97,7 +97,7 @@ impl Network {
         }
         Ok(client)
     }
-    fn ip(&self, server: usize) -> String {
+    pub(super) fn ip(&self, server: usize) -> String {
         let place = if server == OUTSIDER {
             server
         } else {
@@ -159,7 +159,11 @@ impl Network {
     }
 
     pub(super) fn master_at(&self, sentinel: usize) -> Result<usize> {
-        let reply = self.ask(sentinel, "GET-MASTER-ADDR-BY-NAME", &[])?;
+        self.named_by(&mut self.sentinel(sentinel)?)
+    }
+
+    pub(super) fn named_by(&self, sentinel: &mut Client) -> Result<usize> {
+        let reply = sentinel.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
         let host = reply.array()?.first().context("no address")?.text()?;
         ALL.into_iter()
             .find(|server| host == self.host(*server))

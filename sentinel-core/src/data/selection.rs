@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use sentinel_proto::{EvidenceClass, HostPort};
+use sentinel_proto::HostPort;
 
 use super::protection::is_manually_promoted;
 use super::restart::{Verdict, before_restart, has_more_than_master, verdict};
@@ -344,7 +344,7 @@ pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate
     is_ahead
         && !view.is_classic()
         && !shown.is_loading
-        && facts.class != EvidenceClass::Refused
+        && !facts.has_crashed()
         && view.now.ms_since(facts.last_ok) < LATE_PROBE_MS
         && view.now.ms_since(shown.at) < LATE_INFO_MS
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use sentinel_proto::{EvidenceClass, HostPort, WallTime};
+use sentinel_proto::{HostPort, WallTime};
 
 use crate::history::{Line, Position, Record};
 use crate::instance::{Instances, ReplicationLink, ReportedRole, Shown, Start};
@@ -289,10 +289,7 @@ impl<'a> GroupView<'a> {
     /// An estimate, for people only, of the bytes that a failover from a crashed master loses: what `new` lacks of its
     /// last offset, plus twice its recent rate for the time that nobody observed.
     pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
-        let facts = self
-            .instances
-            .get(old)
-            .filter(|facts| facts.class == EvidenceClass::Refused)?;
+        let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;
         let shown = self.last_shown(old).filter(|shown| !shown.is_frozen())?;
         let known = self
             .line

@@ -109,6 +109,8 @@ pub struct InstanceFacts {
     pub class_since: MonoTime,
     /// Consecutive refused connects.
     pub refused_count: u32,
+    /// A master has closed its connection, and accepted no other for `crash-down-after-milliseconds`.
+    pub has_vanished: bool,
     /// Last report; `None` until the first.
     pub report: Option<Report>,
     /// `slave_priority` (default 100).
@@ -153,6 +155,7 @@ impl InstanceFacts {
             class: EvidenceClass::Unknown,
             class_since: now,
             refused_count: 0,
+            has_vanished: false,
             report: None,
             priority: 100,
             run_id: SmolStr::default(),
@@ -169,6 +172,11 @@ impl InstanceFacts {
     #[must_use]
     pub fn is_identified(&self) -> bool {
         self.is_shown && self.shown.as_ref().is_none_or(|shown| !shown.is_loading)
+    }
+
+    /// There is evidence that its process has ended, and not only silence.
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.class == EvidenceClass::Refused || self.has_vanished
     }
 
     /// It answers `-MISCONF`: it refuses writes, but accepts `INFO` and `REPLICAOF`.

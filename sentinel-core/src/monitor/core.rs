@@ -8,6 +8,7 @@ use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
+use super::crash::CrashEvidence;
 use super::judge::judge;
 use super::links;
 use super::periods::Conditions;
@@ -36,6 +37,7 @@ pub struct MonitorCore {
     role_taken: ReportedRole,
     assigned_at: MonoTime,
     pub(super) link: Link,
+    pub(super) crash: CrashEvidence,
     pub(super) kill_not_before: MonoTime,
     /// `-cmd-link-reconnection` was said since the link was last up.
     pub(super) said_failing: bool,
@@ -95,6 +97,7 @@ impl MonitorCore {
             assignment,
             assigned_at: now,
             link: Link::Waiting { retry_at: now },
+            crash: CrashEvidence::None,
             kill_not_before: now,
             said_failing: false,
             generation: 0,
@@ -181,6 +184,7 @@ impl MonitorCore {
             MonitorInput::LinkUp { generation } if generation == self.generation => self.link_up(now),
             MonitorInput::LinkFailed { generation, failure } if generation == self.generation => {
                 self.announce_failure(failure, effects);
+                self.weigh_crash(failure, now);
                 self.link_failed(failure, now);
             }
             MonitorInput::Probed {
@@ -205,6 +209,7 @@ impl MonitorCore {
                 self.informed(&report, now, effects);
                 self.note_shown(&report, true, now);
             }
+            MonitorInput::Disconnected => self.link_failed(super::LinkFailure::Closed, now),
             MonitorInput::Moved => self.forget_server(now),
             MonitorInput::RoleSeen(role) => self.role_seen(role, now, effects),
             MonitorInput::ScriptKill(outcome) => self.script_kill(outcome, now),
@@ -302,6 +307,7 @@ impl MonitorCore {
             self.facts.silent_since = None;
             self.facts.class_since = now;
             self.facts.refused_count = 0;
+            (self.crash, self.facts.has_vanished) = (CrashEvidence::None, false);
             self.facts.rebooting_since = None;
             (self.facts.script_kill_sent, self.facts.is_unkillable) = (false, false);
             self.pending_since = self.pending_since.map(|_| now);

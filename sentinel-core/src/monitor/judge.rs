@@ -18,7 +18,7 @@ pub(super) const CRASH_REFUSED_COUNT: u32 = 3;
 pub enum Cause {
     /// No acceptable answer for down-after.
     Silence,
-    /// Refused for crash-down-after.
+    /// It has refused connections for crash-down-after, or closed them and accepted none.
     Crash,
     /// A master that reports to be a replica for down-after.
     WrongRole,
@@ -62,7 +62,9 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
         };
         silence = Some((since.plus(patience).plus(own_delay_ms), Cause::Silence));
         let crashed = facts.class == EvidenceClass::Refused && facts.refused_count >= CRASH_REFUSED_COUNT;
-        if crashed && assignment.crash_down_after_ms > 0 {
+        if facts.has_vanished && assignment.crash_down_after_ms > 0 {
+            crash = Some((since, Cause::Crash));
+        } else if crashed && assignment.crash_down_after_ms > 0 {
             let patience = assignment.crash_down_after_ms;
             let patience = patience.saturating_sub(unsure(refusal_period_ms(patience)));
             crash = Some((facts.class_since.plus(patience), Cause::Crash));

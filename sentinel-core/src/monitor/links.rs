@@ -5,6 +5,7 @@ use sentinel_proto::event::Event;
 use sentinel_proto::info::ReportedRole;
 
 use super::core::{Link, MonitorCore};
+use super::crash::{CrashEvidence, Limit};
 use super::types::{LinkFailure, MAX_PROBE_PERIOD_MS, MonitorEffect, Schedule};
 use crate::time::MonoTime;
 
@@ -68,13 +69,39 @@ impl MonitorCore {
         self.unanswered.connecting(now);
         self.newest_generation = self.newest_generation.saturating_add(1);
         self.generation = self.newest_generation;
+        let usual_ms = self.overdue_after_ms().clamp(100, 2_000);
+        let timeout_ms = self
+            .crash
+            .connecting(self.crash_limit(), now)
+            .map_or(usual_ms, |ms| ms.min(usual_ms));
         effects.push(MonitorEffect::Connect {
             generation: self.generation,
-            timeout_ms: self.overdue_after_ms().clamp(100, 2_000),
+            timeout_ms,
         });
     }
 
+    fn crash_limit(&self) -> Limit {
+        Limit {
+            crash_down_after_ms: self.assignment.crash_down_after_ms,
+            round_trip_ms: self.facts.round_trip_ms,
+        }
+    }
+
+    /// Our own promotion closes connections too, so a close counts only once a replica has streamed from this master.
+    pub(super) fn weigh_crash(&mut self, failure: LinkFailure, now: MonoTime) {
+        let has_replicas = self.facts.role() == Some(ReportedRole::Master)
+            && self.listed.is_some()
+            && !self.listed_raw.is_empty();
+        if self.link != Link::Up {
+            self.crash.failed(failure, self.crash_limit(), now);
+        } else if failure == LinkFailure::Closed && has_replicas && self.assignment.crash_down_after_ms > 0 {
+            self.crash = CrashEvidence::Closed;
+        }
+        self.facts.has_vanished = self.crash == CrashEvidence::Complete;
+    }
+
     pub(super) fn link_up(&mut self, now: MonoTime) {
+        (self.crash, self.facts.has_vanished) = (CrashEvidence::None, false);
         self.see_again(now);
         self.overdue = None;
         self.link = Link::Up;

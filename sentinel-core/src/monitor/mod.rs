@@ -26,6 +26,7 @@
 //! Deviation from Sentinel: probes carry ROLE beside PING, so that a role change is seen at once, not by the next INFO.
 
 mod core;
+mod crash;
 mod greeting;
 mod judge;
 mod links;

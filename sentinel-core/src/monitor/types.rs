@@ -206,6 +206,8 @@ pub enum MonitorInput {
     Info(Box<InstanceReport>),
     /// INFO with all sections arrived.
     FullInfo(Box<InstanceReport>),
+    /// This sentinel has closed the probe link itself.
+    Disconnected,
     /// The host name no longer resolves to the IP of the probe link, so its replies were those of another server.
     Moved,
     /// What host names resolve to changed.
@@ -245,7 +247,7 @@ pub enum MonitorEffect {
     Connect {
         /// To be repeated in the answers.
         generation: u64,
-        /// Deadline for TCP and handshake together, in milliseconds.
+        /// Deadline for the TCP connection, in milliseconds.
         timeout_ms: u64,
     },
     /// Close the probe link.

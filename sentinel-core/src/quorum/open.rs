@@ -359,7 +359,7 @@ pub(super) fn heed_witnesses(
     let master = soft.instances.get(&group.address);
     let silent = master.and_then(|m| m.silent_since);
     // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.
-    let doubted = silent.filter(|_| master.is_some_and(|m| m.class != EvidenceClass::Refused));
+    let doubted = silent.filter(|_| master.is_some_and(|m| !m.has_crashed()));
     let doubted = doubted.map(|since| since.plus(RETURN_NOTICED_MS));
     let is_early = |r: &&InstanceFacts| {
         is_waking(r, &group.address, silent, now)

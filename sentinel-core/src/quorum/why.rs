@@ -77,6 +77,8 @@ pub struct Forecast {
     pub refused: Vec<Refusal>,
     /// After how many milliseconds the sentinels notice a master that hangs or is cut off.
     pub notice_ms: u64,
+    /// The same for a master whose process ends.
+    pub crash_notice_ms: u64,
     /// Milliseconds from there to the new address, as in this master's last failover; `None` = it has had none.
     pub switch_ms: Option<u64>,
 }
@@ -407,6 +409,12 @@ fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> F
         target: selection.chosen,
         refused: selection.refused,
         notice_ms: group.options.down_after_ms,
+        crash_notice_ms: match group.options.crash_down_after_ms {
+            0 => group.options.down_after_ms,
+            ms => ms
+                .saturating_add(soft.round_trip_ms().saturating_mul(2))
+                .min(group.options.down_after_ms),
+        },
         switch_ms: view
             .switches()
             .next()

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::groups::GroupsInput;
 use sentinel_core::groups::Reconf;
-use sentinel_core::monitor::{LinkFailure, Listing, MonitorCore, MonitorEffect, MonitorInput};
+use sentinel_core::monitor::{Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
@@ -313,8 +313,7 @@ impl Handler<Assign> for Monitor {
     fn handle(&mut self, message: Assign, ctx: &mut Context<Self>) {
         if self.link.change_settings(message.settings) {
             self.probe.request(ProbeRequest::Disconnect);
-            let (generation, failure) = (self.core.generation(), LinkFailure::Closed);
-            self.input(MonitorInput::LinkFailed { generation, failure }, ctx);
+            self.input(MonitorInput::Disconnected, ctx);
         }
         if message.assignment.expects_orders() {
             self.link.prepare();

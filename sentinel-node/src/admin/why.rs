@@ -94,6 +94,9 @@ pub struct Forecast {
     pub loss_bytes: Option<u64>,
     /// A master that hangs is noticed after so many milliseconds.
     pub notice_ms: u64,
+    /// The same for a master whose process ends. Sentinels before 0.5.0 omit it.
+    #[serde(default)]
+    pub crash_notice_ms: Option<u64>,
     /// From there to the new address, as in this master's last failover; null = it has had none.
     pub switch_ms: Option<u64>,
     /// The others.
@@ -149,6 +152,7 @@ fn why(explained: &Explanation, members: &MembersShown, opinions: Vec<model::Opi
             target: forecast.target.as_ref().map(ToString::to_string),
             loss_bytes: forecast.loss_bytes,
             notice_ms: forecast.notice_ms,
+            crash_notice_ms: Some(forecast.crash_notice_ms),
             switch_ms: forecast.switch_ms,
             refused: forecast
                 .refused

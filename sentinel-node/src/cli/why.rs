@@ -110,9 +110,14 @@ fn paragraph(why: &Why) -> String {
             .switch_ms
             .map(|ms| format!("; the last failover took another {}", duration(ms)));
         let notice = duration(why.forecast.notice_ms);
+        let crash = why
+            .forecast
+            .crash_notice_ms
+            .map(|ms| format!(", and a crash after {}", duration(ms)))
+            .unwrap_or_default();
         let _ = writeln!(
             text,
-            "  a hang is noticed after {notice}{}",
+            "  a hang is noticed after {notice}{crash}{}",
             last.unwrap_or_default()
         );
     }
@@ -159,6 +164,7 @@ mod tests {
                 target: Some("h:2".to_owned()),
                 loss_bytes: Some(0),
                 notice_ms: 1,
+                crash_notice_ms: None,
                 switch_ms: Some(9),
                 refused: Vec::new(),
             },

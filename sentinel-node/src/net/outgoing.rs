@@ -4,10 +4,12 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::FutureExt as _;
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -76,15 +78,28 @@ impl Outgoing {
     /// # Errors
     /// Of the last attempt.
     pub async fn tcp(&self, host: &str, port: u16) -> io::Result<TcpStream> {
+        self.tcp_within(host, port, crate::deadlines::TASK).await
+    }
+
+    /// As [`Self::tcp`]. `limit` excludes the lookup that follows a connection, so a timeout means that nothing was accepted.
+    ///
+    /// # Errors
+    /// Of the last attempt.
+    pub async fn tcp_within(&self, host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
         if let Ok(ip) = host.parse() {
-            return self.tcp_to(SocketAddr::new(ip, port)).await;
+            return timeout(limit, self.tcp_to(SocketAddr::new(ip, port))).await?;
         }
         let connect = |ip| self.tcp_to(SocketAddr::new(ip, port)).boxed();
-        let attempt = || race(self.names.ips(host), self.names.refreshed(host), connect);
-        let (mut ip, mut stream) = attempt().await?;
+        let attempt = || {
+            timeout(
+                limit,
+                race(self.names.ips(host), self.names.refreshed(host), connect),
+            )
+        };
+        let (mut ip, mut stream) = attempt().await??;
         // Another server may have taken over the IP.
         if self.names.has_left(host, ip).await {
-            (ip, stream) = attempt().await?;
+            (ip, stream) = attempt().await??;
         }
         self.names.connected(host, ip);
         Ok(stream)

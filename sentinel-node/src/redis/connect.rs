@@ -119,12 +119,8 @@ pub(super) async fn converse(
 async fn dial(settings: &LinkSettings, limit: Duration) -> Result<TcpStream, Failure> {
     let dial = settings
         .outgoing
-        .tcp(&settings.address.host, settings.address.port);
-    let stream = match tokio::time::timeout(limit, dial).await {
-        Err(_) => return Err((LinkFailure::ConnectTimeout, "connect timed out".to_owned())),
-        Ok(Err(error)) => return Err(not_connected(&error)),
-        Ok(Ok(stream)) => stream,
-    };
+        .tcp_within(&settings.address.host, settings.address.port, limit);
+    let stream = dial.await.map_err(|error| not_connected(&error))?;
     // Without it a probe could wait for the server's delayed acknowledgement; failing to set it is no reason to give up.
     let _ = stream.set_nodelay(true);
     Ok(stream)
@@ -252,7 +248,7 @@ fn not_connected(error: &io::Error) -> Failure {
     }
     let failure = match error.kind() {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => LinkFailure::Refused,
-        io::ErrorKind::TimedOut => LinkFailure::ConnectTimeout,
+        io::ErrorKind::TimedOut => return (LinkFailure::ConnectTimeout, "connect timed out".to_owned()),
         _ => LinkFailure::Unreachable,
     };
     (failure, error.to_string())

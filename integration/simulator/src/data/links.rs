@@ -101,6 +101,7 @@ impl World {
             }
             _ if is_starved => (soon, Some(LinkFailure::OurFault)),
             _ if !reached => (limit, Some(LinkFailure::ConnectTimeout)),
+            None if self.schedule.has_containers => (limit, Some(LinkFailure::ConnectTimeout)),
             None => (soon, Some(LinkFailure::Refused)),
             Some(until) if until > limit => (limit, Some(LinkFailure::HandshakeTimeout)),
             Some(until) => (soon.max(until) + self.net.steady().connecting(), self.greet(node)),

@@ -212,6 +212,9 @@ pub(crate) struct Schedule {
     /// Servers whose second address the log begins with, too; in scenarios.
     pub(crate) known_twice: Vec<usize>,
     pub(crate) down_after: u64,
+    pub(crate) crash_down_after: u64,
+    /// The address of a stopped server drops packets, instead of refusing connections.
+    pub(crate) has_containers: bool,
     pub(crate) failover_timeout: u64,
     pub(crate) witness: bool,
     /// `data-park`.
@@ -281,6 +284,8 @@ impl Schedule {
             odown_quorum: (nodes / 2 + 1) as u32,
             clocks: clocks.collect(),
             down_after,
+            crash_down_after: if seed % 4 == 3 { 100 } else { 0 },
+            has_containers: seed % 8 == 7,
             failover_timeout: rng.pick(&[5_000, 10_000, 30_000]),
             witness: !rng.chance(1_000),
             data_grace: None,

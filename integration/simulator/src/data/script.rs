@@ -29,6 +29,8 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         odown_quorum: 2,
         servers: Vec::new(),
         down_after: 1_000,
+        crash_down_after: 0,
+        has_containers: false,
         failover_timeout: 10_000,
         witness: true,
         data_grace: None,
@@ -137,6 +139,8 @@ fn sentinels(schedule: &mut Schedule, words: &[&str]) -> Result<(), String> {
         match *pair {
             ["quorum", value] => schedule.odown_quorum = number(value)?,
             ["down-after", value] => schedule.down_after = ms(value)?,
+            ["crash-down-after", value] => schedule.crash_down_after = ms(value)?,
+            ["containers", value] => schedule.has_containers = value == "yes",
             ["failover-timeout", value] => schedule.failover_timeout = ms(value)?,
             ["data-park", value] => schedule.park = value == "yes",
             _ => return Err(format!("unknown option {pair:?}")),

@@ -736,6 +736,7 @@ fn first_state(
 ) -> State {
     let mut options = GroupOptions::with_quorum(schedule.odown_quorum);
     options.down_after_ms = schedule.down_after;
+    options.crash_down_after_ms = schedule.crash_down_after;
     options.failover_timeout_ms = schedule.failover_timeout;
     options.replica_witness = schedule.witness;
     options.is_sync = schedule.durability.is_sync();

@@ -1,0 +1,265 @@
+//! `crash-down-after-milliseconds 100`: a crash is detected, and nothing else is taken for one. `make soak` repeats each case 20 times.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::IN_FLIGHT;
+use super::conditions_tests::{deployed, setup};
+use super::outage::Death;
+use super::stalls::stall;
+use super::topology::{ALL, Setup, Topology};
+use crate::harness::conditions::tls_files;
+use crate::harness::firewall::Firewall;
+use crate::harness::resp::{Value, encode};
+use crate::harness::runs;
+use crate::harness::sentinel::GROUP;
+use crate::harness::time::pause_ms;
+use crate::harness::wait::holds_for;
+
+/// `down-after-milliseconds` outlasts the test, so only crash detection can start a failover.
+fn detecting(setup: Setup, steps: impl FnOnce(&mut Topology, &Firewall) -> Result<()>) -> Result<()> {
+    let firewall = Firewall::enter()?;
+    deployed(setup, |d| {
+        d.order(
+            0,
+            "SET",
+            &[
+                "down-after-milliseconds",
+                "3600000",
+                "crash-down-after-milliseconds",
+                "100",
+            ],
+        )?;
+        ALL.into_iter()
+            .try_for_each(|server| d.tell(server, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]))?;
+        d.settle();
+        steps(d, &firewall)
+    })
+}
+
+fn why(d: &Topology) -> Result<serde_json::Value> {
+    Ok(serde_json::from_str(
+        &d.http(0, &format!("/v1/masters/{GROUP}/why"))?.1,
+    )?)
+}
+
+fn container_crashes(durability: &str) -> Result<()> {
+    detecting(setup("tls")?, |d, firewall| {
+        d.order(0, "SET", &["durability", durability])?;
+        d.wait("why forecasts both times", || {
+            let why = why(d)?;
+            ensure!(
+                why["can_fail_over"] == true
+                    && (durability == "async" || why["durability"]["state"] == "healthy"),
+                "{why}"
+            );
+            ensure!(
+                why["forecast"]["notice_ms"] == 3_600_000 && why["forecast"]["crash_notice_ms"] == 100,
+                "{why}"
+            );
+            Ok(())
+        })?;
+        let (proxy, old) = (d.start_proxy(0)?, d.master()?);
+        let mut client = proxy.session()?;
+        Death::Container.strike(d, firewall, old)?;
+        d.wait("the proxy has noticed", || {
+            ensure!(proxy.log().contains("cannot use"), "{}", proxy.log());
+            Ok(())
+        })?;
+        ensure!(client.command(&["INCR", "n"])? == Value::Int(1) && d.await_failover(old));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_container_crash_is_hidden_from_an_idle_client_under_async() -> Result<()> {
+    container_crashes("async")
+}
+
+#[test]
+fn a_container_crash_is_hidden_from_an_idle_client_under_sync() -> Result<()> {
+    container_crashes("sync")
+}
+
+#[test]
+fn a_container_whose_name_vanishes_is_replaced_over_a_slow_link() -> Result<()> {
+    detecting(
+        Setup {
+            has_names: true,
+            ..setup("rtt=70,tls")?
+        },
+        |d, firewall| {
+            let old = d.master()?;
+            Death::Container.strike(d, firewall, old)?;
+            ensure!(d.await_failover(old));
+            Ok(())
+        },
+    )
+}
+
+/// Counts attempted failovers too.
+fn failovers(d: &Topology) -> usize {
+    d.deployment.nodes[0].logged("+new-epoch")
+}
+
+fn is_no_crash(
+    conditions: &str,
+    fault: impl Fn(&mut Topology, &Firewall, usize) -> Result<()>,
+) -> Result<()> {
+    detecting(setup(conditions)?, |d, firewall| {
+        let master = d.master()?;
+        for round in 0..runs(2, 20) {
+            fault(d, firewall, master)?;
+            d.settle();
+            ensure!(
+                !d.is_stuck && d.master()? == master && failovers(d) == 0,
+                "a failover in round {round}"
+            );
+        }
+        Ok(())
+    })
+}
+
+fn stays(d: &Topology, seconds: u64) -> Result<()> {
+    holds_for("no failover starts", Duration::from_secs(seconds), || {
+        ensure!(failovers(d) == 0);
+        Ok(())
+    })
+}
+
+/// Closes all connections of a server, and runs `then` before it accepts a new one.
+fn kill_clients(d: &Topology, server: usize, then: &[&str]) -> Result<crate::harness::resp::Client> {
+    let mut client = d.connect(server)?;
+    let kills = ["normal", "pubsub", "replica"].map(|kind| encode(&["CLIENT", "KILL", "TYPE", kind]));
+    client.send_raw(&[kills.concat(), encode(then)].concat())?;
+    (0..4).try_for_each(|_| client.read()?.text().map(drop))?;
+    Ok(client)
+}
+
+#[test]
+fn a_stall_is_no_crash() -> Result<()> {
+    is_no_crash("tls", |d, _, master| {
+        stall(&d.network, master, 3_000)?;
+        d.settle();
+        kill_clients(d, master, &["DEBUG", "SLEEP", "3"]).map(drop)
+    })
+}
+
+#[test]
+fn killing_all_clients_and_replicas_is_no_crash() -> Result<()> {
+    is_no_crash("none", |d, _, master| {
+        kill_clients(d, master, &["PING"]).map(drop)
+    })
+}
+
+#[test]
+fn reaching_maxclients_is_no_crash() -> Result<()> {
+    ["none", "tls"].into_iter().try_for_each(|conditions| {
+        is_no_crash(conditions, |d, _, master| {
+            let mut client = kill_clients(d, master, &["CONFIG", "SET", "maxclients", "1"])?;
+            stays(d, 2)?;
+            client
+                .command(&["CONFIG", "SET", "maxclients", "500"])?
+                .text()
+                .map(drop)
+        })
+    })
+}
+
+#[test]
+fn a_firewall_between_the_sentinels_and_the_master_is_no_crash() -> Result<()> {
+    is_no_crash("none", |d, firewall, master| {
+        let ip = d.network.ip(master);
+        let reset = "meta l4proto tcp reject with tcp reset";
+        for actions in [
+            &["drop"][..],
+            &[reset],
+            &["tcp flags & (syn | ack) == syn drop", reset],
+        ] {
+            firewall.set(&Vec::from_iter(
+                actions
+                    .iter()
+                    .map(|action| format!("ip saddr 127.0.1.0/24 ip daddr {ip} {action}")),
+            ))?;
+            stays(d, 3)?;
+            firewall.set(&[])?;
+            d.settle();
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn packet_loss_on_a_slow_link_is_no_crash() -> Result<()> {
+    is_no_crash("rtt=300,loss=2", |d, _, master| {
+        d.tell(master, &["CLIENT", "KILL", "TYPE", "pubsub"])?;
+        stays(d, 5)
+    })
+}
+
+#[test]
+fn a_thousand_tls_clients_at_a_new_master_are_no_crash() -> Result<()> {
+    detecting(setup("tls")?, |d, _| {
+        for round in 1..=runs(1, 20) {
+            let [old, new, _] = d.roles()?;
+            let mut clients = Command::new("python3")
+                .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/conditions/tls_clients.py"))
+                .args([d.network.ip(new), d.network.port()])
+                .args(tls_files().into_iter().skip(1).step_by(2).take(2))
+                .stdout(Stdio::piped())
+                .spawn()?;
+            std::io::Read::read_exact(clients.stdout.as_mut().context("no output")?, &mut [0])?;
+            d.order(0, "FAILOVER", &["TO", &d.network.ip(new), &d.network.port()])?;
+            ensure!(clients.wait()?.success() && d.await_failover(old));
+            d.settle();
+            ensure!(
+                d.master()? == new && failovers(d) == round,
+                "a second failover in round {round}"
+            );
+        }
+        Ok(())
+    })
+}
+
+fn restarts(is_empty: bool) -> Result<()> {
+    let setup = Setup {
+        persistence: super::Persistence::Aof,
+        ..setup("none")?
+    };
+    detecting(setup, |d, _| {
+        for ms in [100, 2_000, 150, 400, 120, 1_000]
+            .into_iter()
+            .cycle()
+            .take(runs(3, 18))
+        {
+            let old = d.master()?;
+            d.kill(old)?;
+            if is_empty {
+                d.wipe(old)?;
+            }
+            pause_ms(ms);
+            d.start_server(old)?;
+            d.settle();
+            let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
+            ensure!(
+                !d.is_stuck && d.writable_masters() == 1 && lost <= IN_FLIGHT,
+                "{lost} writes are lost after {ms} ms"
+            );
+            d.start_client();
+            d.settle();
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_quick_restart_with_data_leaves_one_master() -> Result<()> {
+    restarts(false)
+}
+
+#[test]
+fn a_quick_restart_without_data_leaves_one_master() -> Result<()> {
+    restarts(true)
+}
