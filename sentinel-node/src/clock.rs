@@ -57,6 +57,17 @@ pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
+/// Ticks at once, and then every `period`. All such timers of a thread share one origin, so that they wake it together.
+#[must_use]
+#[expect(clippy::disallowed_methods, reason = "this is the clock")]
+pub fn ticks(period: Duration) -> tokio::time::Interval {
+    thread_local!(static ORIGIN: tokio::time::Instant = tokio::time::Instant::now());
+    let origin = ORIGIN.with(|origin| tokio::time::Instant::now().min(*origin));
+    let mut ticks = tokio::time::interval_at(origin, period);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    ticks
+}
+
 /// By the clock of the system that goes on while the machine is suspended.
 fn since_boot() -> Duration {
     let boot = clock_gettime(ClockId::Boottime);

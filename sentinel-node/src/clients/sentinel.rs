@@ -27,7 +27,7 @@ use super::dispatch::Action;
 use super::downtime;
 use super::members;
 use crate::file::{Change, Parameters, changes};
-use crate::read::instances::{Reader, master_address};
+use crate::read::instances::{Reader, may_name};
 
 /// Answers a SENTINEL request.
 pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
@@ -129,27 +129,32 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
 }
 
 fn discover(context: &Context, name: Option<&str>) -> Action {
-    match super::switching::is_catching_up(context)
-        || sentinel_core::switching::is_pending(&context.view.state.load(), name)
+    let (is_fresh, state) = (context.view.freshness.is_fresh(), context.view.state.load());
+    match (!is_fresh && super::switching::is_catching_up(context))
+        || sentinel_core::switching::is_pending(&state, name)
     {
         true => Action::Control(Deferred::Discover(name.map(str::to_owned))),
-        false => Action::Reply(discovered(context, name)),
+        false => Action::Reply(discovered(context, (is_fresh, &state), name)),
     }
 }
 
 /// The address of one master, or the list of all.
-pub(super) fn discovered(context: &Context, name: Option<&str>) -> Frame {
+pub(super) fn discovered(
+    context: &Context,
+    (is_fresh, state): (bool, &sentinel_core::replicated::State),
+    name: Option<&str>,
+) -> Frame {
     let Some(name) = name else {
         let reader = reader(context);
         let groups = reader.listed();
         return Frame::Array(groups.map(|group| Frame::from(&reader.master(group))).collect());
     };
-    let address = master_address(
-        &context.view,
-        context.clock.mono(),
-        context.settings.stale_reads,
-        name,
-    );
+    let (view, rule) = (&*context.view, context.settings.stale_reads);
+    let address = state
+        .groups
+        .get(name)
+        .filter(|group| may_name(view, (is_fresh, state), group, rule, || context.clock.mono()))
+        .map(|group| view.names.shown(&group.address));
     replies::master_address(address.as_ref())
 }
 

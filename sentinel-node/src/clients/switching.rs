@@ -42,5 +42,6 @@ pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
         }
     };
     let _ = tokio::time::timeout(CONTACT, switched).await;
-    super::sentinel::discovered(context, master)
+    let is_fresh = context.view.freshness.is_fresh();
+    super::sentinel::discovered(context, (is_fresh, &context.view.state.load()), master)
 }

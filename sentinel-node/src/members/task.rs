@@ -19,7 +19,6 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::{LeftBecause, MergeMessage, Statement};
 use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::task::AbortHandle;
-use tokio::time::MissedTickBehavior;
 
 use super::handle::MembersHandle;
 use super::inputs::{Inputs, News, Received};
@@ -164,8 +163,7 @@ impl Task {
 
     async fn run(mut self, mut received: Received) {
         let mut status = self.parts.raft.watch();
-        let mut tick = tokio::time::interval(Duration::from_millis(TICK_MS));
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = crate::clock::ticks(Duration::from_millis(TICK_MS));
         // When the next tick would be due, were it not quiet.
         let mut put_off: Option<MonoTime> = None;
         loop {
@@ -204,8 +202,10 @@ impl Task {
                     self.on_tick();
                     let ended = self.parts.clock.mono();
                     let rest = self.core.rest(ended.ms_since(began));
-                    put_off = Some(ended.plus(rest.stirred_ms));
-                    tick.reset_after(Duration::from_millis(rest.quiet_ms));
+                    put_off = (rest.quiet_ms > TICK_MS).then(|| ended.plus(rest.stirred_ms));
+                    if put_off.is_some() {
+                        tick.reset_after(Duration::from_millis(rest.quiet_ms));
+                    }
                 }
             }
             if received.overflowed.swap(false, Ordering::AcqRel) {

@@ -398,8 +398,7 @@ impl Core {
             next_id: ONE_WAY,
             serving: Arc::new(Semaphore::new(MAX_SERVING)),
         };
-        let mut tick = tokio::time::interval(timing.ping_every);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = crate::clock::ticks(timing.ping_every);
         let mut release = tokio::time::interval(Duration::from_millis(NEWS_EVERY_MS));
         release.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_tick = core.shared.clock.mono();

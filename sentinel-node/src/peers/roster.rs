@@ -10,7 +10,6 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::{JoinAnswer, PeerBody, PeerHello, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::MissedTickBehavior;
 
 use crate::read::view::PeerView;
 use sentinel_core::infrastructure::{Infrastructure, Measured, Measurements};
@@ -142,8 +141,7 @@ impl Roster {
     }
 
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Note>) {
-        let mut look = tokio::time::interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = crate::clock::ticks(LOOK_EVERY);
         loop {
             let changes = tokio::select! {
                 note = inbox.recv() => match note {

@@ -138,9 +138,10 @@ impl Freshness {
 /// Keeps the freshness of `view`, for ever.
 pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
     let pulse = async {
+        let mut ticks = crate::clock::ticks(PULSE);
         loop {
             view.freshness.pulse();
-            tokio::time::sleep(PULSE).await;
+            ticks.tick().await;
         }
     };
     tokio::join!(pulse, confirm(&raft, &view, &clock));

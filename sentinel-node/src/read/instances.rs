@@ -37,26 +37,21 @@ pub(crate) struct Reader<'a> {
     groups: Guard<Arc<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>>,
     peers: Guard<Arc<BTreeMap<NodeId, Arc<PeerView>>>>,
     pub(crate) now: MonoTime,
+    is_fresh: bool,
     has_majority: bool,
     stale_reads: StaleReads,
 }
 
-/// The answer of `get-master-addr-by-name`; `None` = null array. By far the most frequent request: it looks at the applied
-/// state only, unless this node is on its own.
-pub(crate) fn master_address(
+/// Whether clients may be given the master's address. `is_fresh` must have been read before `state`.
+pub(crate) fn may_name(
     view: &NodeView,
-    now: MonoTime,
+    (is_fresh, state): (bool, &State),
+    group: &Group,
     stale_reads: StaleReads,
-    name: &str,
-) -> Option<HostPort> {
-    let state = view.state.load();
-    let group = state.groups.get(name)?;
-    may_name(view, &state, group, stale_reads, now).then(|| view.names.shown(&group.address))
-}
-
-fn may_name(view: &NodeView, state: &State, group: &Group, stale_reads: StaleReads, now: MonoTime) -> bool {
+    now: impl FnOnce() -> MonoTime,
+) -> bool {
     let is_settled = state.membership.settled.contains(&group.name);
-    if is_settled && view.freshness.is_fresh() {
+    if is_settled && is_fresh {
         return true;
     }
     let instances: BTreeMap<&HostPort, Arc<InstanceView>> = group
@@ -74,7 +69,7 @@ fn may_name(view: &NodeView, state: &State, group: &Group, stale_reads: StaleRea
         StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
         other => other,
     };
-    !is_outdated && (view.freshness.is_fresh() || state.is_lone() || rule.may_name(group, see, now))
+    !is_outdated && (is_fresh || state.is_lone() || rule.may_name(group, see, now()))
 }
 
 pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
@@ -91,8 +86,10 @@ pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(view: &'a NodeView, now: MonoTime, stale_reads: StaleReads) -> Self {
+        let is_fresh = view.freshness.is_fresh();
         Self {
             view,
+            is_fresh,
             state: view.state.load(),
             me: view.node(),
             lone_met: view.lone_met.load(),
@@ -148,14 +145,26 @@ impl<'a> Reader<'a> {
 
     /// Whether this node may name the group's master, see [`StaleReads::may_name`].
     pub(crate) fn may_name(&self, group: &Group) -> bool {
-        may_name(self.view, &self.state, group, self.stale_reads, self.now)
+        may_name(
+            self.view,
+            (self.is_fresh, &self.state),
+            group,
+            self.stale_reads,
+            || self.now,
+        )
     }
 
     /// Whether a load balancer may send clients to the master. Unlike a client library, it does not check the server's role.
     pub(crate) fn may_route(&self, group: &Group) -> bool {
         self.may_name(group)
             && (self.stale_reads != StaleReads::Known
-                || may_name(self.view, &self.state, group, StaleReads::Auto, self.now))
+                || may_name(
+                    self.view,
+                    (self.is_fresh, &self.state),
+                    group,
+                    StaleReads::Auto,
+                    || self.now,
+                ))
     }
 
     /// An address as clients are told it.

@@ -15,6 +15,8 @@ pub(super) type Parser = fn(&[Bytes]) -> Result<Request, ErrorReply>;
 pub struct CommandSpec {
     /// Full name in lower case: `ping`, `sentinel|master`. Also the unit of ACL rules.
     pub name: &'static str,
+    /// Where the last word of `name` starts.
+    word_at: usize,
     /// Count of words: exactly so many, or, negative, at least so many.
     pub arity: i32,
     /// Flags of COMMAND.
@@ -44,8 +46,16 @@ impl CommandSpec {
         categories: &'static [&'static str],
         parse: Parser,
     ) -> Self {
+        let mut before = name.as_bytes();
+        while let [rest @ .., last] = before {
+            if *last == b'|' {
+                break;
+            }
+            before = rest;
+        }
         Self {
             name,
+            word_at: before.len(),
             arity,
             flags,
             categories,
@@ -84,10 +94,7 @@ impl CommandSpec {
     /// The word that selects it: `master` of `sentinel|master`.
     #[must_use]
     pub fn word(&self) -> &'static str {
-        match self.name.split_once('|') {
-            Some((_, word)) => word,
-            None => self.name,
-        }
+        self.name.get(self.word_at..).unwrap_or(self.name)
     }
 
     /// True when a request of so many words is well-formed in this respect.
@@ -122,6 +129,7 @@ impl CommandSpec {
 pub fn find(table: &'static [CommandSpec], word: &[u8]) -> Option<&'static CommandSpec> {
     table
         .iter()
+        .filter(|spec| spec.name.len().saturating_sub(spec.word_at) == word.len())
         .find(|spec| spec.word().as_bytes().eq_ignore_ascii_case(word))
 }
 

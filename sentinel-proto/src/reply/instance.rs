@@ -87,7 +87,8 @@ impl fmt::Display for Flags {
         ];
         let mut separator = "";
         for (_, word) in words.iter().filter(|(set, _)| *set) {
-            write!(f, "{separator}{word}")?;
+            f.write_str(separator)?;
+            f.write_str(word)?;
             separator = ",";
         }
         Ok(())

@@ -85,29 +85,19 @@ fn count(len: usize) -> i64 {
 
 fn header(out: &mut BytesMut, kind: u8, number: i64) {
     out.put_u8(kind);
-    decimal(out, number);
-    out.put_slice(b"\r\n");
-}
-
-/// Every element has a header, and `write!` takes longer for its number than all the rest of it.
-fn decimal(out: &mut BytesMut, number: i64) {
     if number < 0 {
         out.put_u8(b'-');
     }
-    // 64 bits have at most 20 digits.
-    let mut digits = [b'0'; 20];
-    let mut rest = number.unsigned_abs();
-    let mut used = 0usize;
-    for digit in digits.iter_mut().rev() {
-        *digit = u8::try_from(rest % 10).unwrap_or(0).saturating_add(b'0');
-        used = used.saturating_add(1);
-        rest /= 10;
-        if rest == 0 {
-            break;
-        }
+    decimal(out, number.unsigned_abs());
+    out.put_slice(b"\r\n");
+}
+
+/// Writes digit by digit: most numbers are lengths of one or two digits, for which a copy costs more.
+fn decimal(out: &mut BytesMut, number: u64) {
+    if number >= 10 {
+        decimal(out, number / 10);
     }
-    let start = digits.len().saturating_sub(used);
-    out.put_slice(digits.get(start..).unwrap_or_default());
+    out.put_u8(u8::try_from(number % 10).unwrap_or(0).saturating_add(b'0'));
 }
 
 fn line(out: &mut BytesMut, kind: u8, text: &[u8]) {
