@@ -477,15 +477,10 @@ impl Topology {
     #[cfg(test)]
     pub(super) fn start_proxy(&self, sentinel: usize) -> Result<crate::harness::proxy::Proxy> {
         let [_, tls_port] = self.network.tls_ports.as_ref().context("no TLS")?;
-        let ca = tls_files()
-            .into_iter()
-            .skip_while(|word| word != "--tls-ca-cert-file")
-            .nth(1)
-            .context("no CA")?;
         let address = format!("{}:{}", self.network.sentinel_ip(sentinel), tls_port.number());
         crate::harness::proxy::Proxy::start(
             &[address],
-            &format!("--tls-servers --tls-sentinels --tls-ca-cert-file {ca}"),
+            &format!("--tls-servers --tls-sentinels {}", tls_files().join(" ")),
         )
     }
 
