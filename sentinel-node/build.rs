@@ -16,6 +16,10 @@ fn main() {
         .ok()
         .filter(|commit| !commit.is_empty())
         .or_else(|| {
+            // Following the commit would recompile this crate after each one.
+            if std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+                return Some("development".to_owned());
+            }
             if let Some(log) = rev_parse(&["--git-path", "logs/HEAD"]).filter(|log| Path::new(log).exists()) {
                 println!("cargo::rerun-if-changed={log}");
             }

@@ -59,10 +59,9 @@ pub(crate) fn pause(time: Duration) {
 
 /// Ticks at once, and then every `period`. All such timers of a thread share one origin, so that they wake it together.
 #[must_use]
-#[expect(clippy::disallowed_methods, reason = "this is the clock")]
 pub fn ticks(period: Duration) -> tokio::time::Interval {
-    thread_local!(static ORIGIN: tokio::time::Instant = tokio::time::Instant::now());
-    let origin = ORIGIN.with(|origin| tokio::time::Instant::now().min(*origin));
+    thread_local!(static ORIGIN: tokio::time::Instant = Moment::now().mono);
+    let origin = ORIGIN.with(|origin| Moment::now().mono.min(*origin));
     let mut ticks = tokio::time::interval_at(origin, period);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     ticks
