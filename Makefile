@@ -18,7 +18,7 @@ SCRIPTS = .ci/run deploy/install-deps.sh integration/run-tests integration/lint-
 	deploy/dist deploy/debian/p* deploy/container/* $(filter-out %.py,$(wildcard integration/install/*))
 
 .DEFAULT_GOAL := help
-.PHONY: help dist dist-test container-test rotation-test release-check reference demo cluster test console-test parity chaos proxy-test upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
+.PHONY: help dist dist-test container-test rotation-test release-check reference demo cluster test console-test parity chaos proxy-test crash-test upgrade-test sim sim-long soak bench bench-proxy bench-scale bench-latency rare-code fuzz check fix deps
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 22
@@ -48,8 +48,10 @@ dist: ## Build a tarball and a Debian package in target/dist
 	@deploy/dist
 
 dist-test: deps dist ## Install the package, the tarball and the git checkout, and fail over with each (needs root)
-	@deploy/install-deps.sh network sentinel
+	@deploy/install-deps.sh network sentinel systemd
+	@integration/build-releases package
 	integration/install/packages
+	integration/install/systemd
 	root=$$(mktemp -d) && trap 'rm -rf "$$root"' EXIT && cd "$$root" && \
 		$(CARGO) install --locked --git "file://$(CURDIR)" --root . sentinel-node && "$(CURDIR)/integration/install/quickstart" "$$root/bin"
 
@@ -68,7 +70,7 @@ rotation-test: deps ## Follow each procedure of docs/ROTATION.md under a writing
 	$(CARGO) build --release --locked -p sentinel-node
 	integration/install/rotation "$(abspath $(TARGET))/release/sentinel-node"
 
-release-check: ## Everything that CI leaves out, with one table of results (PARTS="upgrade packages containers rotation parity chaos simulator fuzz")
+release-check: ## The long checks that CI leaves out, with one table of results (PARTS="upgrade parity ...")
 	@integration/release-check $(PARTS)
 
 reference: ## Regenerate the option, command and route references in docs/reference
@@ -94,6 +96,10 @@ chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync s
 proxy-test: deps ## Compare the proxy with Redis itself, in 2,000 generated sessions on each server version
 	@integration/install-servers
 	$(CARGO) test --workspace --tests -- --ignored --nocapture --test-threads=1 proxy_errors:: proxy_differential::
+
+crash-test: deps ## Twenty tries of each fault that must not be taken for a crash, and twenty failovers on full disks (needs root)
+	@deploy/install-deps.sh network python
+	SENTINEL_TEST_SOAK=1 $(CARGO) test --workspace --tests -- --test-threads=4 crash_tests:: all_disks_are_full
 
 upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
 	@integration/build-releases

@@ -11,6 +11,7 @@
 #   deploy/install-deps.sh python     python3 with venv                              (check, chaos, bench-proxy)
 #   deploy/install-deps.sh package    dpkg-dev                                       (dist)
 #   deploy/install-deps.sh network    iproute2 and nftables, for network namespaces  (test)
+#   deploy/install-deps.sh systemd    systemd, sudo, procps and curl                 (dist-test)
 #   deploy/install-deps.sh bench      redis-sentinel and redis-benchmark             (bench)
 #   deploy/install-deps.sh clients    python3 with venv, node with npm, php with phpredis and predis, ruby with redis,
 #                                     redis-cli                                     (test, soak)
@@ -156,6 +157,12 @@ need_network() {
     install iproute2 iproute iproute2 iproute2 || say "ip could not be installed: tests in network namespaces will be skipped"
 }
 
+need_systemd() {
+    have systemctl && have sudoedit && have pgrep && have curl && return 0
+    say "systemd, sudo, procps or curl is missing, installing them"
+    for package in systemd sudo procps curl; do install $package $package $package $package; done
+}
+
 need_bench() {
     have redis-sentinel && have redis-benchmark && return 0
     say "redis-sentinel or redis-benchmark is missing, installing them"
@@ -223,10 +230,11 @@ for what in "$@"; do
         lint) need_lint ;;
         python) need_python ;;
         package) need_package ;;
+        systemd) need_systemd ;;
         network) need_network ;;
         clients) need_clients ;;
         *)
-            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint, python, package, network or clients)"
+            say "unknown: $what (build, server, sentinel, openssl, tools, browser, bench, lint, python, package, network, systemd or clients)"
             exit 2
             ;;
     esac

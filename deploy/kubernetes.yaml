@@ -1,24 +1,20 @@
-# A minimal deployment without Helm; deploy/chart is more complete. It needs the image "sentinel-node" and a secret:
+# A minimal deployment without Helm; deploy/chart is more complete. docs/KUBERNETES.md shows how to create its Secret.
 #
-#   sentinel-node token reader pods      # prints a token and a line
-#   kubectl create secret generic sentinel --from-literal=token=<the token> --from-literal=access.conf='<the line>'
-#
-# There are no passwords here: see docs/SECURITY.md. The announced names resolve in this namespace only: append
-# ".<namespace>.svc" for clients elsewhere. Before you update the master's pod: sentinel-node drain <host:port>.
+# Servers and sentinels share one password, which must not contain spaces or quotes. The announced names resolve in this
+# namespace only: append ".<namespace>.svc" for clients elsewhere. Before you update the master's pod: sentinelctl drain <host:port>.
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: sentinel }
 data:
   sentinel.conf: |
     dir /data
-    protected-mode no
     admin-bind 0.0.0.0
-    include /secret/access.conf
     sentinel resolve-hostnames yes
     sentinel announce-hostnames yes
     sentinel monitor mymaster redis-0.redis 6379 2
     sentinel down-after-milliseconds mymaster 2000
-    # The servers wait for the sentinels, so the sentinels cannot discover each other through them.
+    sentinel crash-down-after-milliseconds mymaster 100
+    # The servers wait for the sentinels, so the sentinels find each other by these lines, and trust each other by the password.
     sentinel peer sentinel-0.sentinel 26379
     sentinel peer sentinel-1.sentinel 26379
     sentinel peer sentinel-2.sentinel 26379
@@ -47,24 +43,36 @@ spec:
   template:
     metadata: { labels: { app: sentinel } }
     spec:
-      securityContext: { fsGroup: 999 }
+      securityContext: { runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, fsGroup: 999, seccompProfile: { type: RuntimeDefault } }
+      enableServiceLinks: false
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: sentinel } } }
       containers:
         - name: sentinel
-          image: sentinel-node
-          command: [sh, -c, 'exec sentinel-node /config/sentinel.conf --sentinel announce-ip "$HOSTNAME.sentinel"']
+          image: sentinel-node:0.5.0
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+          command:
+            - sh
+            - -c
+            - |
+              exec sentinel-node /config/sentinel.conf - <<END
+              requirepass $REDISCLI_AUTH
+              admin-token $SENTINEL_ADMIN_TOKEN
+              sentinel auth-pass mymaster $REDISCLI_AUTH
+              sentinel announce-ip $HOSTNAME.sentinel
+              END
+          env:
+            - { name: REDISCLI_AUTH, valueFrom: { secretKeyRef: { name: sentinel, key: password } } }
+            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: { secretKeyRef: { name: sentinel, key: token } } }
           livenessProbe: { httpGet: { path: /liveness, port: 27379 } }
           readinessProbe: { httpGet: { path: /readiness, port: 27379 } }
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: config, mountPath: /config }
-            - { name: secret, mountPath: /secret }
       volumes:
         - { name: config, configMap: { name: sentinel } }
-        - { name: secret, secret: { secretName: sentinel } }
 ---
 apiVersion: v1
 kind: Service
@@ -90,14 +98,16 @@ spec:
   template:
     metadata: { labels: { app: redis } }
     spec:
-      securityContext: { fsGroup: 999 }
+      securityContext: { runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, fsGroup: 999, seccompProfile: { type: RuntimeDefault } }
+      enableServiceLinks: false
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: redis } } }
       initContainers:
         - name: boot-role
-          image: sentinel-node
+          image: sentinel-node:0.5.0
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           command:
             - sh
             - -c
@@ -107,7 +117,10 @@ spec:
           volumeMounts: [{ name: data, mountPath: /data }, { name: role, mountPath: /role }]
       containers:
         - name: redis
-          image: redis:7.4.2
+          image: redis:8.8.0
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+          env:
+            - { name: REDISCLI_AUTH, valueFrom: { secretKeyRef: { name: sentinel, key: password } } }
           # Init containers do not run again when a container restarts, so the role is used only once. After a restart the
           # server starts parked, and keeps its data until the sentinels have compared it with the others.
           command:
@@ -116,8 +129,8 @@ spec:
             - |
               role=`cat /role/line`
               echo "replicaof 127.0.0.1 0" > /role/line
-              touch /role/redis.conf
-              exec docker-entrypoint.sh redis-server /role/redis.conf --dir /data --protected-mode no --replica-announce-ip "$HOSTNAME.redis" --$role
+              printf 'requirepass %s\nmasterauth %s\n' "$REDISCLI_AUTH" "$REDISCLI_AUTH" > /role/redis.conf
+              exec docker-entrypoint.sh redis-server /role/redis.conf --dir /data --replica-announce-ip "$HOSTNAME.redis" --$role
           # A rolling update continues once this server is the master or has synchronised.
           readinessProbe:
             exec: { command: [sh, -c, 'redis-cli INFO replication | grep -qE "^(role:master|master_link_status:up)"'] }

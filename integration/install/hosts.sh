@@ -7,7 +7,7 @@ echo 'multi on' >host.conf
 mount --bind hosts /etc/hosts
 [ ! -e /etc/host.conf ] || mount --bind host.conf /etc/host.conf
 ip link add name switch type bridge
-ip address add 10.9.0.1/24 dev switch
+ip address add 10.9.0.1/23 dev switch
 ip link set switch up
 install -D "$1" bin/sentinel-node
 ln -s sentinel-node bin/sentinelctl

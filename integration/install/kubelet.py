@@ -10,6 +10,7 @@ Each pod sees the cluster's names as they were at its last refresh, every `dns-c
 
 import base64
 import contextlib
+import functools
 import json
 import os
 import re
@@ -121,7 +122,8 @@ class Pod(threading.Thread):
 
     def names(self) -> str:
         service = self.spec.get("subdomain")
-        return f"{self.ip} {self.name}" + (f" {self.name}.{service}.{DOMAIN} {service}.{DOMAIN}\n" if service else "\n")
+        short = [f"{self.name}.{service}", service] if service else []
+        return " ".join([self.ip, self.name, *(f"{name}.{DOMAIN}" for name in short), *short]) + "\n"
 
     def sync_volumes(self) -> None:
         for volume in self.spec.get("volumes", []):
@@ -150,7 +152,7 @@ class Pod(threading.Thread):
         api(f"pods/{self.name}/binding", "POST", {"metadata": {"name": self.name}, "target": {"name": "node"}})
         shell(f"""mkdir -p {self.folder}; touch {self.folder}/hosts; ip netns add {self.netns}
             ip link add {self.netns} master switch up type veth peer name eth0 netns {self.netns}
-            ip -n {self.netns} address add {self.ip}/24 dev eth0; ip -n {self.netns} link set eth0 up; ip -n {self.netns} link set lo up""")
+            ip -n {self.netns} address add {self.ip}/23 dev eth0; ip -n {self.netns} link set eth0 up; ip -n {self.netns} link set lo up""")
         self.has_network = True
         self.has_names.wait()
         self.sync_volumes()
@@ -191,15 +193,40 @@ class Pod(threading.Thread):
         return process.wait()
 
 
+@functools.cache
+def forward(pod: Pod, port: int, target: int) -> str:
+    """Returns an address of the pod at which a Service's port leads to its target port."""
+    if port == target:
+        return pod.ip
+    ip = pod.ip.replace("10.9.0.", "10.9.1.")
+    rules = "add table ip service; add chain ip service in { type nat hook prerouting priority -100; };"
+    rules += f"add rule ip service in ip daddr {ip} tcp dport {port} redirect to :{target}"
+    shell(f"ip -n {pod.netns} address add {ip}/23 dev eth0; nsenter --net=/run/netns/{pod.netns} nft '{rules}'")
+    return ip
+
+
+def service_names(pods: list[Pod]) -> str:
+    """A Service with a cluster IP resolves to its ready pods instead."""
+    lines = ""
+    for service in api("services")["items"]:
+        name, spec = service["metadata"]["name"], service["spec"]
+        if spec["clusterIP"] == "None" or "selector" not in spec:
+            continue
+        (port,) = spec["ports"]
+        for pod in pods:
+            if pod.is_ready and not pod.deleted.is_set() and spec["selector"].items() <= pod.manifest["metadata"]["labels"].items():
+                lines += f"{forward(pod, port['port'], port['targetPort'])} {name} {name}.{DOMAIN}\n"
+    return lines
+
+
 def publish_names(pods: list[Pod]) -> None:
-    table = "127.0.0.1 localhost\n" + "".join(pod.names() for pod in pods)
+    table = "127.0.0.1 localhost\n" + "".join(pod.names() for pod in pods) + service_names(pods)
     for pod in pods:
         if time.monotonic() - pod.resolved_at >= float(Path("dns-cache").read_text()):
             pod.resolved_at = time.monotonic()
             overwrite(pod.folder / "hosts", table)
             pod.has_names.set()
-    proxies = [pod for pod in pods if "-proxy-" in pod.name and pod.is_ready and not pod.deleted.is_set()]
-    overwrite(Path("hosts"), table + "".join(f"{pod.ip} db-master\n" for pod in proxies))
+    overwrite(Path("hosts"), table)
 
 
 def main() -> None:

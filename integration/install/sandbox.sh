@@ -46,3 +46,13 @@ issue() {
     new_key "$2" | openssl x509 -req -CA "$1.crt" -CAkey "$1.key" -days "$3" -extfile <(echo "subjectAltName=$4") -out "$2.crt" 2>/dev/null
     chmod 644 "$2.key"
 }
+
+# block PAGE TEXT: prints the page's indented block that contains the text.
+block() { awk -v RS= -v text="$2" '/^    / && index($0, text) { print; found = 1; exit } END { exit !found }' "$ROOT/$1" | sed 's/^    //'; }
+
+# follow PAGE TEXT COMMAND...: gives each line of that block to the command, as its last argument.
+follow() {
+    local lines line
+    lines=$(block "$1" "$2")
+    while read -r line <&3; do "${@:3}" "$line"; done 3<<<"$lines"
+}

@@ -95,7 +95,7 @@ and the environment as a dict from names to keys of the Secret. A key that ends 
     {{- range $own.extraVolumeMounts }}
     - {{ toJson . }}
     {{- end }}
-{{- range $own.sidecars }}
+{{- range eq (index . 1) "test" | ternary list $own.sidecars }}
 - {{ toJson . }}
 {{- end }}
 {{- end }}

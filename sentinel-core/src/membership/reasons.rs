@@ -214,7 +214,7 @@ impl fmt::Display for Reason {
                 "the servers refuse hello messages ({why}): allow the user PUBLISH and SUBSCRIBE on __sentinel__:hello. Alternatively, set requirepass and list all sentinels in 'sentinel peer' lines; this disables the detection of other clusters and the automatic repair of two-node clusters"
             ),
             Self::NoServer => f.write_str(
-                "this sentinel does not receive its own hello messages, so it cannot discover others: it reaches no server, or may not subscribe. Correct the 'sentinel monitor' line, or set requirepass and list all sentinels in 'sentinel peer' lines",
+                "this sentinel does not receive its own hello messages, so it cannot discover others: it reaches no server, or may not subscribe. Correct the 'sentinel monitor' line. If the servers wait for boot-role, start the master once without it, or set requirepass and list all sentinels in 'sentinel peer' lines",
             ),
             Self::TooFewWatchers { have, odown_quorum } => write!(
                 f,

@@ -41,7 +41,7 @@ pub(super) fn check_config(client: &Client, args: &CheckConfigArgs) -> ExitCode 
 
 /// Returns the warnings.
 fn check(path: &Path, now: WallTime) -> Result<Vec<String>, String> {
-    let config = file::load(path, "", tls::check)?;
+    let config = file::load_for_check(path, tls::check)?;
     Settings::from_config(&config).acl.read_file(&config)?;
     if config.sentinel.rewrite_config == Some(true) {
         file::check_writable(&config.path).map_err(|why| {

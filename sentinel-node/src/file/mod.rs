@@ -24,7 +24,7 @@ mod values;
 
 pub(crate) use reading::advice::advice;
 pub use reading::load::{REDIS_VERSION, load, report};
-pub(crate) use reading::load::{is_executable, os_text, present_text};
+pub(crate) use reading::load::{is_executable, load_for_check, os_text, present_text};
 pub(crate) use reading::mistakes::likely_cause;
 pub use reading::parse::parse;
 pub use reading::text::{MAX_FILE_BYTES, decode, read_limited};

@@ -29,7 +29,20 @@ impl Operations {
     ) -> Result<Told, ControlError> {
         let is_certain = self.view.freshness.is_certain().await;
         let reader = self.reader();
-        if reader.state.is_lone() || !is_certain {
+        if reader.state.is_lone() {
+            // The sentinels may in turn be waiting for this server.
+            let members = self.view.members.load();
+            let cause = members
+                .names
+                .iter()
+                .find_map(|name| name.reason.as_deref())
+                .or(members.reason.as_deref());
+            return Err(ControlError::NoMajority(format!(
+                "this sentinel has not joined a cluster yet: {}",
+                cause.unwrap_or("try again")
+            )));
+        }
+        if !is_certain {
             return Err(ControlError::NoMajority(
                 "this sentinel's state may be out of date: try again, or ask another sentinel".to_owned(),
             ));

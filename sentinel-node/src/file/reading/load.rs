@@ -109,8 +109,15 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn cannot_open(path: &Path, reason: &str) -> String {
+    let user = rustix::process::geteuid().as_raw();
+    let remedy = match reason.starts_with("Permission denied") {
+        true => format!(
+            ". This process runs as user {user}: 'chown {user}' the file and its directory, or run as their owner"
+        ),
+        false => String::new(),
+    };
     format!(
-        "Fatal error, can't open config file '{}': {reason}",
+        "Fatal error, can't open config file '{}': {reason}{remedy}",
         path.display()
     )
 }
@@ -154,6 +161,32 @@ type CheckTls = fn(&TlsConfig) -> Result<(), (&'static str, String)>;
 /// # Errors
 /// The text that is to be shown on stderr before the process ends with status 1.
 pub fn load(path: &Path, extra: &str, check_tls: CheckTls) -> Result<Config, String> {
+    load_with(path, extra, check_tls, resolve_paths)
+}
+
+/// As [`load`], for `check-config`. The service runs in another working directory, so an unusable one is only a warning.
+pub(crate) fn load_for_check(path: &Path, check_tls: CheckTls) -> Result<Config, String> {
+    load_with(path, "", check_tls, |config| {
+        let unresolved = config.clone();
+        let result = resolve_paths(config);
+        if result.is_ok() || rustix::fs::access(".", rustix::fs::Access::WRITE_OK).is_ok() {
+            return result;
+        }
+        *config = unresolved;
+        if config.dir == Config::new().dir {
+            config.dir = std::env::temp_dir();
+            config.warnings.push("the file sets no 'dir', and the current directory cannot be used. The systemd unit passes --dir; otherwise set it".to_owned());
+        }
+        resolve_paths(config)
+    })
+}
+
+fn load_with(
+    path: &Path,
+    extra: &str,
+    check_tls: CheckTls,
+    resolve: impl Fn(&mut Config) -> Result<(), (&'static str, String)>,
+) -> Result<Config, String> {
     let absolute = std::path::absolute(path).map_err(|error| os_text(&error))?;
     let (main, repaired) = read_main(&absolute)?;
     let mut text = main.clone();
@@ -167,7 +200,7 @@ pub fn load(path: &Path, extra: &str, check_tls: CheckTls) -> Result<Config, Str
     config.main_text = main;
     extra.clone_into(&mut config.extra);
     config.warnings.extend(repaired);
-    let resolved = resolve_paths(&mut config);
+    let resolved = resolve(&mut config);
     // Once here, so that what is wrong stops the start with the line that says it.
     let usable = resolved.and_then(|()| check_tls(&config.tls));
     usable.map_err(|(directive, reason)| {

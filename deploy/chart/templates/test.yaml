@@ -1,0 +1,25 @@
+{{- $this := list . "test" }}
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ include "sentinel.name" $this }}
+  labels: {{ merge (include "sentinel.labels" $this | fromJson) (.Values.podLabels | default dict) | toJson }}
+  annotations: { helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation }
+spec:
+  restartPolicy: Never
+  {{- include "sentinel.pod" (append $this list) | nindent 2 }}
+  containers:
+    - name: test
+      image: {{ quote .Values.image }}
+      command:
+        - sh
+        - -ec
+        - |
+          {{- include "sentinel.script" (list . "test.sh") | nindent 10 }}
+        - test
+        {{- if .Values.proxy.replicas }}
+        - {{ include "sentinel.domain" (list . "master") }}
+        - {{ include "sentinel.domain" (list . "replicas") }}
+        {{- end }}
+    {{- $env := dict "REDISCLI_AUTH" "redis-password" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
+    {{- include "sentinel.container" (list . "test" list $env) | nindent 4 }}
