@@ -42,41 +42,24 @@ const DIRECTION: [(&str, &[&str]); 5] = [
     ),
 ];
 
-/// Rooms of `sentinel-node`, each above those that it may import.
-const ROOMS: [&str; 25] = [
-    "clock",
-    "deadlines",
-    "names",
-    "net",
-    "redis",
-    "file",
-    "tls",
-    "log",
-    "read",
-    "service",
-    "pubsub",
-    "connected",
-    "acl",
-    "peers",
-    "scripts",
-    "actors",
-    "write",
-    "operations",
-    "clients",
-    "members",
-    "admin",
-    "proxy",
-    "cli",
-    "wiring",
-    "main",
+/// The modules of each folder, in an order in which each imports only those before it.
+const LAYERS: [(&str, &str); 8] = [
+    (
+        "sentinel-node/src/",
+        "clock deadlines dns net redis config tls log views service pubsub client_table acl peers scripts actors changes \
+        operations clients membership admin proxy cli startup main",
+    ),
+    ("sentinel-node/src/config/", "values reading seeding rewriting"),
+    (
+        "sentinel-core/src/",
+        "time deadlines model commit proxy operation observe clients membership decide reconcile operators engine fixture",
+    ),
+    ("sentinel-core/src/model/", "small_map hostnames history fitness durability instance"),
+    ("sentinel-core/src/observe/", "overload infrastructure odown delegation repair_delay preflight monitor"),
+    ("sentinel-core/src/clients/", "acl credentials scripts stale_reads address_wait events boot_role"),
+    ("sentinel-core/src/decide/", "data groups quorum"),
+    ("sentinel-core/src/operators/", "drain requests server_notes why advice"),
 ];
-
-/// The same inside of `file`.
-const FLOORS_OF_FILE: [&str; 4] = ["values", "reading", "seeding", "rewriting"];
-
-/// The same for the modules of `sentinel-core`.
-const LAYERS_OF_CORE: &str = "time deadlines few route names overload acl scripts history fitness durability instance replicated proxy infrastructure standstill odown watching \
-    settle stale switching events boot drain preflight requests membership operation monitor data groups quorum failover engine fixture";
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 
@@ -346,11 +329,11 @@ fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
 }
 
 #[test]
-fn rooms_import_what_is_below_them() {
-    import_downward("sentinel-node/src/", "crate::", &ROOMS);
-    import_downward("sentinel-node/src/file/", "crate::file::", &FLOORS_OF_FILE);
-    let layers: Vec<&str> = LAYERS_OF_CORE.split(' ').collect();
-    import_downward("sentinel-core/src/", "crate::", &layers);
+fn imports_run_one_way() {
+    for (folder, layers) in LAYERS {
+        let prefix = format!("crate::{}", folder.split_once("src/").unwrap().1.replace('/', "::"));
+        import_downward(folder, &prefix, &Vec::from_iter(layers.split(' ')));
+    }
 }
 
 #[test]
@@ -361,7 +344,7 @@ fn only_the_gate_constructs_role_changes() {
         .filter(|(_, text)| builds(text))
         .map(|(path, _)| path)
         .collect();
-    assert_eq!(files, ["sentinel-core/src/data/gate.rs"]);
+    assert_eq!(files, ["sentinel-core/src/decide/data/gate.rs"]);
 }
 
 /// The crates of the program, without their tests.

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::types::NodeId;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -22,7 +22,7 @@ use crate::error::OpenError;
 use crate::generation::{self, Generation};
 use crate::identity;
 use crate::log::{Found, LogStore};
-use crate::lone::LoneEngine;
+use crate::unjoined::LoneEngine;
 use crate::machine::{Machine, View};
 use crate::network::{Links, Peers};
 use crate::observe::Observer;

@@ -17,7 +17,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use sentinel_core::replicated::{Command, State, apply, configured};
+use sentinel_core::commit::{Command, State, apply, configured};
 use sentinel_proto::peer::{Left, LeftBecause};
 use sentinel_proto::types::{HostPort, NodeId};
 
@@ -30,7 +30,7 @@ use crate::layout;
 use crate::machine::apply_membership;
 use crate::status::{Config, RaftStatus};
 use crate::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership};
-use sentinel_core::replicated::founding::{carried_over, departed};
+use sentinel_core::commit::bootstrap::{carried_over, departed};
 
 /// All that a node holds of its group, committed or not.
 #[derive(Debug, Clone)]

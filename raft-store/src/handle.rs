@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! RaftHandle ──> Running { generation, engine } ── exchanged as one by crate::exchange
-//!                             ├─ Lone:  crate::lone
+//!                             ├─ Lone:  crate::unjoined
 //!                             └─ Group: crate::engine (openraft), crate::propose, crate::serve, crate::members
 //! ```
 //!
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use sentinel_core::replicated::{Command, Rejection, State};
+use sentinel_core::commit::{Command, Rejection, State};
 use sentinel_proto::types::NodeId;
 use tokio::runtime;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -25,7 +25,7 @@ use crate::exchange::{self, Held};
 use crate::generation::Generation;
 use crate::identity::DataDir;
 use crate::layout;
-use crate::lone::{self, LoneEngine, NOT_IN_A_GROUP};
+use crate::unjoined::{self, LoneEngine, NOT_IN_A_GROUP};
 use crate::outlet::{Applied, Outlet};
 use crate::propose::Confirm;
 use crate::serve;
@@ -304,7 +304,7 @@ impl RaftHandle {
 /// The state of the lone time, and the files of the group if there is one. Blocks on the disk.
 pub(crate) fn open_files(dir: &DataDir, base: &State) -> Result<(Arc<State>, Option<Stores>), OpenError> {
     let generation = dir.generation();
-    let lone = lone::settings(&dir.lone_file(), base, generation.raft_id, dir.myid())?;
+    let lone = unjoined::settings(&dir.lone_file(), base, generation.raft_id, dir.myid())?;
     let stores = if generation.is_lone() {
         None
     } else {

@@ -31,7 +31,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::FlockOperation;
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::types::{NodeId, SentinelId};
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ use crate::facts::LocalFacts;
 use crate::generation::{self, Generation};
 use crate::legacy;
 use crate::log;
-use crate::place::{self, Place};
+use crate::fingerprint::{self, Place};
 use crate::sealed::{self, Kind};
 use crate::snapshot;
 use crate::types::SnapshotMeta;
@@ -129,7 +129,7 @@ impl DataDir {
         sealed::create_dir(path)?;
         let lock = take_lock(path)?;
         remove_leftovers(&[path.to_path_buf(), path.join(FACTS)])?;
-        let place = place::of(path, &path.join(LOCK), &lock)?;
+        let place = fingerprint::of(path, &path.join(LOCK), &lock)?;
         let identity_file = path.join(IDENTITY);
         if sealed::is_of_kind(&identity_file, Kind::OldIdentity)? {
             legacy::take_over(path, &place, options)?;
@@ -219,7 +219,7 @@ impl DataDir {
     /// # Errors
     /// As [`DataDir::open`].
     pub fn lone_settings(&self, base: &State) -> Result<State, OpenError> {
-        crate::lone::settings(&self.path.join(LONE), base, self.raft_id(), self.myid())
+        crate::unjoined::settings(&self.path.join(LONE), base, self.raft_id(), self.myid())
     }
 
     /// Small durable facts of the node; may be used while the Raft engine runs.
@@ -395,7 +395,7 @@ pub(crate) fn check_place(
             path.display()
         );
     }
-    match place::moved(made, here) {
+    match fingerprint::moved(made, here) {
         None => Ok(false),
         Some(_) if options.accept_moved => Ok(true),
         Some(reason) => Err(OpenError::Copied {

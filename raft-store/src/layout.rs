@@ -15,8 +15,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use sentinel_core::replicated::provenance::Provenance;
-use sentinel_core::replicated::{ByName, Group, Member, Membership, State};
+use sentinel_core::commit::provenance::Provenance;
+use sentinel_core::commit::{ByName, Group, Member, Membership, State};
 use sentinel_proto::peer::MAX_FRAME_BYTES;
 use sentinel_proto::types::{MasterName, NodeId};
 use serde::de::DeserializeOwned;
@@ -103,7 +103,7 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     if **provenance != Provenance::default() {
         parts.insert(PROVENANCE, codec::encode(&**provenance)?);
     }
-    if *recovery != sentinel_core::replicated::Recovery::default() {
+    if *recovery != sentinel_core::commit::Recovery::default() {
         parts.insert(RECOVERY, codec::encode(recovery)?);
     }
     for (number, part) in parts {
@@ -251,7 +251,7 @@ pub(crate) fn write(path: &Path, kind: Kind, state: &State) -> Result<(), OpenEr
 
 #[cfg(test)]
 mod tests {
-    use sentinel_core::replicated::{Author, Command, Downtime, GroupOptions, Signature, apply};
+    use sentinel_core::commit::{Author, Command, Downtime, GroupOptions, Signature, apply};
     use sentinel_proto::types::{HostPort, SentinelId, WallTime};
 
     use super::*;
@@ -325,7 +325,7 @@ mod tests {
         let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());
         Arc::make_mut(&mut group.lineage).protected.insert(
             HostPort::new("10.0.0.2", 6379),
-            sentinel_core::history::Protection::NotAwaited,
+            sentinel_core::model::history::Protection::NotAwaited,
         );
         assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
     }

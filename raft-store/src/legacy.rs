@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use sentinel_core::replicated::{Command, State, apply};
+use sentinel_core::commit::{Command, State, apply};
 use sentinel_proto::peer::{Left, LeftBecause};
 use sentinel_proto::types::{NodeId, SentinelId};
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ use crate::error::OpenError;
 use crate::generation::{self, Generation};
 use crate::identity::{COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_place, lone_file};
 use crate::log::{self, StoredLog};
-use crate::place::Place;
+use crate::fingerprint::Place;
 use crate::sealed::{self, Kind};
 use crate::snapshot;
 use crate::types::{Entry, index_of};

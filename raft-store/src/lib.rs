@@ -11,7 +11,7 @@
 //!
 //! * This is the only crate that names openraft, and none of its types appears in the public API.
 //! * Nothing is acknowledged before it is durable on a majority; after a storage error the node does not vote until its disk works again.
-//! * The state machine is `sentinel_core::replicated::apply` and nothing else.
+//! * The state machine is `sentinel_core::commit::apply` and nothing else.
 //!
 //! References: Raft sections 5 and 6 (log, elections), Ongaro's thesis 6.4 (ReadIndex, lease), 9.6 (Pre-Vote).
 #![forbid(unsafe_code)]
@@ -34,7 +34,7 @@ pub mod identity;
 pub mod layout;
 mod legacy;
 mod log;
-mod lone;
+mod unjoined;
 mod machine;
 pub mod members;
 mod mirror;
@@ -42,7 +42,7 @@ mod network;
 mod observe;
 mod offline;
 pub mod outlet;
-mod place;
+mod fingerprint;
 mod propose;
 mod reserve;
 mod restart;

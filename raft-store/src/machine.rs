@@ -1,4 +1,4 @@
-//! The state machine: `sentinel_core::replicated::apply`, `configured` for memberships, and nothing else.
+//! The state machine: `sentinel_core::commit::apply`, `configured` for memberships, and nothing else.
 //!
 //! The state lives in memory; on disk it is the last snapshot plus the log after it. What is applied goes to
 //! the node in log order over a bounded channel; when that is full, applying waits.
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use sentinel_core::replicated::{Change, Outcome, State, apply, configured};
+use sentinel_core::commit::{Change, Outcome, State, apply, configured};
 use tokio::sync::watch;
 
 use crate::layout;

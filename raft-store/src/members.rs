@@ -21,7 +21,7 @@ use sentinel_proto::types::NodeId;
 
 use crate::engine::{Engine, GroupEngine};
 use crate::handle::RaftHandle;
-use crate::lone::NOT_IN_A_GROUP;
+use crate::unjoined::NOT_IN_A_GROUP;
 use crate::network::CallError;
 use crate::rpc::{Reply, Request};
 use crate::status::Config;

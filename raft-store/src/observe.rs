@@ -14,7 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
-use sentinel_core::replicated::Membership;
+use sentinel_core::commit::Membership;
 use sentinel_proto::types::NodeId;
 use tokio::sync::watch;
 

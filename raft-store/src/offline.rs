@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::NodeId;
 use sentinel_proto::peer::{Left, LeftBecause};
 
@@ -15,7 +15,7 @@ use crate::identity::{
 use crate::sealed::{self, Kind};
 use crate::snapshot::SnapshotStore;
 use crate::types::index_of;
-use crate::{DataDir, DirOptions, OpenError, exchange, layout, legacy, log, place};
+use crate::{DataDir, DirOptions, OpenError, exchange, layout, legacy, log, fingerprint};
 
 /// The last committed state of a stopped sentinel; `None` if the directory holds none.
 ///
@@ -114,7 +114,7 @@ fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
             .map_err(|e| OpenError::from_io(file, e))?;
     }
     if !has_identity {
-        new_identity(dir, place::of(dir, dir, &lock)?, options)?;
+        new_identity(dir, fingerprint::of(dir, dir, &lock)?, options)?;
     }
     generation::write(dir, &Generation::first(left))?;
     Ok(aside)

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Change, State};
+use sentinel_core::commit::{Change, State};
 use tokio::sync::{mpsc, watch};
 
 /// One applied entry, or one installed snapshot; in log order.

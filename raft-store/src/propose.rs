@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
-use sentinel_core::replicated::{Command, Outcome, limits};
+use sentinel_core::commit::{Command, Outcome, limits};
 use sentinel_proto::types::NodeId;
 
 use crate::clock::{Instant, now};

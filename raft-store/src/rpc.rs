@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_core::replicated::{Command, Outcome};
+use sentinel_core::commit::{Command, Outcome};
 use sentinel_proto::types::NodeId;
 use serde::{Deserialize, Serialize};
 

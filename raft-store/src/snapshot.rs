@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
-use sentinel_core::replicated::Command;
+use sentinel_core::commit::Command;
 use sentinel_proto::types::NodeId;
 
 use crate::types::{Entry, LogId, nodes};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use sentinel_core::replicated::{Command, Outcome};
+use sentinel_core::commit::{Command, Outcome};
 use sentinel_proto::types::NodeId;
 
 /// A command as an entry of the log.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::{AppendEntriesRequest, VoteResponse};
-use sentinel_core::replicated::Command;
+use sentinel_core::commit::Command;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{self, Logged, TypeConfig};

@@ -1,7 +1,7 @@
 //! How long a failover waits for servers and for the other sentinels.
 //!
 //! A deadline is for something broken, and follows from `down-after-milliseconds`. The short waits elsewhere in this crate only
-//! choose between outcomes that both work, and are lengthened by the measured [`crate::infrastructure::Infrastructure::slack_ms`].
+//! choose between outcomes that both work, and are lengthened by the measured [`crate::observe::infrastructure::Infrastructure::slack_ms`].
 
 /// Covers a stall of 3 s, as in a fork, followed by a new TLS connection over a round trip of 300 ms.
 pub(crate) const LONGEST_SILENCE_MS: u64 = 5_000;

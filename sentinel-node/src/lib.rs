@@ -7,7 +7,7 @@
 //! thread "actors"  one actix System: monitors, quorum, peers, gateway, supervisor
 //! ```
 //!
-//! Client reads never go through an actor: they read [`read::view::NodeView`].
+//! Client reads never go through an actor: they read [`views::view::NodeView`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
 
 pub mod acl;
@@ -16,21 +16,21 @@ pub mod admin;
 pub mod cli;
 pub mod clients;
 pub mod clock;
-pub mod connected;
+pub mod client_table;
 mod deadlines;
-pub mod file;
+pub mod config;
 pub mod log;
-pub mod members;
-pub mod names;
+pub mod membership;
+pub mod dns;
 pub mod net;
 mod operations;
 pub mod peers;
 pub mod proxy;
 pub mod pubsub;
-pub mod read;
+pub mod views;
 pub mod redis;
 pub mod scripts;
 pub mod service;
 pub mod tls;
-pub mod wiring;
-pub mod write;
+pub mod startup;
+pub mod changes;

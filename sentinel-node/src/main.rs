@@ -1,4 +1,4 @@
-//! The binary: arguments, configuration, log, then [`sentinel_node::wiring::run`].
+//! The binary: arguments, configuration, log, then [`sentinel_node::startup::run`].
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use sentinel_node::cli::{self, Invocation};
 use sentinel_node::clients::{OpenFiles, raise_open_files};
 use sentinel_node::clock::SystemClock;
-use sentinel_node::file::{self, Config};
+use sentinel_node::config::{self, Config};
 use sentinel_node::service::{background, title};
-use sentinel_node::{log, tls, wiring};
+use sentinel_node::{log, tls, startup};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -54,7 +54,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
         }
     };
     // Lines from stdin come before the options, which win.
-    let mut config = match file::load(Path::new(file), &format!("{more}\n{extra}"), tls::check) {
+    let mut config = match config::load(Path::new(file), &format!("{more}\n{extra}"), tls::check) {
         Ok(config) => config,
         Err(report) => {
             eprintln!("{report}");
@@ -86,14 +86,14 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
     }
     config.sentinel.is_drop_in = title::is_drop_in();
     if config.sentinel.rewrite_config == Some(true) {
-        if let Err(reason) = file::check_writable(&config.path) {
+        if let Err(reason) = config::check_writable(&config.path) {
             let path = config.path.display();
             tracing::warn!("Sentinel config file {path} is not writable: {reason}. Exiting...");
             log::flush();
             return ExitCode::FAILURE;
         }
     }
-    let status = match wiring::run(config) {
+    let status = match startup::run(config) {
         Ok(status) => status,
         Err(error) => {
             tracing::warn!("{error:#}");
@@ -110,7 +110,7 @@ fn read_stdin(wanted: bool) -> Result<String, String> {
     if !wanted {
         return Ok(String::new());
     }
-    file::decode(file::read_limited(std::io::stdin(), file::MAX_FILE_BYTES)?)
+    config::decode(config::read_limited(std::io::stdin(), config::MAX_FILE_BYTES)?)
 }
 
 fn refuse(config: &Config, clock: SystemClock, reason: &str) -> ExitCode {

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use sentinel_core::acl::{Digest, Policy, User, Users, load, parse_rules};
+use sentinel_core::clients::acl::{Digest, Policy, User, Users, load, parse_rules};
 use sentinel_fuzz::within;
 use sentinel_proto::command::TABLE;
 use sentinel_proto::conf::tokenize;

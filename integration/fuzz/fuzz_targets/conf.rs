@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use sentinel_fuzz::within;
-use sentinel_node::file::{Includes, NoIncludes, parse};
+use sentinel_node::config::{Includes, NoIncludes, parse};
 
 /// The input cut at NUL: the first text is the file, `include 1` is the second, and so on.
 /// A hundred files are enough: `include` has a limit for depth, and an administrator writes the rest.
@@ -42,9 +42,9 @@ fuzz_target!(|data: &[u8]| {
                 config.data_dir().display()
             ));
             // What a node remembers of the file says the same as the file.
-            let lines = sentinel_node::file::seed::to_lines(&config.masters);
+            let lines = sentinel_node::config::seed::to_lines(&config.masters);
             let again = parse("seed", &lines, &mut NoIncludes).expect("own lines can be read");
-            assert_eq!(sentinel_node::file::seed::to_lines(&again.masters), lines);
+            assert_eq!(sentinel_node::config::seed::to_lines(&again.masters), lines);
             assert_eq!(again.masters.len(), config.masters.len());
             for (again, master) in again.masters.iter().zip(&config.masters) {
                 assert_eq!((&again.name, &again.address), (&master.name, &master.address));

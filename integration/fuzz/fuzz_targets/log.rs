@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use raft_store::{codec, layout};
-use sentinel_core::replicated::{
+use sentinel_core::commit::{
     Command, EvidenceNote, GroupOptions, OptionChange, Outcome, PlanCause, PlanOutcome, Refusal,
     RefusalReason, State, Step, apply,
 };
@@ -134,7 +134,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
     ]
 }
 
-/// Invariants that `sentinel-core/src/replicated/mod.rs` states.
+/// Invariants that `sentinel-core/src/commit/mod.rs` states.
 fn check(state: &State, before: &State) {
     assert!(state.current_epoch >= before.current_epoch, "current_epoch fell");
     for (name, group) in state.groups.iter() {

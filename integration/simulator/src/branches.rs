@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Command, GroupOptions, OptionChange, State};
+use sentinel_core::commit::{Command, GroupOptions, OptionChange, State};
 use sentinel_proto::types::WallTime;
 
 use crate::invariants::Actor;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use sentinel_core::membership::{Input, Request};
-use sentinel_core::replicated::{Command, PlanCause, PlanOutcome};
+use sentinel_core::commit::{Command, PlanCause, PlanOutcome};
 use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::types::{HostPort, KeyHash, NodeId, PublicKey, WallTime};
 

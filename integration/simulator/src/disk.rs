@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::peer::Left;
 use sentinel_proto::types::{NodeId, PublicKey, SentinelId};
 

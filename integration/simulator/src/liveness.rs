@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::types::NodeId;
 
 use super::invariants::Actor;

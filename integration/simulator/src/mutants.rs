@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sentinel_core::membership::Mutant;
-use sentinel_core::replicated::{self, Command, Outcome, State, configured};
+use sentinel_core::commit::{self, Command, Outcome, State, configured};
 
 use super::raft_log::Payload;
 
@@ -135,7 +135,7 @@ fn apply_entry(state: &mut State, index: u64, payload: &Payload) -> Option<Outco
             state.last_applied = index;
             None
         }
-        Payload::Command(command) => Some(replicated::apply(state, index, command).0),
+        Payload::Command(command) => Some(commit::apply(state, index, command).0),
     }
 }
 

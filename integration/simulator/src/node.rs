@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sentinel_core::membership::recovery::Roles;
 use sentinel_core::membership::{Dialled, Effect, Input, Local, MembershipCore, Topic};
-use sentinel_core::replicated::{Command, State};
+use sentinel_core::commit::{Command, State};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::{JoinAnswer, Statement};

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use sentinel_core::membership::RaftFacts;
-use sentinel_core::replicated::{Command, Outcome, State};
+use sentinel_core::commit::{Command, Outcome, State};
 use sentinel_proto::types::NodeId;
 
 use super::disk::{Storage, Write};

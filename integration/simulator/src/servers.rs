@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Command, Expected, GroupOptions, State, apply};
+use sentinel_core::commit::{Command, Expected, GroupOptions, State, apply};
 use sentinel_proto::types::{HostPort, MasterName, SentinelId, WallTime};
 
 use super::schedule::{File, NAMES, PLACES};

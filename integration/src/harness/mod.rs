@@ -12,7 +12,7 @@ pub mod data;
 pub mod deployment;
 pub mod driver;
 pub mod events;
-pub mod fate;
+pub mod data_outcome;
 pub mod firewall;
 pub mod hosts;
 pub mod http;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use integration::harness::sentinel::Program;
-use sentinel_core::replicated::options::{GroupOptions, OPTIONS, QUORUM, Takes};
+use sentinel_core::commit::options::{GroupOptions, OPTIONS, QUORUM, Takes};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
@@ -20,7 +20,7 @@ fn every_alert_and_every_reason_is_explained() {
     let alerts = alerts
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "));
-    let advice = read("sentinel-core/src/quorum/advice.rs");
+    let advice = read("sentinel-core/src/decide/quorum/advice.rs");
     let (_, names) = advice.split_once("impl Obstacle {").unwrap();
     let (names, _) = names.split_once("/// What is the case.").unwrap();
     // Every other part stands between quotation marks.

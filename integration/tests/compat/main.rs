@@ -5,9 +5,9 @@
 
 mod differences;
 mod files;
-mod inform;
-mod normal;
-mod normal_acl;
+mod info;
+mod normalize;
+mod normalize_acl;
 mod reply;
 mod several;
 
@@ -23,7 +23,7 @@ use integration::harness::scenario::require;
 use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions};
-use normal::Names;
+use normalize::Names;
 use sentinel_proto::resp::split_words;
 
 const COMMANDS: &str = include_str!("commands.txt");
@@ -141,7 +141,7 @@ impl Side {
         let normal = |reply| {
             let reply = self.names.normal(reply);
             if acl {
-                normal_acl::normal(case, reply)
+                normalize_acl::normal(case, reply)
             } else {
                 reply
             }
@@ -343,7 +343,7 @@ fn compare_info(options: &ClusterOptions) -> Result<()> {
     let stock = Side::start(Program::Stock, options.clone(), false).context("redis-sentinel")?;
     let ours = Side::start(Program::built_here()?, options.clone(), false).context("sentinel-node")?;
     let info = |side: &Side| side.cluster.node(0)?.command(&["INFO"])?.text();
-    inform::compare(&info(&stock)?, &info(&ours)?)
+    info::compare(&info(&stock)?, &info(&ours)?)
 }
 
 #[test]

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::resp::encode;
 use sentinel_proto::resp::split_words;
 
-use super::normal::Names;
+use super::normalize::Names;
 use super::reply::{self, Reply};
 use super::{PATIENCE, Side, cases, single};
 use integration::harness::scenario::require;

@@ -1,7 +1,7 @@
 //! Configuration files, addresses, scripts, logging and the data directory.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod classic_takeover;
+mod migration;
 mod credentials;
 mod errors;
 mod every_directive;

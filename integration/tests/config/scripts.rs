@@ -1,5 +1,5 @@
 //! Notification and client-reconfig scripts through a failover with real servers: which sentinel calls which, with what.
-//! Retries, limits and time-outs are tests of `sentinel_core::scripts`.
+//! Retries, limits and time-outs are tests of `sentinel_core::clients::scripts`.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

@@ -9,7 +9,7 @@ use integration::harness::Daemon;
 use integration::harness::boot_role::launch_asking;
 use integration::harness::cases::seed;
 use integration::harness::data::{holds, save, tell, write};
-use integration::harness::fate::Fate;
+use integration::harness::data_outcome::Fate;
 use integration::harness::http::get_json;
 use integration::harness::ports::Port;
 use integration::harness::process::Process;

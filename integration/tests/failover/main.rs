@@ -5,7 +5,7 @@ mod auto_failover;
 mod behaviour;
 mod busy_master;
 mod coordinated_failover;
-mod crowd;
+mod many_masters;
 mod cut_off;
 mod cycle;
 mod failover_command;

@@ -4,7 +4,7 @@
 
 mod attacker;
 mod attacks;
-mod classic;
+mod redis_sentinel;
 mod earlier_build;
 mod files;
 mod forming;
@@ -12,9 +12,9 @@ mod headless;
 mod hellos;
 mod histories;
 mod inputs;
-mod lone;
+mod unjoined;
 mod newcomer;
 
-mod strangers;
+mod unrelated;
 mod tutorial;
 mod wiped;

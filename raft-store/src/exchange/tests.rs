@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::raft::Precondition;
-use sentinel_core::replicated::{GroupOptions, Member};
+use sentinel_core::commit::{GroupOptions, Member};
 use sentinel_proto::types::{MasterName, SentinelId, WallTime};
 use tempfile::TempDir;
 use tokio::sync::mpsc;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use sentinel_core::history::Branch;
-use sentinel_core::history::Lineage;
-use sentinel_core::replicated::{
+use sentinel_core::model::history::Branch;
+use sentinel_core::model::history::Lineage;
+use sentinel_core::commit::{
     ClosedPlan, Command, EvidenceNote, Group, GroupOptions, KnownReplica, Member, OptionChange, Plan,
     PlanCause, PlanOutcome, Refusal, State, Step,
 };

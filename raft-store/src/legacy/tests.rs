@@ -1,13 +1,13 @@
 use std::path::PathBuf;
 
-use sentinel_core::replicated::{GroupOptions, PlanCause};
+use sentinel_core::commit::{GroupOptions, PlanCause};
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use tempfile::TempDir;
 
 use super::*;
 use crate::identity::DataDir;
 use crate::log::tests::write_old as write_old_log;
-use crate::place;
+use crate::fingerprint;
 use crate::snapshot::write_old as write_old_snapshot;
 use crate::types::{LogId, Logged, Membership, SnapshotMeta, StoredMembership};
 
@@ -134,7 +134,7 @@ fn old(grouped: bool) -> Old {
     let identity = OldIdentity {
         node: NodeId(NODE),
         myid: myid(1),
-        place: place::of(&path, &lock_path, &lock).unwrap(),
+        place: fingerprint::of(&path, &lock_path, &lock).unwrap(),
     };
     sealed::write(&path.join(IDENTITY), Kind::OldIdentity, &old_bytes(&identity)).unwrap();
     sealed::write(&path.join("boot"), Kind::Boot, &old_bytes(&41u64)).unwrap();

@@ -59,7 +59,7 @@ async fn append(log: &mut LogStore, entries: Vec<Entry>) -> Result<(), io::Error
 /// Masters with names and passwords of hundreds of kilobytes, as earlier builds took them.
 #[tokio::test]
 async fn a_follower_that_lags_by_much_gets_it_in_pieces() {
-    use sentinel_core::replicated::{Command, GroupOptions};
+    use sentinel_core::commit::{Command, GroupOptions};
     use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
     let dir = tempfile::tempdir().unwrap();

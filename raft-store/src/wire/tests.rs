@@ -1,7 +1,7 @@
 //! `b786344.txt` holds these values as that release encoded them, one to a line in hexadecimal.
 
 use openraft::raft::{TransferLeaderRequest, VoteRequest as RaftVoteRequest};
-use sentinel_core::replicated::Outcome;
+use sentinel_core::commit::Outcome;
 use sentinel_proto::{MasterName, NodeId};
 use serde::de::DeserializeOwned;
 

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use crate::common::{Cluster, SECOND, master, monitor, open, refused};
 use raft_store::{Proposal, RaftHandle, RaftSettings};
-use sentinel_core::replicated::Change;
-use sentinel_core::replicated::limits::MAX_GROUPS;
+use sentinel_core::commit::Change;
+use sentinel_core::commit::limits::MAX_GROUPS;
 use sentinel_proto::types::NodeId;
 use tokio::sync::{RwLock, Semaphore, mpsc};
 

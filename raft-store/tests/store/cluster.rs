@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::{Cluster, SECOND, monitor, refused, wait};
 use raft_store::{Authority, ExchangeError, Proposal, RaftRole, RaftSettings};
-use sentinel_core::replicated::{Change, Rejection};
+use sentinel_core::commit::{Change, Rejection};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn any_node_proposes_and_every_node_applies_in_the_same_order() {

@@ -11,7 +11,7 @@ use raft_store::{
     Applied, DataDir, DirOptions, OpenError, Proposal, RaftHandle, RaftRole, RaftSettings, Transport,
     TransportError,
 };
-use sentinel_core::replicated::{Command, GroupOptions, Member, State};
+use sentinel_core::commit::{Command, GroupOptions, Member, State};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use tempfile::TempDir;
 use tokio::sync::{RwLock, mpsc};

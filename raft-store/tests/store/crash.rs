@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::common::{Net, Node, SECOND, found, master, open, wait};
 use raft_store::RaftSettings;
-use sentinel_core::replicated::Change;
+use sentinel_core::commit::Change;
 
 const DIR: &str = "RAFT_STORE_CRASH_DIR";
 const ABORT_AFTER_US: &str = "RAFT_STORE_CRASH_AFTER_US";

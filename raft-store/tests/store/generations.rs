@@ -11,7 +11,7 @@ use crate::common::{
     CLUSTER, Cluster, Net, Node, SECOND, first_state, found, join, master, monitor, open, refused, wait,
 };
 use raft_store::{Applied, Authority, ChangeError, ExchangeError, Held, Proposal, RaftRole, RaftSettings};
-use sentinel_core::replicated::{Change, Command, Membership, Rejection, State};
+use sentinel_core::commit::{Change, Command, Membership, Rejection, State};
 use sentinel_proto::peer::LeftBecause;
 use sentinel_proto::types::{HostPort, NodeId};
 use tokio::sync::watch;

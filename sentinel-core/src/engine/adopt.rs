@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use sentinel_proto::types::{MasterName, NodeId};
 
-use crate::groups::GroupSoft;
-use crate::groups::HeldClock;
-use crate::groups::proposing::Proposing;
-use crate::preflight::sync::{DEGRADED, UNCONFIRMED};
-use crate::replicated::{Group, PlanOutcome, State};
-use crate::settle::Presence;
+use crate::decide::groups::GroupSoft;
+use crate::decide::groups::HeldClock;
+use crate::decide::groups::proposal::Proposing;
+use crate::observe::preflight::sync::{DEGRADED, UNCONFIRMED};
+use crate::commit::{Group, PlanOutcome, State};
+use crate::observe::repair_delay::Presence;
 use crate::time::MonoTime;
-use crate::watching::concerned;
+use crate::observe::delegation::concerned;
 
 impl super::Engine {
     /// This node is another one to Raft from now on. The state of its new group follows.

@@ -4,8 +4,8 @@
 //! monitors, peers, log, answers --GroupsInput-->   Engine   --GroupsEffect--> peers, log, Redis, clients
 //!                                                  |
 //!                                for each group that the input names, or that is due:
-//!                                  judge    crate::quorum     opinion, ODOWN, what is to be in the log
-//!                                  execute  crate::failover   open plan, repairs
+//!                                  judge    crate::decide::quorum     opinion, ODOWN, what is to be in the log
+//!                                  execute  crate::reconcile   open plan, repairs
 //! ```
 //!
 //! * A step looks at the groups that its input names and at those that are due; what repeats itself is stored, and its group is
@@ -24,22 +24,23 @@ use std::sync::Arc;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use crate::failover::Executor;
-use crate::groups::GroupsCore;
-use crate::groups::agenda::Agenda;
-use crate::groups::attention::Attended;
-use crate::groups::away::Away;
-use crate::groups::digests::Refresh;
-use crate::groups::gathered::Gathered;
-use crate::groups::proposing::{Proposer, Proposing};
-use crate::groups::tilt::Tilt;
-use crate::groups::{GroupSoft, GroupsEffect, GroupsInput, Times};
-use crate::instance::{InstanceFacts, Progress};
-use crate::monitor::{CROWD, Conditions, Periods};
+use crate::reconcile::Executor;
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::schedule::Agenda;
+use crate::decide::groups::probe_level::Attended;
+use crate::decide::groups::unreachable::Away;
+use crate::decide::groups::digests::Refresh;
+use crate::decide::groups::position_batch::Gathered;
+use crate::decide::groups::proposal::{Proposer, Proposing};
+use crate::decide::groups::tilt::Tilt;
+use crate::decide::groups::{GroupSoft, GroupsEffect, GroupsInput, Times};
+use crate::model::instance::{InstanceFacts, Progress};
+use crate::observe::monitor::{CROWD, Conditions, Periods};
 use crate::operation::Wish;
-use crate::quorum::{Explanation, heard, next_to_forget};
-use crate::replicated::State;
-use crate::settle::Presence;
+use crate::operators::Explanation;
+use crate::decide::quorum::{heard, next_to_forget};
+use crate::commit::State;
+use crate::observe::repair_delay::Presence;
 use crate::time::MonoTime;
 
 /// With fewer masters a start takes a few seconds anyway.
@@ -64,7 +65,7 @@ impl Engine {
             raft_leader: None,
             has_majority: false,
             connected: BTreeSet::new(),
-            infrastructure: crate::infrastructure::Infrastructure::default(),
+            infrastructure: crate::observe::infrastructure::Infrastructure::default(),
             presence: Presence::default(),
             proposed_epoch: 0,
             attended: Attended::default(),
@@ -99,7 +100,7 @@ impl Engine {
         &self.core.groups
     }
 
-    /// How this node is, for its monitors. `is_overloaded`: see [`crate::overload`].
+    /// How this node is, for its monitors. `is_overloaded`: see [`crate::observe::overload`].
     #[must_use]
     pub fn conditions(&self, periods: Periods, is_overloaded: bool) -> Conditions {
         let (all, settled) = (
@@ -273,7 +274,7 @@ impl Engine {
         Touched::All
     }
 
-    fn take_infrastructure(&mut self, measured: crate::infrastructure::Infrastructure) -> Touched {
+    fn take_infrastructure(&mut self, measured: crate::observe::infrastructure::Infrastructure) -> Touched {
         let before = std::mem::replace(&mut self.core.infrastructure, measured);
         match before.stalled == self.core.infrastructure.stalled {
             true => Touched::None,

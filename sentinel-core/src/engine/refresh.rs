@@ -11,11 +11,11 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use sentinel_proto::peer::{Digest, Opinion};
 use sentinel_proto::types::{MasterName, NodeId};
 
-use crate::groups::GroupsCore;
-use crate::groups::digests::hashed;
-use crate::groups::{GroupSoft, GroupsEffect};
-use crate::odown::OPINION_REFRESH_MS;
-use crate::quorum::show;
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::digests::hashed;
+use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::observe::odown::OPINION_REFRESH_MS;
+use crate::decide::quorum::show;
 use crate::time::MonoTime;
 
 /// The opinions of so few groups are one small frame every other second: less than their digests.

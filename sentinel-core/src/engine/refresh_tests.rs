@@ -5,10 +5,10 @@ use sentinel_proto::{EvidenceClass, WallTime};
 use super::*;
 use crate::engine::Engine;
 use crate::fixture::{at, options, three_nodes};
-use crate::groups::GroupsInput;
-use crate::instance::InstanceFacts;
-use crate::odown::OPINION_TTL_MS;
-use crate::replicated::{Command, apply};
+use crate::decide::groups::GroupsInput;
+use crate::model::instance::InstanceFacts;
+use crate::observe::odown::OPINION_TTL_MS;
+use crate::commit::{Command, apply};
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
@@ -142,9 +142,9 @@ fn no_digest_keeps_a_master_down() {
 fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled() {
     let mut state = three_nodes(options());
     let name = |n: u64| MasterName::new(format!("m{n}")).unwrap();
-    let conditions = |state: &crate::replicated::State, is_overloaded| {
+    let conditions = |state: &crate::commit::State, is_overloaded| {
         let core = Engine::new(NODES[0], Arc::new(state.clone()), MonoTime(1));
-        core.conditions(crate::monitor::Periods::default(), is_overloaded)
+        core.conditions(crate::observe::monitor::Periods::default(), is_overloaded)
     };
     assert!(conditions(&state, true).is_sparing && !conditions(&state, false).is_crowded);
     for n in 10..510 {

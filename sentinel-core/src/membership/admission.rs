@@ -10,7 +10,7 @@ use super::output::Output;
 use super::peers::{Peer, Peers};
 use super::types::{Effect, RaftFacts};
 use super::{HEARD_MS, REPLACE_MS};
-use crate::replicated::Group;
+use crate::commit::Group;
 use crate::time::MonoTime;
 
 /// A cluster that has refused this node is assumed to refuse it again for this long.

@@ -17,11 +17,11 @@ use super::phase::{Phase, Transition};
 use super::reasons::Reason;
 use super::recovery::{self, RecoverRefusal};
 use super::removal::{self, Removal, RemoveRefusal};
-use super::shown::{self, MembersShown};
+use super::snapshot::{self, MembersShown};
 use super::succession::Backer;
 use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
 use super::{admission, explain, follow, statement};
-use crate::replicated::Member;
+use crate::commit::Member;
 use crate::time::MonoTime;
 
 /// One node's membership. See the module's documentation.
@@ -357,19 +357,19 @@ impl MembershipCore {
     pub fn shown(&self, now: MonoTime) -> MembersShown {
         let is_needed =
             removal::is_needed_for_change(&self.known, self.phase.has_surplus_voter(self.raft()), now);
-        shown::cluster(&self.known, &self.reasons, is_needed, now)
+        snapshot::cluster(&self.known, &self.reasons, is_needed, now)
     }
 
     /// Updates only the members of `before`, which is enough while [`Self::is_resting`].
     #[must_use]
     pub fn shown_again(&self, before: &MembersShown, now: MonoTime) -> MembersShown {
-        shown::refreshed(&self.known, before, now)
+        snapshot::refreshed(&self.known, before, now)
     }
 
     /// The trusted sentinels of each master that are not members yet. `SENTINEL SENTINELS` lists them too.
     #[must_use]
     pub fn met(&self, now: MonoTime) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
-        shown::newcomers(&self.known, now)
+        snapshot::newcomers(&self.known, now)
     }
 
     /// What `SENTINEL RAFT REMOVE` would do.

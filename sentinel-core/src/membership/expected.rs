@@ -6,7 +6,7 @@ use sentinel_proto::types::{HostPort, KeyHash};
 
 use super::knowledge::Knowledge;
 use super::types::Dialled;
-use crate::replicated::Expected;
+use crate::commit::Expected;
 use crate::time::MonoTime;
 
 impl Knowledge {

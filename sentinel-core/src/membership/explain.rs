@@ -13,7 +13,7 @@ use super::phase::may_only_join;
 use super::reasons::Reason;
 use super::types::Dialled;
 use super::{GONE_MS, NO_LEADER_MS};
-use crate::infrastructure::{Infrastructure, Measurements, Trouble};
+use crate::observe::infrastructure::{Infrastructure, Measurements, Trouble};
 use crate::time::MonoTime;
 
 /// A node reaches no server if its hellos do not return for this many rounds.

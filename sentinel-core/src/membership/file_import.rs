@@ -6,9 +6,9 @@ use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::output::Output;
 use super::types::{Effect, Topic};
-use crate::replicated::apply_import::is_news;
-use crate::replicated::options::{GroupOptions, OPTIONS, OptionChange};
-use crate::replicated::{Command, Expected, Group};
+use crate::commit::apply_import::is_news;
+use crate::commit::options::{GroupOptions, OPTIONS, OptionChange};
+use crate::commit::{Command, Expected, Group};
 use crate::time::{MonoTime, WallTime};
 
 /// The shortest interval between two proposals of a member about itself.

@@ -6,8 +6,8 @@ use sentinel_proto::types::{HostPort, MasterName};
 use super::knowledge::Knowledge;
 use super::output::Output;
 use super::types::Topic;
-use crate::replicated::Command;
-use crate::replicated::apply_import::{ImportEffect, effect_of};
+use crate::commit::Command;
+use crate::commit::apply_import::{ImportEffect, effect_of};
 use crate::time::WallTime;
 
 /// The configured master `expected` replicates from `address`, which is monitored instead.

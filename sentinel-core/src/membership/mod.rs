@@ -46,7 +46,7 @@ mod presence;
 mod reasons;
 pub mod recovery;
 mod removal;
-mod shown;
+mod snapshot;
 mod statement;
 mod succession;
 mod trust;
@@ -59,7 +59,7 @@ pub use offer::Offer;
 pub use pace::{Rest, rest_after_look_ms};
 pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
-pub use shown::{MemberShown, MembersShown, NameShown, Role};
+pub use snapshot::{MemberShown, MembersShown, NameShown, Role};
 pub use types::{
     BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, Met, Published, RaftFacts,
     RebuildCause, Request, Topic,

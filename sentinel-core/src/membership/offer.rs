@@ -12,7 +12,7 @@ use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::output::Output;
 use super::types::Effect;
-use crate::replicated::{Group, State};
+use crate::commit::{Group, State};
 use crate::time::MonoTime;
 
 /// An offer is repeated this often.

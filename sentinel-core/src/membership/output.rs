@@ -6,7 +6,7 @@ use sentinel_proto::types::MasterName;
 
 use super::reasons::Reason;
 use super::types::{ConfigChange, Effect, Topic};
-use crate::replicated::Command;
+use crate::commit::Command;
 use crate::time::MonoTime;
 
 /// An unanswered proposal or configuration change is repeated after this.

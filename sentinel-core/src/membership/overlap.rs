@@ -3,7 +3,7 @@
 use sentinel_proto::types::MasterName;
 
 use super::knowledge::Knowledge;
-use crate::preflight::Finding;
+use crate::observe::preflight::Finding;
 use crate::time::MonoTime;
 
 const REMEDY: &str = "run one sentinel process per master on the shared host, each with its own file and port. Stop the sentinels of all these masters, remove their data directories, and start them again";

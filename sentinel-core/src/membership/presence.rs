@@ -9,7 +9,7 @@ use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::types::{Config, Dialled};
 use super::{GONE_MS, HELLO_MS, IN_FLIGHT_ENTRIES};
-use crate::replicated::Member;
+use crate::commit::Member;
 use crate::time::MonoTime;
 
 /// Only `remove` goes below this many voters.

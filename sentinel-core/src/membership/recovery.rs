@@ -7,9 +7,9 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use super::knowledge::Knowledge;
-use crate::history::{Branch, Lineage, Position};
-use crate::replicated::audit::Entry;
-use crate::replicated::{Author, BY_OPERATOR, Group, KnownReplica, Signature, State};
+use crate::model::history::{Branch, Lineage, Position};
+use crate::commit::audit::Entry;
+use crate::commit::{Author, BY_OPERATOR, Group, KnownReplica, Signature, State};
 use crate::time::MonoTime;
 
 /// The remedy that every message about a missing majority gives.
@@ -222,7 +222,7 @@ fn successor(group: &Group, roles: &Roles, reports: &Reports) -> Option<(HostPor
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replicated::{Command, GroupOptions, apply};
+    use crate::commit::{Command, GroupOptions, apply};
 
     /// The master's port after a recovery that recorded port 1; `None` if it is paused. Port 0 stands for no master.
     fn recovered(servers: &[(u16, u16)]) -> Option<u16> {

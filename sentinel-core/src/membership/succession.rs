@@ -19,7 +19,7 @@ use super::peers::Peer;
 use super::phase::Transition;
 use super::types::Effect;
 use super::{HELLO_MS, HELLO_SETTLED_MS, RECENT_MS, admission};
-use crate::replicated::{BY_OPERATOR, is_cluster};
+use crate::commit::{BY_OPERATOR, is_cluster};
 use crate::time::MonoTime;
 
 /// All conditions must hold for this long.

@@ -9,21 +9,21 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 
 use super::*;
 use crate::fixture::{at, name};
-use crate::replicated::founding::founded;
-use crate::replicated::{Command, GroupOptions, KnownReplica, Member, State, apply};
+use crate::commit::bootstrap::founded;
+use crate::commit::{Command, GroupOptions, KnownReplica, Member, State, apply};
 use crate::time::{MonoTime, WallTime};
 
 fn key(n: u8) -> PublicKey {
     PublicKey([n; 32])
 }
 
-mod crowd;
-mod lines;
+mod many_masters;
+mod file_lines;
 mod orphan;
-mod refound;
+mod rebuild;
 mod reports;
 mod stuck;
-mod understand;
+mod log_versions;
 
 fn id(n: u8) -> SentinelId {
     SentinelId::from_bytes([n; 20])

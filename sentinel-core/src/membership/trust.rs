@@ -8,7 +8,7 @@ use sentinel_proto::types::{HostPort, MasterName, PublicKey};
 use super::knowledge::Knowledge;
 use super::peers::Peer;
 use super::types::Dialled;
-use crate::replicated::Group;
+use crate::commit::Group;
 use crate::time::MonoTime;
 
 impl Knowledge {

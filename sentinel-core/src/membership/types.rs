@@ -8,8 +8,8 @@ use sentinel_proto::peer::{Backing, JoinAnswer, Left, LeftBecause, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::offer::Offer;
-use crate::names::Names;
-use crate::replicated::{Command, Member, State};
+use crate::model::hostnames::Names;
+use crate::commit::{Command, Member, State};
 
 /// This node's identity and configuration file.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ pub struct Local {
     /// The cluster that last imported the file, or 0.
     pub imported_by: u64,
     /// The options in the file when it was first read, to tell which of `settings` were changed since.
-    pub file_options: Arc<BTreeMap<MasterName, crate::replicated::GroupOptions>>,
+    pub file_options: Arc<BTreeMap<MasterName, crate::commit::GroupOptions>>,
 }
 
 /// A Raft configuration.
@@ -228,7 +228,7 @@ pub enum Input {
     /// The process at this address has our key.
     Copied(HostPort),
     /// The round trips and disks of the members.
-    Measured(Arc<crate::infrastructure::Measurements>),
+    Measured(Arc<crate::observe::infrastructure::Measurements>),
     /// An operator's request.
     Operator(Request),
 }

@@ -5,8 +5,8 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 use smol_str::SmolStr;
 
-use crate::replicated::{Group, Phase, Plan, State};
-use crate::standstill::Standstill;
+use crate::commit::{Group, Phase, Plan, State};
+use crate::commit::disabled::Standstill;
 use crate::time::MonoTime;
 
 mod recheck;
@@ -373,7 +373,7 @@ pub enum NoChoice {
     WouldLose(HostPort),
     /// It would break the guarantee of `durability sync`.
     #[error("{0}: 'sentinel-node why' shows how to continue")]
-    Unproven(crate::durability::Blocker),
+    Unproven(crate::model::durability::Blocker),
     /// Redis's own hand-over bypasses the ledger.
     #[error("COORDINATED is not possible under durability sync: use a plain failover")]
     Coordinated,

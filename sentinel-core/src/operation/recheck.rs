@@ -3,7 +3,7 @@
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use smol_str::SmolStr;
 
-use crate::instance::ChangeMark;
+use crate::model::instance::ChangeMark;
 
 /// What a server must still report for a role change to go ahead. A field that it does not report passes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

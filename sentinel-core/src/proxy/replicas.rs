@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sentinel_proto::types::{HostPort, WallTime};
 
-use crate::replicated::Group;
+use crate::commit::Group;
 
 /// One sentinel's answer to `SENTINEL READABLE`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use sentinel_core::acl::{Policy, Users, load};
+use sentinel_core::clients::acl::{Policy, Users, load};
 
-use crate::file::os_text;
-use crate::file::successor::{self, Step};
+use crate::config::os_text;
+use crate::config::successor::{self, Step};
 
 /// Of a file that does not exist yet: it holds hashes of passwords. One that exists keeps its mode.
 const MODE: u32 = 0o600;
@@ -16,7 +16,7 @@ const MODE: u32 = 0o600;
 /// Redis's text: the file cannot be read, or everything that is wrong in it.
 pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
     let shown = path.display().to_string();
-    let text = crate::file::read_file(path, crate::file::MAX_FILE_BYTES)
+    let text = crate::config::read_file(path, crate::config::MAX_FILE_BYTES)
         .map_err(|error| format!("Error loading ACLs, opening file '{shown}': {error}"))?;
     load(
         &shown,
@@ -49,7 +49,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::file::policy;
+    use crate::config::policy;
 
     #[test]
     fn what_is_written_is_read_and_nothing_else_is_left_behind() {

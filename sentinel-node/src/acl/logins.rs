@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use sentinel_core::acl::{User, Users};
+use sentinel_core::clients::acl::{User, Users};
 use sentinel_proto::command::find_by_full_name;
 use tokio::sync::oneshot;
 
-use crate::file::sha256;
+use crate::config::sha256;
 
 pub(super) fn may_peer(user: &User) -> bool {
     find_by_full_name("sentinel|peer").is_some_and(|spec| user.check(spec, &["sentinel", "peer"]).is_ok())

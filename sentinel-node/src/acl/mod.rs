@@ -1,4 +1,4 @@
-//! The users of this node (rules and decisions: `sentinel_core::acl`).
+//! The users of this node (rules and decisions: `sentinel_core::clients::acl`).
 //!
 //! ```text
 //! file --start--> Users (an immutable snapshot) <--read-- connections, peers
@@ -20,13 +20,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
-use sentinel_core::acl::{Denial, LogEntry, User, Users};
+use sentinel_core::clients::acl::{Denial, LogEntry, User, Users};
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::SharedClock;
-use crate::connected::Clients;
-use crate::file::{Config, policy, sha256};
+use crate::client_table::Clients;
+use crate::config::{Config, policy, sha256};
 
 pub(crate) use logins::credentials;
 use logins::{Changed, may_peer};

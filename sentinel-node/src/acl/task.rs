@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use sentinel_core::acl::{AclLog, Denial, LogEntry, Policy, Users};
+use sentinel_core::clients::acl::{AclLog, Denial, LogEntry, Policy, Users};
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::SharedClock;
-use crate::connected::Clients;
+use crate::client_table::Clients;
 
 use super::logins::{Changed, Logins};
 use super::{Shared, file};

@@ -5,7 +5,7 @@
 //!     for each entry: 1. NodeView::state is swapped    2. events of the changes are published, scripts called
 //!     then:           3. supervisor, quorum, failover are told
 //! RaftStatus --watch (latest wins)--> forwarder --> Gateway --> quorum, failover
-//! anybody --Proposals--> RaftHandle (proposals do not pass the mailbox, see [`crate::write::proposals`])
+//! anybody --Proposals--> RaftHandle (proposals do not pass the mailbox, see [`crate::changes::proposals`])
 //! ```
 //!
 //! * A client that hears `+switch-master` and asks finds the new address: the swap comes before the event.
@@ -31,16 +31,16 @@ use std::sync::Arc;
 use actix::{Actor, Context, Handler, Message, Recipient, ResponseFuture};
 use futures::join;
 use raft_store::{Applied, RaftHandle, RaftRole, RaftStatus};
-use sentinel_core::events::{Seen, of_entry, startup_events};
-use sentinel_core::groups::GroupsInput;
-use sentinel_core::replicated::{Change, State};
+use sentinel_core::clients::events::{Seen, of_entry, startup_events};
+use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::commit::{Change, State};
 use sentinel_proto::{Event, MasterName, NodeId};
 use tokio::runtime;
 use tokio::sync::mpsc;
 
 use super::messages::{EventSink, StateApplied, ToQuorum};
-use crate::read::counted;
-use crate::read::view::NodeView;
+use crate::views::counters;
+use crate::views::view::NodeView;
 use crate::scripts::{ReconfigSink, client_reconfigs};
 
 /// Messages waiting.
@@ -207,7 +207,7 @@ impl Gateway {
         self.call_scripts(&entry, me);
         say_dissolved(&entry.changes);
         if !entry.replayed {
-            counted::applied(&entry.changes);
+            counters::applied(&entry.changes);
         }
         let changed = entry.state.groups_changed_since(&self.published);
         let changed = changed.map(|group| group.name.clone()).collect();

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use sentinel_core::replicated::{Command, GroupOptions, Membership, Outcome, PlanCause, apply};
+use sentinel_core::commit::{Command, GroupOptions, Membership, Outcome, PlanCause, apply};
 use sentinel_proto::{HostPort, MasterName, SentinelId, WallTime};
 
 use super::*;

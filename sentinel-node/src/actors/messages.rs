@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use actix::Message;
-use sentinel_core::groups::Reconf;
-use sentinel_core::groups::{GroupsInput, Times};
-use sentinel_core::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
-use sentinel_core::replicated::State;
+use sentinel_core::decide::groups::Reconf;
+use sentinel_core::decide::groups::{GroupsInput, Times};
+use sentinel_core::observe::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
+use sentinel_core::commit::State;
 use sentinel_proto::event::Event;
 use sentinel_proto::{HostPort, MasterName};
 
@@ -32,7 +32,7 @@ pub struct Assign {
 #[rtype(result = "()")]
 pub struct ShowFlag(pub Option<Reconf>);
 
-/// From the supervisor: do nothing for so long, see [`sentinel_core::monitor::hush_ms`].
+/// From the supervisor: do nothing for so long, see [`sentinel_core::observe::monitor::hush_ms`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Hush(pub std::time::Duration);

@@ -11,18 +11,18 @@ use actix::fut::ActorFuture;
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Recipient, WrapFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::groups::GroupsInput;
-use sentinel_core::groups::Reconf;
-use sentinel_core::monitor::{Listing, MonitorCore, MonitorEffect, MonitorInput};
+use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::decide::groups::Reconf;
+use sentinel_core::observe::monitor::{Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
 use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Stop, ToQuorum};
 use super::timer::Timer;
 use crate::clock::SharedClock;
-use crate::names::Resolver;
-use crate::read::counted::Mailbox;
-use crate::read::view::{InstanceView, LastAnswer, ReportedRole};
+use crate::dns::Resolver;
+use crate::views::counters::Mailbox;
+use crate::views::view::{InstanceView, LastAnswer, ReportedRole};
 use crate::redis::link::LinkHandle;
 use crate::redis::probe::{Probe, ProbeRequest};
 
@@ -368,7 +368,7 @@ pub fn instance_view(
 ) -> InstanceView {
     let facts = core.facts();
     let report = facts.report.as_ref();
-    let link_up = report.is_some_and(|r| r.link == sentinel_core::instance::ReplicationLink::Up);
+    let link_up = report.is_some_and(|r| r.link == sentinel_core::model::instance::ReplicationLink::Up);
     InstanceView {
         last_answer: Arc::clone(last_answer),
         connected: facts.connected,
@@ -403,8 +403,8 @@ pub fn instance_view(
 #[cfg(all(test, target_pointer_width = "64"))]
 mod tests {
     use actix::dev::ContextFut;
-    use sentinel_core::instance::Shown;
-    use sentinel_core::replicated::Group;
+    use sentinel_core::model::instance::Shown;
+    use sentinel_core::commit::Group;
 
     use super::*;
 

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use actix::dev::SendError;
 use actix::{Actor, AsyncContext as _, Context, Handler, Message, Recipient};
 use futures::FutureExt as _;
-use sentinel_core::groups::GroupsInput;
-use sentinel_core::infrastructure::Infrastructure;
-use sentinel_core::replicated::Member;
+use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::observe::infrastructure::Infrastructure;
+use sentinel_core::commit::Member;
 use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::runtime;
@@ -26,9 +26,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::messages::{EventSink, ToQuorum};
 use crate::peers::{LineIs, Met, PeerPorts};
-use crate::read::counted::Mailbox;
-use crate::read::view::NodeView;
-use sentinel_core::events;
+use crate::views::counters::Mailbox;
+use crate::views::view::NodeView;
+use sentinel_core::clients::events;
 
 /// Messages waiting.
 pub const MAILBOX: usize = 256;

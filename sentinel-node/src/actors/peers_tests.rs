@@ -3,7 +3,7 @@ use std::time::Duration;
 use sentinel_proto::{MasterName, SentinelId};
 
 use super::*;
-use crate::read::view::PeerView;
+use crate::views::view::PeerView;
 use sentinel_core::time::MonoTime;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -64,14 +64,14 @@ async fn expect(seen: &mut mpsc::UnboundedReceiver<Seen>, what: &Seen) {
 fn opinions_liveness_and_s_down_reach_their_actors() {
     actix::System::new().block_on(async {
         let (log, mut seen) = mpsc::unbounded_channel();
-        let mut state = sentinel_core::replicated::State::default();
-        let command = sentinel_core::replicated::Command::Monitor {
+        let mut state = sentinel_core::commit::State::default();
+        let command = sentinel_core::commit::Command::Monitor {
             master: MasterName::new("m").unwrap(),
             address: HostPort::new("127.0.0.1", 6379),
-            options: sentinel_core::replicated::GroupOptions::with_quorum(1),
+            options: sentinel_core::commit::GroupOptions::with_quorum(1),
             at: sentinel_proto::WallTime(1),
         };
-        sentinel_core::replicated::apply(&mut state, 1, &command);
+        sentinel_core::commit::apply(&mut state, 1, &command);
         for n in [1, 2, 3] {
             let member = Member::unproven(SentinelId::from_bytes([n; 20]), HostPort::new("127.0.0.1", 26379));
             state.members.insert(NodeId(n.into()), member);

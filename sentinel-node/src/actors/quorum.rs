@@ -13,13 +13,13 @@ use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recip
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::engine::Engine;
-use sentinel_core::groups::{GroupsEffect, GroupsInput};
-use sentinel_core::monitor::{Attention, Conditions, Periods};
+use sentinel_core::decide::groups::{GroupsEffect, GroupsInput};
+use sentinel_core::observe::monitor::{Attention, Conditions, Periods};
 use sentinel_core::operation::{
     Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
 };
-use sentinel_core::overload::Load;
-use sentinel_core::replicated::Command;
+use sentinel_core::observe::overload::Load;
+use sentinel_core::commit::Command;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
 use tokio::sync::oneshot;
@@ -29,10 +29,10 @@ use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
 use crate::peers::Peers;
-use crate::read::counted::{self, Mailbox};
-use crate::read::holds::Hold;
-use crate::read::view::{GroupView, InstanceKey, NodeView};
-use crate::redis::hosts::{Hosts, takes_turns};
+use crate::views::counters::{self, Mailbox};
+use crate::views::holds::Hold;
+use crate::views::view::{GroupView, InstanceKey, NodeView};
+use crate::redis::host_limit::{Hosts, takes_turns};
 use crate::redis::link::LinkHandle;
 
 /// Messages that may wait.
@@ -309,7 +309,7 @@ impl Quorum {
             });
             let is_new = || known.get(name).is_none_or(|cell| cell.load().hold != view.hold);
             if let Some(hold) = soft.hold.as_ref().filter(|_| is_new()) {
-                counted::held(name, hold);
+                counters::held(name, hold);
             }
             match known.get(name) {
                 Some(cell) => cell.store(view),

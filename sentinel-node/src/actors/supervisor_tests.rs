@@ -1,7 +1,7 @@
 //! Which monitors run, by the applied state. Nothing listens at the addresses.
 
 use futures::FutureExt as _;
-use sentinel_core::replicated::{Command, GroupOptions, Member, Membership, Outcome, apply};
+use sentinel_core::commit::{Command, GroupOptions, Member, Membership, Outcome, apply};
 use sentinel_proto::{NodeId, SentinelId, WallTime};
 
 use super::super::messages::EventSink;
@@ -40,7 +40,7 @@ fn supervisor() -> Supervisor {
             quorum_actor: sink.clone().recipient(),
             events,
             kill_script: Arc::new(|_, _| {
-                use sentinel_core::monitor::{MonitorInput, ScriptKill};
+                use sentinel_core::observe::monitor::{MonitorInput, ScriptKill};
                 std::future::ready(MonitorInput::ScriptKill(ScriptKill::NoAnswer)).boxed()
             }),
             names: view.names.clone(),

@@ -6,10 +6,10 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use sentinel_core::quorum::Explanation;
+use sentinel_core::operators::Explanation;
 use sentinel_proto::MasterName;
 
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 
 /// An operator waits no longer; the actor answers within microseconds unless it is flooded.
 const WITHIN: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 
-use crate::file::{AdminConfig, AdminToken, Role};
+use crate::config::{AdminConfig, AdminToken, Role};
 
 use super::failure::Failure;
 

@@ -1,20 +1,20 @@
-//! `POST /v1/apply`: the masters are to be as a text says, see [`crate::file::declared`].
+//! `POST /v1/apply`: the masters are to be as a text says, see [`crate::config::declared`].
 
 use axum::Extension;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::options::Takes;
-use sentinel_core::replicated::{Command, Signature};
+use sentinel_core::commit::options::Takes;
+use sentinel_core::commit::{Command, Signature};
 
-use crate::file::declared::{Difference, Wanted, differences, remarks};
-use crate::file::{MasterConfig, NoIncludes, Role, parse};
-use crate::write::control::Write;
+use crate::config::declared::{Difference, Wanted, differences, remarks};
+use crate::config::{MasterConfig, NoIncludes, Role, parse};
+use crate::changes::control::Write;
 
 use super::failure::Failure;
 use super::model::{Applied, Declared};
-use super::orders::bad_query;
+use super::failover::bad_query;
 use super::routes::{Admin, DryRun, refused};
 
 /// What the text is called in errors.
@@ -38,7 +38,7 @@ pub(super) async fn apply(
     let asked = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
         let Query(DryRun { dry_run }) = query.map_err(|rejected| bad_query(&rejected))?;
         let text = text.map_err(|rejected| bad(rejected.body_text()))?;
-        let text = crate::file::decode(text.to_vec()).map_err(bad)?;
+        let text = crate::config::decode(text.to_vec()).map_err(bad)?;
         Ok((masters(&admin, &text)?, dry_run))
     });
     let (declared, dry_run) = match asked {
@@ -102,7 +102,7 @@ fn bad(error: impl Into<String>) -> Failure {
 /// The masters that the text declares, with scripts only as far as this sentinel lets clients set them.
 fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
     let config = parse(TEXT, text, &mut NoIncludes).map_err(|error| {
-        let cause = crate::file::likely_cause(&error.raw).map(|cause| format!(" Likely cause: {cause}"));
+        let cause = crate::config::likely_cause(&error.raw).map(|cause| format!(" Likely cause: {cause}"));
         bad(format!("{error}{}", cause.unwrap_or_default()))
     })?;
     if let Some(misread) = config.misread_numbers.first() {

@@ -1,4 +1,4 @@
-//! `GET /v1/audit` and `GET /v1/masters/{name}/history`: who changed what, see [`sentinel_core::replicated::audit`].
+//! `GET /v1/audit` and `GET /v1/masters/{name}/history`: who changed what, see [`sentinel_core::commit::audit`].
 //!
 //! Every change has the index of its entry in the log, which only grows. Whoever reads on with the last index that he has misses nothing
 //! that is still kept.
@@ -6,13 +6,13 @@
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::OptionChange;
-use sentinel_core::replicated::audit::{Altered, Entry};
+use sentinel_core::commit::OptionChange;
+use sentinel_core::commit::audit::{Altered, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::failure::Failure;
-use super::orders::bad_query;
+use super::failover::bad_query;
 use super::routes::Admin;
 
 /// Entries answered without `limit`.

@@ -1,4 +1,4 @@
-//! `GET /v1/check` and `/v1/masters/{name}/check`: what would spoil a failover, see [`sentinel_core::preflight`].
+//! `GET /v1/check` and `/v1/masters/{name}/check`: what would spoil a failover, see [`sentinel_core::observe::preflight`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,8 +7,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use futures::future::join_all;
-use sentinel_core::preflight::{Observer, preflight};
-use sentinel_core::replicated::Group;
+use sentinel_core::observe::preflight::{Observer, preflight};
+use sentinel_core::commit::Group;
 use sentinel_proto::peer::Targets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -163,14 +163,14 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
 }
 
 /// Findings about the sentinels themselves, which need no survey.
-fn sentinel_findings(admin: &Admin, group: &Group) -> Vec<sentinel_core::preflight::Finding> {
+fn sentinel_findings(admin: &Admin, group: &Group) -> Vec<sentinel_core::observe::preflight::Finding> {
     let view = &admin.context.view;
     let members = view.members.load();
     let warnings = members
         .warnings
         .iter()
         .filter(|warning| warning.about == group.name.as_str());
-    let no_token = sentinel_core::preflight::no_recovery_token(&view.state.load(), group)
+    let no_token = sentinel_core::observe::preflight::no_recovery_token(&view.state.load(), group)
         .filter(|_| !admin.access.has_admin_token());
     warnings.cloned().chain(no_token).collect()
 }

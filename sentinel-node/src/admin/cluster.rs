@@ -4,14 +4,14 @@ use super::failure::Failure;
 use super::members;
 use super::model::{Health, Members, Removal};
 use super::routes::{Admin, DryRun, changed, refused};
-use crate::file::Role;
-use crate::write::control::{MembersWrite, Write};
+use crate::config::Role;
+use crate::changes::control::{MembersWrite, Write};
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::Signature;
+use sentinel_core::commit::Signature;
 use sentinel_proto::SentinelId;
 
 #[utoipa::path(

@@ -1,8 +1,8 @@
 //! Probes for service managers and load balancers.
 
-use sentinel_core::quorum::Explanation;
+use sentinel_core::operators::Explanation;
 
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 use super::members::why_nothing_acts;
 use super::model::Health;

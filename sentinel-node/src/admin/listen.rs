@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::CancellationToken;
 
-use crate::file::os_text;
+use crate::config::os_text;
 
 use super::routes::{Admin, router};
 

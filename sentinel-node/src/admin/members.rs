@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::groups::Hold;
+use sentinel_core::decide::groups::Hold;
 use sentinel_core::membership::{MemberShown, MembersShown, NameShown};
-use sentinel_core::quorum::Obstacle;
-use sentinel_core::standstill::{BY_OPERATOR, Standstill};
+use sentinel_core::operators::Obstacle;
+use sentinel_core::commit::disabled::{BY_OPERATOR, Standstill};
 use sentinel_proto::MasterName;
 use sentinel_proto::reply::members::gid_text;
 
@@ -59,7 +59,7 @@ fn member(shown: &MemberShown) -> model::Member {
 pub(super) fn other_group(shown: &NameShown) -> Option<String> {
     shown
         .suspended_for
-        .filter(|gid| sentinel_core::replicated::is_cluster(*gid))
+        .filter(|gid| sentinel_core::commit::is_cluster(*gid))
         .map(gid_text)
 }
 

@@ -8,16 +8,16 @@ mod servers;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sentinel_core::infrastructure::Measured;
+use sentinel_core::observe::infrastructure::Measured;
 use sentinel_core::membership::{MembersShown, NameShown, Role};
-use sentinel_core::quorum::Explanation;
+use sentinel_core::operators::Explanation;
 use sentinel_core::time::WallTime;
 
 use self::page::Page;
 use crate::clients::Context;
 use crate::clients::info;
 use crate::log;
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 /// The page without recorded metrics.
 pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanation]) -> String {
@@ -304,7 +304,7 @@ fn masters(page: &mut Page, reader: &Reader<'_>) {
             page.sample(name, &[("master", line.name.as_str())], value(at));
         }
     };
-    let of = |at: usize, value: &dyn Fn(&sentinel_core::replicated::Group) -> u64| {
+    let of = |at: usize, value: &dyn Fn(&sentinel_core::commit::Group) -> u64| {
         groups.get(at).map_or(0, |group| value(group))
     };
     let status = |at: usize| lines.get(at).map_or(0, |line| line.status as u64);

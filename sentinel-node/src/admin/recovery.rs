@@ -4,14 +4,14 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use sentinel_core::replicated::Signature;
+use sentinel_core::commit::Signature;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::failure::Failure;
 use super::routes::{Admin, DryRun, refused};
-use crate::file::{self, Role};
-use crate::write::control::{MembersWrite, Write};
+use crate::config::{self, Role};
+use crate::changes::control::{MembersWrite, Write};
 
 /// The state as a configuration file.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -42,9 +42,9 @@ pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Js
         admin.context.view.state.load(),
         admin.context.parameters.load().shown(crate::log::level()),
     );
-    let text = file::export(&state, &parameters, is_admin);
+    let text = config::export(&state, &parameters, is_admin);
     Json(Export {
-        lacks_passwords: text != file::export(&state, &parameters, true),
+        lacks_passwords: text != config::export(&state, &parameters, true),
         text,
     })
 }

@@ -5,13 +5,13 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use sentinel_core::replicated::Signature;
+use sentinel_core::commit::Signature;
 use sentinel_proto::HostPort;
 use serde::Deserialize;
 
 use super::failure::Failure;
 use super::model::Health;
-use super::orders::{address, bad_query};
+use super::failover::{address, bad_query};
 use super::routes::{Admin, allowed, changed};
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]

@@ -14,11 +14,11 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::Group;
+use sentinel_core::commit::Group;
 use sentinel_proto::HostPort;
 use serde::Deserialize;
 
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 use super::failure::Failure;
 use super::model::Health;

@@ -5,16 +5,16 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::replicated::rollback::{NoWayBack, options_before};
-use sentinel_core::replicated::{Command, Signature};
+use sentinel_core::commit::rollback::{NoWayBack, options_before};
+use sentinel_core::commit::{Command, Signature};
 use serde::Deserialize;
 
-use crate::file::declared::{Difference, Wanted};
+use crate::config::declared::{Difference, Wanted};
 
 use super::apply::shown;
 use super::failure::Failure;
 use super::model::Applied;
-use super::orders::bad_query;
+use super::failover::bad_query;
 use super::routes::{Admin, allowed, refused};
 
 /// A misspelt `dry_run` must not change anything.

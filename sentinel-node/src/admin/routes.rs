@@ -10,8 +10,8 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
-use sentinel_core::replicated::Author;
-use sentinel_core::replicated::options::{Takes, option_named};
+use sentinel_core::commit::Author;
+use sentinel_core::commit::options::{Takes, option_named};
 use sentinel_proto::MasterName;
 use serde::Deserialize;
 use utoipa_axum::router::OpenApiRouter;
@@ -21,14 +21,14 @@ use super::recovery;
 use super::replicas;
 use crate::actors::why::WhyPort;
 use crate::clients::Context;
-use crate::file::Role;
+use crate::config::Role;
 use crate::peers::SightPort;
-use crate::write::control::ControlError;
+use crate::changes::control::ControlError;
 
 use super::access::Access;
 use super::check::{self, Surveyor};
 use super::failure::Failure;
-use super::{apply, audit, console, events, health, openapi, orders, roles, rollback, servers, sight, why};
+use super::{apply, audit, console, events, health, openapi, failover, roles, rollback, servers, reachability, why};
 use super::{cluster, status};
 
 /// Of a request.
@@ -59,7 +59,7 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(status::master))
         .routes(routes!(why::all))
         .routes(routes!(why::one))
-        .routes(routes!(sight::matrix))
+        .routes(routes!(reachability::matrix))
         .routes(routes!(check::all))
         .routes(routes!(check::one))
         .routes(routes!(cluster::group))
@@ -68,13 +68,13 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(status::raft))
         .routes(routes!(events::list))
         .routes(routes!(servers::boot_role))
-        .routes(routes!(orders::failover))
-        .routes(routes!(orders::give_up))
-        .routes(routes!(orders::reset))
-        .routes(routes!(orders::set))
+        .routes(routes!(failover::failover))
+        .routes(routes!(failover::give_up))
+        .routes(routes!(failover::reset))
+        .routes(routes!(failover::set))
         .routes(routes!(rollback::rollback))
-        .routes(routes!(orders::pause))
-        .routes(routes!(orders::resume))
+        .routes(routes!(failover::pause))
+        .routes(routes!(failover::resume))
         .routes(routes!(replicas::add))
         .routes(routes!(replicas::destroy))
         .routes(routes!(servers::drain))

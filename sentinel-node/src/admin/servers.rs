@@ -5,19 +5,19 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::boot::{BootRole, Starting};
-use sentinel_core::replicated::Signature;
+use sentinel_core::clients::boot_role::{BootRole, Starting};
+use sentinel_core::commit::Signature;
 use sentinel_proto::HostPort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::file::Role;
+use crate::config::Role;
 use crate::operations::Told;
-use crate::write::control::ControlError;
+use crate::changes::control::ControlError;
 
 use super::failure::Failure;
 use super::model::Health;
-use super::orders::{address, bad_query};
+use super::failover::{address, bad_query};
 use super::routes::{Admin, changed, refused};
 
 /// `GET /v1/boot-role`.

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use sentinel_core::membership::NameShown;
-use sentinel_core::replicated::options::{OPTIONS, OptionRow, Takes};
-use sentinel_core::replicated::{Group, GroupOptions};
+use sentinel_core::commit::options::{OPTIONS, OptionRow, Takes};
+use sentinel_core::commit::{Group, GroupOptions};
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_proto::reply::info::MasterLine;
 use sentinel_proto::{EvidenceClass, HostPort};
 
 use crate::clients::Context;
 use crate::clients::info;
-use crate::read::instances::Reader;
-use crate::read::view::{InstanceView, ReportedRole};
+use crate::views::instances::Reader;
+use crate::views::view::{InstanceView, ReportedRole};
 
 use super::{members, model, plan};
 

@@ -92,7 +92,7 @@ pub(super) async fn prometheus(State(admin): State<Admin>) -> Response {
             .load()
             .groups
             .keys()
-            .for_each(crate::read::counted::declare);
+            .for_each(crate::views::counters::declare);
         page.push_str(&recorded.render());
     }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response()

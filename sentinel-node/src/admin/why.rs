@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::membership::MembersShown;
-use sentinel_core::quorum::{Explanation, refusal_text};
+use sentinel_core::operators::{Explanation, refusal_text};
 use sentinel_proto::MasterName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -23,7 +23,7 @@ const SAME: &str = "The configuration already matches the file.";
 
 /// The exit status is 0 when all is as the file says, 2 when a dry run found differences, 1 when it was refused.
 pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
-    let text = match crate::file::read_text(&args.file, crate::admin::MAX_BODY_BYTES) {
+    let text = match crate::config::read_text(&args.file, crate::admin::MAX_BODY_BYTES) {
         Ok(text) => text,
         Err(error) => return failed(&format!("cannot apply {}: {error}", args.file.display())),
     };

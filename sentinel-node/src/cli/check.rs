@@ -6,7 +6,7 @@ use sentinel_proto::MasterName;
 
 use crate::admin::check::Finding;
 
-use super::each::of_each;
+use super::per_master::of_each;
 use super::http::Client;
 use super::output::{failed, json, print};
 
@@ -27,7 +27,7 @@ pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
         true => json(&findings),
         false => page(&findings),
     });
-    let is_fault = |finding: &Finding| !sentinel_core::preflight::is_advice(&finding.code);
+    let is_fault = |finding: &Finding| !sentinel_core::observe::preflight::is_advice(&finding.code);
     ExitCode::from(match findings.iter().any(is_fault) {
         true => 2,
         false if findings.is_empty() => 0,

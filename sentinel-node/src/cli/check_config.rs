@@ -7,7 +7,7 @@ use sentinel_proto::WallTime;
 
 use crate::clients::{Settings, check_listeners};
 use crate::clock::{Clock as _, SystemClock};
-use crate::file::{self, Config};
+use crate::config::{self, Config};
 use crate::tls;
 
 use super::http::Client;
@@ -41,10 +41,10 @@ pub(super) fn check_config(client: &Client, args: &CheckConfigArgs) -> ExitCode 
 
 /// Returns the warnings.
 fn check(path: &Path, now: WallTime) -> Result<Vec<String>, String> {
-    let config = file::load_for_check(path, tls::check)?;
+    let config = config::load_for_check(path, tls::check)?;
     Settings::from_config(&config).acl.read_file(&config)?;
     if config.sentinel.rewrite_config == Some(true) {
-        file::check_writable(&config.path).map_err(|why| {
+        config::check_writable(&config.path).map_err(|why| {
             format!(
                 "{} is not writable: {why}. 'sentinel rewrite-config yes' needs that",
                 path.display()
@@ -52,11 +52,11 @@ fn check(path: &Path, now: WallTime) -> Result<Vec<String>, String> {
         })?;
     }
     check_data_dir(&config.data_dir())?;
-    file::settings::check_limits(&config, now)?;
+    config::settings::check_limits(&config, now)?;
     let listeners = check_listeners(&config)?;
     Ok([
         listeners,
-        file::advice(&config),
+        config::advice(&config),
         expiring(&config, now),
         config.warnings,
     ]
@@ -71,7 +71,7 @@ fn check_data_dir(dir: &Path) -> Result<(), String> {
     let problem = match dir.metadata() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
         Ok(found) if !found.is_dir() => Some("it is not a directory".to_owned()),
-        _ => file::check_writable(dir).err(),
+        _ => config::check_writable(dir).err(),
     };
     problem.map_or(Ok(()), |why| {
         Err(format!(

@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use super::target::Target;
 use crate::admin::model::Problem;
 use crate::deadlines::REQUEST;
-use crate::file::os_text;
+use crate::config::os_text;
 use crate::net::dial::connect_any;
 use crate::net::stream::Stream;
 use crate::tls;

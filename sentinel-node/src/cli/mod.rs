@@ -14,7 +14,7 @@ mod check;
 mod check_config;
 mod commands;
 mod downtime;
-mod each;
+mod per_master;
 mod events;
 mod failover;
 mod http;
@@ -37,7 +37,7 @@ mod token;
 mod top;
 mod topology;
 mod why;
-mod words;
+mod descriptions;
 
 pub use args::{Invocation, parse, version};
 pub use commands::Cli;

@@ -60,7 +60,7 @@ fn stored(dir: &Path) -> Result<String, String> {
         .map(|entry| entry.path())
         .collect();
     match raft_store::read_state(if let [only] = &inner[..] { only } else { dir }) {
-        Ok(Some(state)) => Ok(crate::file::export(&state, &[], true)),
+        Ok(Some(state)) => Ok(crate::config::export(&state, &[], true)),
         Ok(None) => Err(format!(
             "{} holds no state: give --dir one sentinel's raft-<port> directory",
             dir.display()

@@ -2,7 +2,7 @@
 
 use crate::admin::model::{ClosedPlan, Instance, Master, MasterSummary, Plan, Status};
 
-use super::words;
+use super::descriptions;
 
 /// The whole page.
 pub(super) fn page(status: &Status, masters: &[Master]) -> String {
@@ -131,7 +131,7 @@ fn instances(master: &Master) -> Vec<Vec<String>> {
             &format!("  {}", instance.role),
             &instance.address,
             &instance.flags,
-            words::condition(&instance.evidence),
+            descriptions::condition(&instance.evidence),
             link(instance),
             &instance.lag_bytes.map_or_else(|| "-".to_owned(), bytes),
             &instance.last_ok_ms.map_or_else(|| "-".to_owned(), ago),
@@ -156,7 +156,7 @@ fn open_plan(plan: &Plan) -> String {
     format!(
         "  failover in epoch {} ({}), led by {}{}: {}\n{}",
         plan.failover_epoch,
-        words::cause(&plan.cause),
+        descriptions::cause(&plan.cause),
         short(&plan.executor),
         if plan.executor_generation > 1 {
             " after a change of failover leader"
@@ -179,9 +179,9 @@ pub(super) fn finished(title: &str, closed: &ClosedPlan) -> String {
     format!(
         "  {title} in epoch {} ({}): {}, {}, estimated loss {loss}\n{}",
         closed.plan.failover_epoch,
-        words::cause(&closed.plan.cause),
+        descriptions::cause(&closed.plan.cause),
         way(&closed.plan),
-        words::outcome(&closed.outcome),
+        descriptions::outcome(&closed.outcome),
         timeline(&closed.plan),
     )
 }
@@ -193,7 +193,7 @@ fn way(plan: &Plan) -> String {
 fn timeline(plan: &Plan) -> String {
     let steps = plan.timeline.iter();
     steps
-        .map(|step| format!("    +{} ms: {}\n", step.offset_ms, words::step(&step.step)))
+        .map(|step| format!("    +{} ms: {}\n", step.offset_ms, descriptions::step(&step.step)))
         .collect()
 }
 

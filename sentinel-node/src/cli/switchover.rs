@@ -7,7 +7,7 @@
 use std::io::BufRead as _;
 use std::process::ExitCode;
 
-use sentinel_core::quorum::loss_text;
+use sentinel_core::operators::loss_text;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Master, MasterSummary, Prediction};
@@ -102,7 +102,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
             print(&format!(
                 "  +{} ms: {}\n",
                 step.offset_ms,
-                super::words::step(&step.step)
+                super::descriptions::step(&step.step)
             ));
         }
         told.clone_from(&plan.timeline);
@@ -118,7 +118,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     if closed.outcome != "done" {
         print(&format!(
             "\nThe switchover failed: {}. Run 'sentinel-node timeline {master}'.\n",
-            super::words::outcome(&closed.outcome)
+            super::descriptions::outcome(&closed.outcome)
         ));
         return Ok(ExitCode::from(2));
     }

@@ -10,7 +10,7 @@ use super::events::local;
 use super::http::{Client, encoded};
 use super::output::{failed, json, print};
 use super::render::{bytes, duration, row, table};
-use super::words;
+use super::descriptions;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TimelineArgs {
@@ -40,15 +40,15 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
 fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     let began = plan.started_at.map_or_else(|| "?".to_owned(), local);
     let to = plan.to.as_deref().unwrap_or("not chosen yet");
-    let how = closed.map_or("in progress", |closed| words::outcome(&closed.outcome));
+    let how = closed.map_or("in progress", |closed| descriptions::outcome(&closed.outcome));
     let mut text = format!(
         "{began}: {}, {} -> {to}: {how}\n",
-        words::cause(&plan.cause),
+        descriptions::cause(&plan.cause),
         plan.from
     );
     let steps = plan.timeline.iter().map(|step| {
         let after = format!("  +{} ms", step.offset_ms);
-        row([after.as_str(), words::step(&step.step)])
+        row([after.as_str(), descriptions::step(&step.step)])
     });
     text.push_str(&table(&steps.collect::<Vec<_>>()));
     for seen in &plan.evidence {
@@ -56,14 +56,14 @@ fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
         let since = duration(seen.age_ms);
         text.push_str(&format!(
             "  sentinel {observer} saw it {} for {since}\n",
-            words::condition(&seen.evidence)
+            descriptions::condition(&seen.evidence)
         ));
     }
     for refused in &plan.refused {
         text.push_str(&format!(
             "  {} was not chosen: {}\n",
             refused.replica,
-            words::refusal(&refused.reason)
+            descriptions::refusal(&refused.reason)
         ));
     }
     let lost = |closed: &ClosedPlan| match closed.loss_bound_bytes {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::file::{AdminToken, Role};
+use crate::config::{AdminToken, Role};
 
 use super::http::Client;
 use super::output::print;

@@ -8,7 +8,7 @@ use sentinel_proto::MasterName;
 use crate::admin::model::{Downtime, Instance, Master};
 
 use super::downtime::line;
-use super::each::of_each;
+use super::per_master::of_each;
 use super::http::Client;
 use super::output::{failed, json, print};
 use super::render::{bytes, duration};
@@ -115,12 +115,12 @@ fn state(server: &Instance) -> (bool, String) {
             format!(
                 "DOWN for {} ({})",
                 duration(ms),
-                super::words::condition(&server.evidence)
+                super::descriptions::condition(&server.evidence)
             ),
         );
     }
     if server.evidence != "alive" {
-        return (false, super::words::condition(&server.evidence).to_owned());
+        return (false, super::descriptions::condition(&server.evidence).to_owned());
     }
     let behind = server.lag_bytes.map(|lag| format!("{} behind", bytes(lag)));
     match (server.link_up, behind) {

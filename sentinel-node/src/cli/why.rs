@@ -126,7 +126,7 @@ fn paragraph(why: &Why) -> String {
             let sentinel = opinion.sentinel.get(..8).unwrap_or(&opinion.sentinel);
             let verdict = if opinion.down { "down" } else { "up" };
             let (evidence, since) = (
-                super::words::condition(&opinion.evidence),
+                super::descriptions::condition(&opinion.evidence),
                 duration(opinion.evidence_ms),
             );
             let _ = writeln!(

@@ -1,7 +1,7 @@
 //! From the audit of the log to what RAFT AUDIT answers.
 
-use sentinel_core::replicated::State;
-use sentinel_core::replicated::audit::Entry;
+use sentinel_core::commit::State;
+use sentinel_core::commit::audit::Entry;
 use sentinel_proto::reply::sentinel::text_map;
 use sentinel_proto::resp::Frame;
 

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::{Buf as _, Bytes, BytesMut};
-use sentinel_core::replicated::Author;
+use sentinel_core::commit::Author;
 use sentinel_proto::reply::{ErrorReply, pubsub};
 use sentinel_proto::resp::{Frame, Limits, Protocol, ProtocolError, RequestDecoder, encode};
 use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::file::{BufferLimits, OutputLimit};
+use crate::config::{BufferLimits, OutputLimit};
 use crate::net::stream::{Endpoint, Stream};
 use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 
@@ -32,7 +32,7 @@ use super::dispatch::{Action, Pattern, dispatch, is_peer};
 use super::pool;
 use super::session::{ReplyMode, Session};
 use super::sockets::say_goodbye;
-use crate::connected::{ClientInfo, Labels};
+use crate::client_table::{ClientInfo, Labels};
 
 /// How often what waits for a client that does not read is compared with its soft limit.
 const SOFT_LIMIT_CHECK: Duration = Duration::from_millis(250);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
-use sentinel_core::replicated::{Author, Signature};
+use sentinel_core::commit::{Author, Signature};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::HostPort;
 use sentinel_proto::command::Renames;
@@ -17,20 +17,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::acl::{Acl, AclSettings};
 use crate::clock::SharedClock;
-use crate::file::{BindAddress, BufferLimits, Config, StaleReads};
+use crate::config::{BindAddress, BufferLimits, Config, StaleReads};
 use crate::net::stream::Stream;
 use crate::operations::Operations;
 use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
-use crate::read::view::NodeView;
-use crate::write::control::Control;
-use crate::write::credentials::CredentialStore;
-use crate::write::rewriter::Rewriter;
+use crate::views::view::NodeView;
+use crate::changes::control::Control;
+use crate::changes::credentials::CredentialStore;
+use crate::changes::rewriter::Rewriter;
 
 use super::pause::Pause;
 use super::rates::Rates;
-use crate::connected::Clients;
-use crate::file::Parameters;
+use crate::client_table::Clients;
+use crate::config::Parameters;
 
 /// Refuses all peers: for tests and a node without peers.
 #[derive(Debug, Clone, Copy)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use sentinel_core::replicated::{Author, Command, GroupOptions, Rejection, Signature};
+use sentinel_core::commit::{Author, Command, GroupOptions, Rejection, Signature};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::command::{ClientFilter, ClientKind, KillFilter, TrackingRequest};
 use sentinel_proto::reply::session::{ClientLine, client_lines, integer};
@@ -12,11 +12,11 @@ use sentinel_proto::reply::{ErrorReply, members};
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use crate::write::control::{ControlError, MembersWrite, Write};
+use crate::changes::control::{ControlError, MembersWrite, Write};
 
 use super::context::Context;
 use super::session::Session;
-use crate::connected::ClientInfo;
+use crate::client_table::ClientInfo;
 
 /// A write, or what comes to one after a look at something.
 #[derive(Debug, Clone)]
@@ -65,7 +65,7 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
     let by = context.signature(author);
     let (operations, mut done) = (&context.operations, Frame::OK);
     let result = match operation {
-        Deferred::Discover(name) => return super::switching::answer(context, name.as_deref()).await,
+        Deferred::Discover(name) => return super::address_wait::answer(context, name.as_deref()).await,
         Deferred::CkQuorum(name) => {
             operations.await_forming(Some(&name)).await;
             return super::sentinel::ck_quorum(context, name.as_str()).unwrap_or_else(Frame::from);

@@ -1,7 +1,7 @@
 //! One request to one action, in the order of Redis (`server.c: processCommand`). No IO, nothing waits.
 
 use bytes::Bytes;
-use sentinel_core::acl::{Denial, Reason};
+use sentinel_core::clients::acl::{Denial, Reason};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::command::{
     ClientRequest, CommandSpec, HelloRequest, Renames, ReplyMode as WireReplyMode, Request, TrackingRequest,
@@ -10,7 +10,7 @@ use sentinel_proto::command::{
 use sentinel_proto::reply::{ErrorReply, commands, help, session as replies};
 use sentinel_proto::resp::Frame;
 
-use crate::file::REDIS_VERSION;
+use crate::config::REDIS_VERSION;
 
 use super::acl::{self, AclOperation, Refusal};
 use super::context::Context;

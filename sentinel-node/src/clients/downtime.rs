@@ -1,6 +1,6 @@
 //! The reply to `SENTINEL DOWNTIMES`.
 
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_core::time::WallTime;
 use sentinel_proto::reply::sentinel::text_map;
 use sentinel_proto::resp::Frame;

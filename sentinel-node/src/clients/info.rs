@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use sentinel_core::replicated::Group;
+use sentinel_core::commit::Group;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::command::InfoSections;
 use sentinel_proto::reply::info::{
@@ -10,10 +10,10 @@ use sentinel_proto::reply::info::{
 };
 use sentinel_proto::resp::Frame;
 
-use crate::file::REDIS_VERSION;
+use crate::config::REDIS_VERSION;
 
 use super::context::Context;
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 /// The reply to INFO.
 pub(super) fn reply(context: &Context, sections: InfoSections) -> Frame {

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::file::BindAddress;
+use crate::config::BindAddress;
 use crate::net::stream::{Endpoint, Stream};
 
 use super::connection;
@@ -116,7 +116,7 @@ fn open(
 ///
 /// # Errors
 /// No host could open them.
-pub(crate) fn check_listeners(config: &crate::file::Config) -> Result<Vec<String>, String> {
+pub(crate) fn check_listeners(config: &crate::config::Config) -> Result<Vec<String>, String> {
     let mut ports: Vec<u16> = [config.port, config.tls.port]
         .into_iter()
         .filter(|port| *port != 0 && !config.bind.is_empty())
@@ -164,7 +164,7 @@ fn check_socket(path: &Path) -> Result<Vec<String>, String> {
             "the directory of unixsocket, {}, must exist at the start",
             folder.display()
         )]),
-        Some(folder) if !path.is_dir() => crate::file::check_writable(folder)
+        Some(folder) if !path.is_dir() => crate::config::check_writable(folder)
             .map(|()| Vec::new())
             .map_err(refused),
         _ => Err(refused("it is a directory".to_owned())),
@@ -202,7 +202,7 @@ fn listen(address: SocketAddr, backlog: u32) -> Result<(TcpListener, SocketAddr)
         let local = listener.local_addr()?;
         Ok((listener, local))
     };
-    open().map_err(|error| crate::file::os_text(&error))
+    open().map_err(|error| crate::config::os_text(&error))
 }
 
 /// Accepts connections until the context is stopped. One task per listener; returns at once.
@@ -230,7 +230,7 @@ async fn accept_loop(context: &Arc<Context>, listener: &Listener) {
             }
             Err(error) => {
                 if !failing {
-                    tracing::warn!("Accepting client connection: {}", crate::file::os_text(&error));
+                    tracing::warn!("Accepting client connection: {}", crate::config::os_text(&error));
                 }
                 failing = true;
                 tokio::time::sleep(ACCEPT_PAUSE).await;

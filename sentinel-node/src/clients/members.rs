@@ -3,7 +3,7 @@
 use sentinel_core::membership::{MemberShown, NameShown};
 use sentinel_proto::reply::members::{MemberDescription, MembersDescription, NameDescription};
 
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 
 /// The group as this node sees it; addresses as clients are told them.
 pub(super) fn description(view: &NodeView) -> MembersDescription {
@@ -24,7 +24,7 @@ fn name(shown: &NameShown) -> NameDescription {
         // Of a pause the reason tells.
         suspended_for: shown
             .suspended_for
-            .filter(|gid| sentinel_core::replicated::is_cluster(*gid)),
+            .filter(|gid| sentinel_core::commit::is_cluster(*gid)),
         classic_sentinels: shown.classic,
         reason: shown.reason.clone(),
     }

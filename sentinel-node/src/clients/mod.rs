@@ -10,7 +10,7 @@
 //! - All of it runs on one thread ([`ClientThread`]); what waits for the disk or the network beyond the client is a task
 //!   elsewhere.
 //! - Requests of one connection are answered in order; a batch of pipelined requests is answered with one write.
-//! - Reads never wait: they are answered from [`NodeView`](crate::read::view::NodeView) in the connection's task.
+//! - Reads never wait: they are answered from [`NodeView`](crate::views::view::NodeView) in the connection's task.
 //! - Memory: an idle connection holds no buffer; a connection that does not read its replies is not read from;
 //!   a subscriber that does not read is closed (bounded queue in the hub).
 //! - Nothing that a client sends can end the process: protocol errors end the connection.
@@ -34,7 +34,7 @@ mod rates;
 mod sentinel;
 mod session;
 mod sockets;
-mod switching;
+mod address_wait;
 #[cfg(test)]
 mod tests;
 mod thread;

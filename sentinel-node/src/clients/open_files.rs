@@ -74,7 +74,7 @@ fn fewer(maxclients: u32, wanted: u64, best: u64, reserved: u64, error: &std::io
     }
     let clients = best.saturating_sub(reserved.min(best / 2));
     let clients = u32::try_from(clients).unwrap_or(u32::MAX);
-    let error = crate::file::os_text(error);
+    let error = crate::config::os_text(error);
     OpenFiles::Fewer(
         clients,
         vec![

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use sentinel_core::boot::{BootRole, Starting};
-use sentinel_core::replicated::{Command, Group};
-use sentinel_core::scripts::{ScriptJob, ScriptPhase};
+use sentinel_core::clients::boot_role::{BootRole, Starting};
+use sentinel_core::commit::{Command, Group};
+use sentinel_core::clients::scripts::{ScriptJob, ScriptPhase};
 use sentinel_proto::command::{
     FailoverKind, MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply,
 };
@@ -16,8 +16,8 @@ use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
 use sentinel_proto::{HostPort, MasterName, glob};
 
-use crate::read::tuning::Tuning;
-use crate::write::control::{MembersWrite, Write};
+use crate::views::tuning::Tuning;
+use crate::changes::control::{MembersWrite, Write};
 
 use super::audit;
 
@@ -26,8 +26,8 @@ use super::deferred::{self, Deferred};
 use super::dispatch::Action;
 use super::downtime;
 use super::members;
-use crate::file::{Change, Parameters, changes};
-use crate::read::instances::{Reader, may_name};
+use crate::config::{Change, Parameters, changes};
+use crate::views::instances::{Reader, may_name};
 
 /// Answers a SENTINEL request.
 pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
@@ -130,8 +130,8 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
 
 fn discover(context: &Context, name: Option<&str>) -> Action {
     let (is_fresh, state) = (context.view.freshness.is_fresh(), context.view.state.load());
-    match (!is_fresh && super::switching::is_catching_up(context))
-        || sentinel_core::switching::is_pending(&state, name)
+    match (!is_fresh && super::address_wait::is_catching_up(context))
+        || sentinel_core::clients::address_wait::is_pending(&state, name)
     {
         true => Action::Control(Deferred::Discover(name.map(str::to_owned))),
         false => Action::Reply(discovered(context, (is_fresh, &state), name)),
@@ -141,7 +141,7 @@ fn discover(context: &Context, name: Option<&str>) -> Action {
 /// The address of one master, or the list of all.
 pub(super) fn discovered(
     context: &Context,
-    (is_fresh, state): (bool, &sentinel_core::replicated::State),
+    (is_fresh, state): (bool, &sentinel_core::commit::State),
     name: Option<&str>,
 ) -> Frame {
     let Some(name) = name else {
@@ -196,7 +196,7 @@ pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorRep
     let (usable, odown_quorum) = (reader.usable_sentinels(group), group.options.odown_quorum);
     let enough = usize::try_from(odown_quorum).is_ok_and(|needed| usable >= needed);
     Ok(
-        match sentinel_core::quorum::Obstacle::committed(&reader.state, group, context.clock.wall()) {
+        match sentinel_core::operators::Obstacle::committed(&reader.state, group, context.clock.wall()) {
             Some(why) if enough && (reader.has_majority() || reader.state.is_lone()) => {
                 ErrorReply::noquorum(format!("{usable} usable Sentinels. {}", why.text())).into()
             }

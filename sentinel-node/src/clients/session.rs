@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sentinel_core::acl::User;
+use sentinel_core::clients::acl::User;
 use sentinel_proto::resp::Protocol;
 
 use crate::acl::Acl;
 
-use crate::connected::Labels;
+use crate::client_table::Labels;
 
 /// State of one connection that requests read and change. Owned by its task.
 #[derive(Debug)]

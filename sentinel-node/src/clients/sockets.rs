@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::file::os_text;
+use crate::config::os_text;
 use crate::net::stream::{Endpoint, Stream};
 
 /// A client that takes longer for its handshake holds a place for nothing.

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
-use sentinel_core::replicated::{Command, GroupOptions, Signature, State, apply};
+use sentinel_core::commit::{Command, GroupOptions, Signature, State, apply};
 use sentinel_proto::command::{CommandSpec, FailoverKind, SimulatedFailure, TABLE};
 use sentinel_proto::resp::{FrameDecoder, Limits, Protocol, encode};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId, WallTime};
@@ -17,10 +17,10 @@ use super::dispatch::{Action, dispatch};
 use super::session::Session;
 use super::{Context, NoPeers, Settings};
 use crate::clock::{Moment, SystemClock};
-use crate::file::Config;
+use crate::config::Config;
 use crate::pubsub::Hub;
-use crate::read::view::NodeView;
-use crate::write::control::{Answer, Control, ControlError, Write};
+use crate::views::view::NodeView;
+use crate::changes::control::{Answer, Control, ControlError, Write};
 
 /// Dispatch must not get as far as a write.
 struct NoWrites;

@@ -4,7 +4,7 @@ use chrono::{DateTime, Local, TimeZone as _};
 use sentinel_core::time::WallTime;
 use serde_json::json;
 
-use crate::file::{LogFormat, LogLevel, LogStyle, LogTimestamps};
+use crate::config::{LogFormat, LogLevel, LogStyle, LogTimestamps};
 
 /// Redis: `LOG_MAX_LEN`, bytes of a message.
 const MAX_MESSAGE_BYTES: usize = 1024;

@@ -9,7 +9,7 @@ use tracing_subscriber::layer::{Context, Layer};
 
 use crate::clock::Clock as _;
 use crate::clock::SystemClock;
-use crate::file::LogLevel;
+use crate::config::LogLevel;
 
 use super::sink::{self, Message};
 

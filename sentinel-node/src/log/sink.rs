@@ -13,7 +13,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::clock::SystemClock;
-use crate::file::{Config, LogLevel, LogStyle};
+use crate::config::{Config, LogLevel, LogStyle};
 
 use super::format::format_line;
 use super::layer::{RedisLayer, set_level};

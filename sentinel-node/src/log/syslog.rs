@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use chrono::{Local, TimeZone as _};
 
-use crate::file::{LogLevel, SyslogConfig};
+use crate::config::{LogLevel, SyslogConfig};
 
 use super::format::cut;
 use super::sink::Message;

@@ -16,7 +16,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::race::race;
 use super::stream::Stream;
-use crate::names::Resolver;
+use crate::dns::Resolver;
 
 /// Source address and TLS of all outgoing connections. Cheap to clone.
 #[derive(Clone, Default)]

@@ -1,15 +1,15 @@
-//! The role that a starting server should take: see [`sentinel_core::boot`].
+//! The role that a starting server should take: see [`sentinel_core::clients::boot_role`].
 
-use sentinel_core::boot::{BootRole, LiveMaster, Running, Starting, boot_role};
-use sentinel_core::history::Position;
-use sentinel_core::replicated::Group;
+use sentinel_core::clients::boot_role::{BootRole, LiveMaster, Running, Starting, boot_role};
+use sentinel_core::model::history::Position;
+use sentinel_core::commit::Group;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 
-use crate::read::view::ReportedRole;
-use crate::write::control::ControlError;
+use crate::views::view::ReportedRole;
+use crate::changes::control::ControlError;
 
 use super::Operations;
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 /// Whose server it is, and what it is to be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Operations {
             None => {
                 let named = master.and_then(|name| reader.group(name));
                 (
-                    named.ok_or_else(|| sentinel_core::requests::unknown_server(server))?,
+                    named.ok_or_else(|| sentinel_core::operators::requests::unknown_server(server))?,
                     server.clone(),
                 )
             }

@@ -1,12 +1,12 @@
 //! Operations on one replication group.
 
-use sentinel_core::replicated::{Command, LedgerChange, Rejection, Signature};
-use sentinel_core::requests;
+use sentinel_core::commit::{Command, LedgerChange, Rejection, Signature};
+use sentinel_core::operators::requests;
 use sentinel_proto::command::FailoverKind;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 
 use super::{Operations, Result};
-use crate::write::control::{ControlError, Write};
+use crate::changes::control::{ControlError, Write};
 
 impl Operations {
     /// Stops failovers and repairs on all sentinels. A failover in progress is not interrupted: the pause is refused.

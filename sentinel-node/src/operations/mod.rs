@@ -1,6 +1,6 @@
 //! What operators can ask of a sentinel. The Redis port and the admin API parse a request, call one method here, and word the result.
 //!
-//! The rules are in [`sentinel_core::requests`]. This service gives them the committed state and the monitors' reports.
+//! The rules are in [`sentinel_core::operators::requests`]. This service gives them the committed state and the monitors' reports.
 
 mod boot_role;
 mod masters;
@@ -11,16 +11,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sentinel_core::replicated::{Command, Signature};
-use sentinel_core::stale::StaleReads;
+use sentinel_core::commit::{Command, Signature};
+use sentinel_core::clients::stale_reads::StaleReads;
 use sentinel_proto::MasterName;
 
 pub(crate) use boot_role::Told;
 
 use crate::clock::SharedClock;
-use crate::read::instances::Reader;
-use crate::read::view::NodeView;
-use crate::write::control::{Control, ControlError, Write};
+use crate::views::instances::Reader;
+use crate::views::view::NodeView;
+use crate::changes::control::{Control, ControlError, Write};
 
 /// Provisioning scripts send commands as soon as the sentinels list each other. Those wait this long for the cluster to form.
 const FORMING_WAIT: Duration = Duration::from_secs(8);

@@ -1,12 +1,12 @@
 //! `SENTINEL SET`: pairs to changes of the log, all or nothing (Sentinel applies pairs up to the first bad one).
 
-use sentinel_core::replicated::OptionChange;
-use sentinel_core::replicated::options::{Takes, option_named};
+use sentinel_core::commit::OptionChange;
+use sentinel_core::commit::options::{Takes, option_named};
 use sentinel_proto::command::SetPair;
 use sentinel_proto::reply::ErrorReply;
 use sentinel_proto::resp::parse_integer;
 
-use crate::file::is_executable;
+use crate::config::is_executable;
 
 use super::Operations;
 

@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use super::dial::gid_text;
 use super::handshake::{Ended, copy_text};
 use super::link::{self, Via};
-use super::roster::Note;
+use super::registry::Note;
 use super::service::{Peers, Shared};
 use super::settings::Live;
 use crate::acl::credentials;
-use crate::file::Parameters;
+use crate::config::Parameters;
 use crate::net::stream::Stream;
 
 /// Takes over a client connection that asked to become a peer connection. Called on the runtime of the clients.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::handshake::{Ended, copy_text};
 use super::link::{self, Via};
 use super::ports::LineIs;
-use super::roster::Note;
+use super::registry::Note;
 use super::service::Shared;
 use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;

@@ -22,7 +22,7 @@ use arc_swap::ArcSwapOption;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use raft_store::transport::TransportError;
-use sentinel_core::infrastructure::{Measured, RoundTrip};
+use sentinel_core::observe::infrastructure::{Measured, RoundTrip};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::{DISK_REPORT_SINCE, DiskReport};
 use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement, Targets};
@@ -31,14 +31,14 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _, ReadHalf, split};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, timeout};
 
-use super::allowance::Allowance;
-use super::door::Pass;
+use super::rate_limit::Allowance;
+use super::handshake_limit::Pass;
 use super::frame::{Encoded, FrameError, FrameReader, MAX_STATEMENT_BYTES, PIECE_BYTES, encode, next_piece};
 use super::handshake::{Ended, Greeted, greet, same_id, send};
 use super::keys::Role;
-use super::roster::{Note, Verdict};
+use super::registry::{Note, Verdict};
 use super::service::{Said, Shared};
-use super::sight::look;
+use super::reachability::look;
 use crate::clock::Moment;
 use crate::net::stream::Stream;
 

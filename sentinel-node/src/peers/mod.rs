@@ -25,22 +25,22 @@
 //! [`sentinel_core::membership::liveness`] (s_down of sentinels).
 
 mod accept;
-mod allowance;
-mod complaints;
-mod crowd;
+mod rate_limit;
+mod warnings;
+mod eviction;
 mod dial;
-mod door;
+mod handshake_limit;
 mod frame;
 mod handshake;
 mod keys;
 mod link;
 mod own_address;
 mod ports;
-mod roll;
-mod roster;
+mod allowlist;
+mod registry;
 mod service;
 mod settings;
-mod sight;
+mod reachability;
 mod transport;
 
 pub use accept::PeerAcceptor;
@@ -49,10 +49,10 @@ pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};
 pub use ports::{LineIs, Met, PeerPorts, RaftService};
-pub use roll::{Roll, RollEntry};
+pub use allowlist::{Roll, RollEntry};
 pub use service::Peers;
 pub use settings::{PeerSecret, PeerSettings, PeerTiming};
-pub use sight::SightPort;
+pub use reachability::SightPort;
 pub use transport::PeerTransport;
 
 #[cfg(test)]

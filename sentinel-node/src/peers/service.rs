@@ -15,14 +15,14 @@ use tokio::task::AbortHandle;
 
 use crate::acl::Acl;
 use crate::clock::SharedClock;
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 
-use super::door::Door;
+use super::handshake_limit::Door;
 use super::frame::{Encoded, MAX_STATEMENT_BYTES, encode};
 use super::link::{Link, ONE_WAY};
 use super::ports::{PeerPorts, RaftService};
-use super::roll::{Book, Roll};
-use super::roster::{Note, Roster};
+use super::allowlist::{Book, Roll};
+use super::registry::{Note, Roster};
 use super::settings::{Live, PeerSettings};
 use super::transport::PeerTransport;
 

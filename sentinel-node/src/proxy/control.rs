@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use bytes::BytesMut;
 use sentinel_core::proxy::Memory;
-use sentinel_core::route::{Mode, Route};
+use sentinel_core::model::durability::Mode;
+use sentinel_core::proxy::route::Route;
 use sentinel_proto::resp::{Frame, encode_command};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::session::Session;
 use super::upstream::{Upstream, ask, has_code, next};
 use crate::deadlines::STEP;
-use crate::redis::dialogue::Dialogue;
+use crate::redis::pipeline::Dialogue;
 
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// Also keeps the server's `timeout` from closing an idle control connection.

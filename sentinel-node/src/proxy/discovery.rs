@@ -4,12 +4,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use sentinel_core::route::{Mode, Route};
+use sentinel_core::model::durability::Mode;
+use sentinel_core::proxy::route::Route;
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName};
 use tokio::sync::watch;
 
-use crate::redis::dialogue::Dialogue;
+use crate::redis::pipeline::Dialogue;
 
 use super::upstream::{Upstream, ask, next};
 use crate::deadlines::STEP;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use sentinel_core::deadlines::{HOLD_LEASE_MS, LONGEST_DRAIN_MS, LONGEST_HOLD_MS};
-use sentinel_core::route::Route;
+use sentinel_core::proxy::route::Route;
 use sentinel_proto::MasterName;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};

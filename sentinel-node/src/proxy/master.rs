@@ -8,7 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use sentinel_core::route::{Mode, Route};
+use sentinel_core::model::durability::Mode;
+use sentinel_core::proxy::route::Route;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

@@ -35,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clients::{OpenFiles, raise_open_files};
 use crate::clock::{Moment, SystemClock};
-use crate::file::Config;
+use crate::config::Config;
 use crate::service::signals::stop_on_signals;
 
 use client::Front;
@@ -168,7 +168,7 @@ fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow
 fn follow_sentinels(
     args: &ProxyArgs,
     sentinels: &upstream::Upstream,
-    routes: &watch::Sender<Option<sentinel_core::route::Route>>,
+    routes: &watch::Sender<Option<sentinel_core::proxy::route::Route>>,
     front: &Front,
 ) {
     let holder = Rc::new(Holder {

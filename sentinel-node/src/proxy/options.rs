@@ -7,7 +7,7 @@ use sentinel_proto::{HostPort, MasterName};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{SharedClock, SystemClock};
-use crate::file::{AuthClients, KeyPair, TlsConfig};
+use crate::config::{AuthClients, KeyPair, TlsConfig};
 use crate::net::outgoing::Outgoing;
 use crate::tls::{self, Tls};
 

@@ -1,6 +1,6 @@
 //! A server that clients may use, with the way to its control connection.
 
-use sentinel_core::route::Route;
+use sentinel_core::proxy::route::Route;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -14,7 +14,7 @@ use crate::deadlines::STEP;
 use crate::net::dial;
 use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;
-use crate::redis::dialogue::{Dialogue, Incoming};
+use crate::redis::pipeline::{Dialogue, Incoming};
 
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
@@ -47,7 +47,7 @@ impl Password {
 
 fn read_password(path: &Path) -> Result<String> {
     let failed = |why: &str| anyhow!("cannot read a password from {}: {why}", path.display());
-    let text = crate::file::read_text(path, 4 << 10).map_err(|why| failed(&why))?;
+    let text = crate::config::read_text(path, 4 << 10).map_err(|why| failed(&why))?;
     let password = text.lines().next().filter(|line| !line.is_empty());
     password
         .map(str::to_owned)

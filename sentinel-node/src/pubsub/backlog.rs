@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use sentinel_core::time::MonoTime;
 
-use crate::file::OutputLimit;
+use crate::config::OutputLimit;
 
 /// What one client is behind. The hub adds messages, the client's connection takes them and writes.
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 //! replayed comes from the applied state, so that it outlives a restart. A switch that is committed at this moment may be
 //! told twice, never not at all.
 
-use sentinel_core::replicated::{Group, Phase, Plan, State};
+use sentinel_core::commit::{Group, Phase, Plan, State};
 use sentinel_core::time::WallTime;
 use sentinel_proto::{Event, HostPort, glob};
 

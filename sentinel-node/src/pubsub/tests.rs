@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::file::OutputLimit;
+use crate::config::OutputLimit;
 
 fn switch(port: u16) -> Event {
     Event::switch_master(

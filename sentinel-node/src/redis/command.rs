@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::monitor::{LinkFailure, MonitorInput};
+use sentinel_core::observe::monitor::{LinkFailure, MonitorInput};
 use sentinel_core::operation::{Operation, OperationResult, Unfit};
 use sentinel_proto::hello::HELLO_CHANNEL;
 use tokio::sync::{mpsc, watch};
@@ -22,7 +22,7 @@ use super::channel::{Channel, Relay};
 use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Retirement};
-use super::look::{AT_ONCE, look, look_ahead};
+use super::recheck::{AT_ONCE, look, look_ahead};
 use super::operate;
 
 use crate::clock::Moment;

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ErrorKind, RedisConnectionInfo, RedisError};
-use sentinel_core::monitor::{Greeting, LinkFailure};
+use sentinel_core::observe::monitor::{Greeting, LinkFailure};
 use sentinel_proto::resp::Frame;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::error::Elapsed;
 
 use super::channel::{Channel, Relay, send};
-use super::dialogue::{Dialogue, Failure};
+use super::pipeline::{Dialogue, Failure};
 use super::link::LinkSettings;
-use super::look::Ahead;
-use super::own_fault;
+use super::recheck::Ahead;
+use super::local_errors;
 use super::reply;
 use crate::clock::Moment;
 use crate::deadlines::STEP;
@@ -243,7 +243,7 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
 }
 
 fn not_connected(error: &io::Error) -> Failure {
-    if let Some(remedy) = own_fault::remedy(error) {
+    if let Some(remedy) = local_errors::remedy(error) {
         return (LinkFailure::OurFault, format!("{error}: {remedy}"));
     }
     let failure = match error.kind() {

@@ -178,7 +178,7 @@ fn encoded(words: &[&str]) -> bytes::Bytes {
 
 #[cfg(test)]
 mod tests {
-    use sentinel_core::replicated::GroupOptions;
+    use sentinel_core::commit::GroupOptions;
     use sentinel_proto::SentinelId;
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;

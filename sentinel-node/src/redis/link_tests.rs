@@ -6,7 +6,7 @@ use sentinel_core::operation::{Condition, Recheck};
 use super::super::fake::{Fake, Reports, master, soon};
 use super::super::hello::{HelloNews, PublishResult};
 use super::*;
-use crate::redis::look::AT_ONCE;
+use crate::redis::recheck::AT_ONCE;
 
 fn granted() -> Permit {
     Box::new(|| std::future::ready(Ok(())).boxed())

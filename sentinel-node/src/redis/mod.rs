@@ -7,21 +7,21 @@
 
 mod channel;
 mod command;
-mod complaint;
+mod warnings;
 mod connect;
 mod coordinated;
-pub(crate) mod dialogue;
+pub(crate) mod pipeline;
 #[cfg(test)]
 mod fake;
 pub mod hello;
 pub mod hello_link;
-pub mod hosts;
+pub mod host_limit;
 pub mod info_text;
 pub mod link;
-mod look;
+mod recheck;
 mod operate;
-mod own_fault;
+mod local_errors;
 pub mod probe;
 mod reply;
-mod strict;
+mod sync;
 pub(crate) mod survey;

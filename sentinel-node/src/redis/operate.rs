@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use redis::{Pipeline, RedisError, Value};
-use sentinel_core::monitor::RoleAnswer;
+use sentinel_core::observe::monitor::RoleAnswer;
 use sentinel_core::operation::{Operation, OperationResult};
 use sentinel_proto::HostPort;
 use sentinel_proto::info::InstanceReport;
@@ -12,7 +12,7 @@ use sentinel_proto::role::RoleReport;
 use super::channel::Channel;
 pub(super) use super::channel::send;
 use super::link::LinkSettings;
-use super::{coordinated, reply, strict};
+use super::{coordinated, reply, sync};
 
 /// After how long the file is to be rewritten, where the order itself leaves that out because clients wait.
 pub(super) fn file_after(what: &Operation) -> Option<Duration> {
@@ -36,7 +36,7 @@ pub(super) async fn operate(
     what: &Operation,
 ) -> OperationResult {
     if let Some(master) = what.strict_role() {
-        return strict::change_role(commands, settings, master)
+        return sync::change_role(commands, settings, master)
             .await
             .unwrap_or_else(|error| OperationResult::Unanswered(error.to_string()));
     }

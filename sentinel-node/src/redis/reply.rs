@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use redis::Value;
-use sentinel_core::monitor::{PingAnswer, RoleAnswer};
+use sentinel_core::observe::monitor::{PingAnswer, RoleAnswer};
 use sentinel_proto::HostPort;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::resp::Frame;

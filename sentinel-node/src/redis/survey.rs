@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::monitor::LinkFailure;
-use sentinel_core::preflight::{Access, Surveyed};
+use sentinel_core::observe::monitor::LinkFailure;
+use sentinel_core::observe::preflight::{Access, Surveyed};
 use sentinel_core::time::WallTime;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::Frame;
 
 use super::connect::converse;
-use super::dialogue::{Dialogue, Failure};
+use super::pipeline::{Dialogue, Failure};
 use super::link::LinkSettings;
 use super::reply::frame_error;
 
@@ -118,7 +118,7 @@ async fn ask(
     surveyed.report = report.clone();
     surveyed.version = report.valkey_version.or(report.version).unwrap_or_default();
     surveyed.has_config_file = report.config_file.is_none_or(|file| !file.is_empty());
-    surveyed.received_per_s = sentinel_core::preflight::received_per_s(&info);
+    surveyed.received_per_s = sentinel_core::observe::preflight::received_per_s(&info);
     let time = dialogue.ask(&[settings.name("TIME")]).await?;
     surveyed.clock_off_ms = clock_off_ms(&time, wall()).unwrap_or(0);
     surveyed.withheld.extend(is_denied(&time).then_some("time"));

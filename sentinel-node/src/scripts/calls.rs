@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Change, Group, State};
+use sentinel_core::commit::{Change, Group, State};
 use sentinel_proto::{HostPort, MasterName, NodeId};
 
 /// Where calls of client-reconfig scripts go. Never blocks.

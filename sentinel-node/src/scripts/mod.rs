@@ -1,7 +1,7 @@
 //! Notification and client-reconfig scripts: which path is run, with which arguments, and the processes themselves.
 //!
 //! ```text
-//! any event ----notify----> path of that master? --> queue (sentinel_core::scripts) --> process, no shell
+//! any event ----notify----> path of that master? --> queue (sentinel_core::clients::scripts) --> process, no shell
 //! a new address -reconfigure->      the same                 |
 //!                                                            +--> NodeView::scripts: PENDING-SCRIPTS, INFO
 //! ```
@@ -31,9 +31,9 @@ use tokio::sync::mpsc;
 pub use calls::{ClientReconfig, ReconfigSink, client_reconfigs};
 
 use crate::clock::SharedClock;
-use crate::file::ScriptKind;
+use crate::config::ScriptKind;
 use crate::pubsub::Hub;
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 use runner::Runner;
 
 /// Handle of the queue; cheap to clone, usable from every thread.

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::io::Errno;
-use sentinel_core::scripts::{JobId, ScriptEffect, ScriptInput, ScriptQueue, StartFailure};
+use sentinel_core::clients::scripts::{JobId, ScriptEffect, ScriptInput, ScriptQueue, StartFailure};
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::clock::SharedClock;
 use crate::pubsub::Hub;
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 use crate::service::title;
 
 /// What starting a process came to.

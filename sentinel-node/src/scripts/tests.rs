@@ -6,14 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sentinel_core::replicated::{Command, GroupOptions, PlanCause, State, apply};
+use sentinel_core::commit::{Command, GroupOptions, PlanCause, State, apply};
 use sentinel_proto::event::{EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::file::{NoIncludes, ScriptPaths, parse};
+use crate::config::{NoIncludes, ScriptPaths, parse};
 use crate::pubsub::Subscription;
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -288,7 +288,7 @@ async fn what_cannot_be_executed_is_an_error_with_status_2() {
         let w = World::new("missing", text);
         let mut events = w.hub.attach(
             1,
-            Arc::new(crate::pubsub::Backlog::new(crate::file::OutputLimit::default())),
+            Arc::new(crate::pubsub::Backlog::new(crate::config::OutputLimit::default())),
             CancellationToken::new(),
         );
         let all = Subscription::Pattern(bytes::Bytes::from_static(b"*"));

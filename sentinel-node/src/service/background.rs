@@ -10,7 +10,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use crate::file::Config;
+use crate::config::Config;
 use crate::service::supervise::supervisor;
 use crate::service::title;
 

@@ -6,7 +6,7 @@ use raft_store::RaftHandle;
 
 use super::resign::resign;
 use crate::deadlines::STEP;
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 
 /// Runs until the store is gone.
 pub async fn watch(raft: RaftHandle, view: Arc<NodeView>) {

@@ -4,7 +4,7 @@
 use raft_store::RaftHandle;
 
 use crate::deadlines::STEP;
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 
 /// Hands Raft leadership to a voter whose disk works, if this node has it.
 pub async fn resign(raft: &RaftHandle, view: &NodeView) {

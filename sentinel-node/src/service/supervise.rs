@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::file::Supervised;
-use crate::read::view::NodeView;
+use crate::config::Supervised;
+use crate::views::view::NodeView;
 
 /// How often the status line is looked at where there is no watchdog.
 const STATUS_PERIOD: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use crate::file::Config;
+use crate::config::Config;
 
 /// Tells the program that it has its title. Not for the programs that it starts.
 pub(crate) const MARK: &str = "SENTINEL_HAS_TITLE";

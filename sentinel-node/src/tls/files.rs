@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{Error, InconsistentKeys};
 use super::TlsError;
 use super::verify::Trust;
 use super::version1::Version1;
-use crate::file::{KeyPair, os_text};
+use crate::config::{KeyPair, os_text};
 
 /// Directives of a certificate, its key and the key's password.
 #[derive(Debug, Clone, Copy)]
@@ -159,7 +159,7 @@ fn read(path: &Path, directive: &'static str) -> Result<Vec<u8>, TlsError> {
     if metadata.len() > MAX_FILE_BYTES {
         return Err(failed("it is too large for a PEM file".to_owned()));
     }
-    crate::file::read_file(path, crate::file::MAX_FILE_BYTES).map_err(failed)
+    crate::config::read_file(path, crate::config::MAX_FILE_BYTES).map_err(failed)
 }
 
 fn certificates(path: &Path, directive: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -37,7 +37,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, ServerConfig, server};
 
 use crate::clock::{SharedClock, SystemClock};
-use crate::file::{AuthClients, TlsConfig};
+use crate::config::{AuthClients, TlsConfig};
 pub use expiry::Expiry;
 use sessions::Sessions;
 use verify::{CheckClient, CheckServer, Trust};

@@ -6,7 +6,7 @@ use sentinel_core::time::MonoTime;
 use tokio_rustls::rustls::server::{ServerSessionMemoryCache, StoresServerSessions};
 
 use crate::clock::SharedClock;
-use crate::file::TlsConfig;
+use crate::config::TlsConfig;
 
 /// Sessions kept at most, whatever the file says: each takes one to two kilobytes.
 const MAX_SESSIONS: u32 = 65_536;

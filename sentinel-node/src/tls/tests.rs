@@ -19,7 +19,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::sessions::Sessions;
 use super::*;
 use crate::clock::Clock;
-use crate::file::ciphers;
+use crate::config::ciphers;
 
 type Issuer = CertifiedIssuer<'static, KeyPair>;
 

@@ -8,7 +8,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::tests::handshake;
 use super::*;
-use crate::file::ciphers;
+use crate::config::ciphers;
 
 const CA: &str = include_str!("testdata/ca.crt");
 const EC_KEY: &str = include_str!("testdata/ec.key");

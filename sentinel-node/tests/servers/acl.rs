@@ -8,7 +8,7 @@
 )]
 
 use crate::server_support::{Client, Server, at, eventually, start};
-use sentinel_node::file::Config;
+use sentinel_node::config::Config;
 use sentinel_proto::MasterName;
 use sentinel_proto::event::Event;
 use sentinel_proto::resp::{Frame, Protocol};

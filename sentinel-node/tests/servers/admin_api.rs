@@ -17,15 +17,15 @@ use std::sync::Arc;
 
 use crate::server_support::{Server, at, healthy, members, name, start, state};
 use sentinel_core::membership::Role;
-use sentinel_core::quorum::{Explanation, Forecast, Obstacle, Stage};
-use sentinel_core::replicated::{
+use sentinel_core::operators::{Explanation, Forecast, Obstacle, Stage};
+use sentinel_core::commit::{
     ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step,
 };
 use sentinel_core::time::WallTime;
 use sentinel_node::admin::{self, Access, Admin, Surveyor};
-use sentinel_node::file::{self, AdminConfig, AdminToken};
+use sentinel_node::config::{self, AdminConfig, AdminToken};
 use sentinel_node::net::outgoing::Outgoing;
-use sentinel_node::read::view::{GroupView, ReportedRole};
+use sentinel_node::views::view::{GroupView, ReportedRole};
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::{Event, EvidenceClass, MasterName, NodeId, SentinelId};
 use serde_json::Value;
@@ -59,8 +59,8 @@ async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
 /// With the rules for that `admin-bind`, on loopback all the same.
 async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> SocketAddr {
     let tokens = [
-        AdminToken::of("grafana", file::Role::Reader, "look"),
-        AdminToken::of("anna", file::Role::Operator, "steer"),
+        AdminToken::of("grafana", config::Role::Reader, "look"),
+        AdminToken::of("anna", config::Role::Operator, "steer"),
     ];
     let listener = admin::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::server_support::{Client, Server, eventually, start};
-use sentinel_node::file::OutputLimit;
+use sentinel_node::config::OutputLimit;
 use sentinel_proto::{Event, MasterName};
 use tokio::io::AsyncReadExt as _;
 

@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::evidence::EvidenceClass;
 use crate::types::{HostPort, MasterName, NodeId, PublicKey};
 
-mod sight;
+mod reachability;
 mod statement;
 
-pub use sight::{SIGHT_SINCE, Seen, Sight, Targets};
+pub use reachability::{SIGHT_SINCE, Seen, Sight, Targets};
 pub use statement::{
     GroupStatement, JoinAnswer, JoinRefusal, Left, LeftBecause, MetGroup, NameStatement, Statement,
 };

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use sentinel_core::instance::InstanceFacts;
-use sentinel_core::instance::Shown;
+use sentinel_core::model::instance::InstanceFacts;
+use sentinel_core::model::instance::Shown;
 use sentinel_core::time::MonoTime;
 
 use super::world::World;

@@ -1,6 +1,6 @@
 //! A monitor's `INFO`. It travels on the probe link, so it neither waits for an operation nor keeps its order with one.
 
-use sentinel_core::monitor::MonitorInput;
+use sentinel_core::observe::monitor::MonitorInput;
 use sentinel_proto::info::InstanceReport;
 
 use super::instances::server_of;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Change, Command, Outcome, State, apply};
+use sentinel_core::commit::{Change, Command, Outcome, State, apply};
 use sentinel_proto::types::NodeId;
 
 /// For so long after it was in touch with a majority a raft_leader may act, and nobody else becomes one.

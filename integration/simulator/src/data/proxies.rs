@@ -1,6 +1,6 @@
 //! The proxies, as far as a failover leader sees them: they drain at once, late or never.
 
-use sentinel_core::groups::GroupsInput;
+use sentinel_core::decide::groups::GroupsInput;
 
 use super::node::Inbound;
 use super::world::World;

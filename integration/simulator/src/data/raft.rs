@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use sentinel_core::events::{Seen, of_entry};
-use sentinel_core::groups::{GroupsInput, Proposer};
-use sentinel_core::replicated::{Command, State};
+use sentinel_core::clients::events::{Seen, of_entry};
+use sentinel_core::decide::groups::{GroupsInput, Proposer};
+use sentinel_core::commit::{Command, State};
 use sentinel_proto::event::EventName;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::NodeId;
@@ -340,7 +340,7 @@ impl World {
         self.tell(node, 0, Inbound::Groups(GroupsInput::Peers(ids)));
         let steady = self.net.steady();
         if steady.is_slow() {
-            let measured = sentinel_core::infrastructure::Infrastructure {
+            let measured = sentinel_core::observe::infrastructure::Infrastructure {
                 round_trip_ms: steady.round_trip,
                 fsync_ms: steady.fsync,
                 stalled: BTreeSet::new(),

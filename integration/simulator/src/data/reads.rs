@@ -1,7 +1,7 @@
-//! What a node answers to clients, as `sentinel-node/src/read` has it.
+//! What a node answers to clients, as `sentinel-node/src/views` has it.
 
-use sentinel_core::monitor::MonitorCore;
-use sentinel_core::stale::{Sighting, StaleReads};
+use sentinel_core::observe::monitor::MonitorCore;
+use sentinel_core::clients::stale_reads::{Sighting, StaleReads};
 use sentinel_core::time::MonoTime;
 
 use super::instances::server_of;

@@ -1,12 +1,12 @@
 //! Histories under `durability sync`: enabling it, the surveys, the operator's override, and how a history may end.
 
-use sentinel_core::durability::{Ledger, Receipt};
-use sentinel_core::groups::GroupsInput;
+use sentinel_core::model::durability::{Ledger, Receipt};
+use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::operation::Wish;
-use sentinel_core::preflight::{Access, Surveyed};
-use sentinel_core::quorum::Explanation;
-use sentinel_core::replicated::{Command, LedgerChange};
-use sentinel_core::requests;
+use sentinel_core::observe::preflight::{Access, Surveyed};
+use sentinel_core::operators::Explanation;
+use sentinel_core::commit::{Command, LedgerChange};
+use sentinel_core::operators::requests;
 use sentinel_proto::info::InstanceReport;
 
 use super::invariants::Kind;

@@ -2,7 +2,7 @@
 //!
 //! Source: MEMBERS R12 ("it moves an address only while n is not settled").
 
-use sentinel_core::replicated::Command;
+use sentinel_core::commit::Command;
 
 use crate::raft_log::Payload;
 use crate::raft_model::Applied;
@@ -13,7 +13,7 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
     else {
         return Ok(());
     };
-    let address = |state: &sentinel_core::replicated::State| {
+    let address = |state: &sentinel_core::commit::State| {
         state.groups.get(master).map(|group| group.address.clone())
     };
     // A removed master has no address to move. A newcomer's file may add it again.

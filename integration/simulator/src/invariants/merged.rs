@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sentinel_core::replicated::{Group, State};
+use sentinel_core::commit::{Group, State};
 use sentinel_proto::types::{HostPort, MasterName, PublicKey};
 
 /// Two clusters have met once they have been able to talk for this long, which covers a period of hellos.

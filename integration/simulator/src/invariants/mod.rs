@@ -1,6 +1,6 @@
 //! What must hold at every moment of every history. One file each, with its source.
 
-mod act_settled;
+mod acts_when_enabled;
 mod epochs;
 pub(crate) mod files_read;
 mod fixed_address;
@@ -9,15 +9,15 @@ pub(crate) mod merged;
 mod nothing_lost;
 mod one_acts;
 mod one_log;
-mod one_settles;
-mod order_of_groups;
-mod settle_or_dissolve;
+mod one_enables;
+mod precedence;
+mod enable_or_dissolve;
 pub(crate) mod succession;
 
 use std::collections::BTreeMap;
 
-use sentinel_core::replicated::merge::MergeStep;
-use sentinel_core::replicated::{Command, Outcome, Rejection};
+use sentinel_core::commit::merge::MergeStep;
+use sentinel_core::commit::{Command, Outcome, Rejection};
 use sentinel_proto::types::{MasterName, NodeId};
 
 use super::coverage::Coverage;
@@ -34,8 +34,8 @@ pub(crate) struct Invariants {
     one_log: one_log::OneLog,
     nothing_lost: nothing_lost::NothingLost,
     majority_kept: majority_kept::MajorityKept,
-    one_settles: one_settles::OneSettles,
-    order: order_of_groups::OrderOfGroups,
+    one_settles: one_enables::OneSettles,
+    order: precedence::OrderOfGroups,
     one_acts: one_acts::OneActs,
     pub(crate) succession: succession::Succession,
     pub(crate) merged: merged::Merged,
@@ -124,7 +124,7 @@ impl Invariants {
         self.check(result);
         self.check(epochs::applied(applied));
         self.check(fixed_address::applied(applied));
-        self.check(settle_or_dissolve::applied(applied));
+        self.check(enable_or_dissolve::applied(applied));
     }
 
     /// Who acts at this moment.
@@ -134,7 +134,7 @@ impl Invariants {
         actors: &[Actor],
         hear: impl Fn(&Actor, &Actor) -> bool,
     ) -> bool {
-        let result = act_settled::acting(&self.settled, actors);
+        let result = acts_when_enabled::acting(&self.settled, actors);
         self.check(result);
         let (side_by_side, result) = self.one_acts.acting(now, actors, hear);
         self.check(result);
@@ -175,7 +175,7 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
         (Command::Merge(step), None) => merge_notes(step).for_each(|note| coverage.note(note)),
         (Command::Claim { .. }, None) => coverage.note("claim applied"),
         (Command::Import { master, .. }, None) => {
-            let address = |state: &sentinel_core::replicated::State| {
+            let address = |state: &sentinel_core::commit::State| {
                 state.groups.get(master).map(|group| group.address.clone())
             };
             let before = address(&applied.before);

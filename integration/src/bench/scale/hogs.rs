@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::house::{House, Watched, name};
+use super::sentinels::{House, Watched, name};
 use super::models::Models;
 use super::run::Seen;
 use crate::harness::sentinel::Program;

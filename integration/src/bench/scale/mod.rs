@@ -1,11 +1,11 @@
 //! Houses with many masters: what watching them costs, and how many failovers at once go.
 
-mod asker;
+mod query_latency;
 mod fleet;
 mod hogs;
-mod house;
+mod sentinels;
 mod models;
-mod played;
+mod modelled_sentinel;
 mod run;
 mod serve;
 

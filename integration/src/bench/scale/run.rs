@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-use super::asker::Asker;
-use super::house::{House, Watched, name};
+use super::query_latency::Asker;
+use super::sentinels::{House, Watched, name};
 use super::models::Models;
 use crate::bench::stats::percentile;
 use crate::harness::Daemon;

@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, LocalSet, spawn_local};
 
 use super::fleet::{Fleet, PORT, Role};
-use super::played::Played;
+use super::modelled_sentinel::Played;
 use crate::harness::time::now;
 
 /// Commands that were received.

@@ -15,8 +15,8 @@ use crate::membership::peers::Peer;
 use crate::membership::recovery::Roles;
 use crate::membership::succession::{has_leader, is_branch};
 use crate::membership::types::{Effect, Topic};
-use crate::replicated::merge::MergeStep;
-use crate::replicated::{Author, Command, FOR_MERGE, Signature, State};
+use crate::commit::merge::MergeStep;
+use crate::commit::{Author, Command, FOR_MERGE, Signature, State};
 use crate::time::{MonoTime, WallTime};
 
 /// A server that has not answered after this long is unreachable.

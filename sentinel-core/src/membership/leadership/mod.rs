@@ -4,7 +4,7 @@ mod merging;
 mod precedence;
 mod reconfigure;
 mod reports;
-mod settle;
+mod enable_failover;
 
 use sentinel_proto::peer::Statement;
 use sentinel_proto::types::NodeId;
@@ -14,10 +14,10 @@ use super::knowledge::Knowledge;
 use super::output::Output;
 use super::presence::Absences;
 use super::types::{RaftFacts, Topic};
-use crate::replicated::Command;
+use crate::commit::Command;
 use crate::time::MonoTime;
 use reports::Reports;
-use settle::Settling;
+use enable_failover::Settling;
 
 /// The state that only the Raft leader has.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
 use crate::membership::succession::Hold;
 use crate::membership::types::Topic;
-use crate::replicated::{Command, FOR_MERGE, is_cluster};
+use crate::commit::{Command, FOR_MERGE, is_cluster};
 
 /// R6: a cluster with nothing settled merges into one that is settled or has precedence. Returns whether it is doing so.
 pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) -> bool {

@@ -12,7 +12,7 @@ use crate::membership::peers::Peer;
 use crate::membership::presence::Absences;
 use crate::membership::types::{ConfigChange, Dialled, Topic};
 use crate::membership::{GONE_MS, IN_FLIGHT_ENTRIES, MAX_MEMBERS, MAX_VOTERS, REPLACE_MS, admission};
-use crate::replicated::{Command, Member};
+use crate::commit::{Command, Member};
 use crate::time::MonoTime;
 
 /// A learner is connected for this long before it becomes a voter.

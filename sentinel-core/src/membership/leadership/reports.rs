@@ -8,7 +8,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 use crate::membership::admission::objection;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
-use crate::settle::ABSENT_MS;
+use crate::observe::repair_delay::ABSENT_MS;
 use crate::time::MonoTime;
 
 #[derive(Debug, Default)]

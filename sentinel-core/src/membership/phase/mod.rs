@@ -13,7 +13,7 @@ use super::join_request::JoinRequest;
 use super::knowledge::Knowledge;
 use super::output::Output;
 use super::types::{BootstrapCause, Effect, RaftFacts, RebuildCause, Request};
-use crate::replicated::State;
+use crate::commit::State;
 use crate::time::MonoTime;
 use joined::Joined;
 use joining::Joining;

@@ -106,7 +106,7 @@ fn settle_waits_for_the_file_of_a_member_that_was_away_for_long() {
 fn a_rival_is_looked_at_by_those_whom_a_file_names_before_a_name_is_settled() {
     let mut node = Node::leading(&[3]);
     let expect = Command::Expect {
-        sentinels: vec![crate::replicated::Expected {
+        sentinels: vec![crate::commit::Expected {
             master: name(),
             myid: None,
             address: at(26_399),

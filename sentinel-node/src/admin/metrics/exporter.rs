@@ -1,11 +1,11 @@
 //! Names and labels that redis_exporter gives to what Sentinel says, for the dashboards and rules that people have.
 
-use sentinel_core::replicated::Group;
+use sentinel_core::commit::Group;
 
 use super::page::Page;
 use super::servers::is_up;
 use crate::clients::info;
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
     page.single("masters", "gauge", "Monitored masters.", reader.listed().count());

@@ -1,10 +1,10 @@
 //! What `why` says, as numbers; and how the last failover went.
 
-use sentinel_core::quorum::{Explanation, Obstacle};
-use sentinel_core::replicated::{RefusalReason, Step};
+use sentinel_core::operators::{Explanation, Obstacle};
+use sentinel_core::commit::{RefusalReason, Step};
 
 use super::page::{Page, seconds};
-use crate::read::instances::Reader;
+use crate::views::instances::Reader;
 
 /// Name, from, to.
 const PHASES: [(&str, Step, Step); 6] = [

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use sentinel_core::replicated::Group;
+use sentinel_core::commit::Group;
 
 use super::page::{Page, seconds};
-use crate::read::instances::Reader;
-use crate::read::view::{InstanceView, ReportedRole};
+use crate::views::instances::Reader;
+use crate::views::view::{InstanceView, ReportedRole};
 
 struct Server<'a> {
     group: &'a Group,

@@ -9,7 +9,7 @@ use ratatui::widgets::{Block, Paragraph, Row, Table, TableState, Wrap};
 
 use crate::admin::model::{Event, Members};
 use crate::admin::why::Why;
-use sentinel_core::replicated::RefusalReason;
+use sentinel_core::commit::RefusalReason;
 
 use super::super::events::clock;
 

@@ -68,7 +68,7 @@ async fn a_member_that_announces_an_unreachable_address_stays_connected() {
 #[tokio::test]
 async fn a_new_announced_address_is_told_to_peers_that_are_connected() {
     let (stacks, addresses) = group().await;
-    let parameters = crate::file::Parameters {
+    let parameters = crate::config::Parameters {
         announce_ip: Some("127.0.0.9".to_owned()),
         ..Default::default()
     };

@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::read::view::NodeView;
+use crate::views::view::NodeView;
 
 /// Longest wait for anything in these tests.
 const DEADLINE: Duration = Duration::from_secs(10);

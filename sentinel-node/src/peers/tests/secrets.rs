@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::acl::{Acl, AclSettings};
-use crate::connected::Clients;
-use crate::file::Config;
+use crate::client_table::Clients;
+use crate::config::Config;
 
 fn with_pass(n: u8, port: u16, user: Option<&str>, pass: Option<&str>) -> PeerSettings {
     let own = |text: Option<&str>| text.map(str::to_owned);
@@ -66,7 +66,7 @@ async fn only_a_user_that_may_be_a_peer_is_one() {
         let rules: Vec<&str> = rules.split(' ').collect();
         let users = &mut config.acl.users;
         users
-            .declare(name.as_bytes(), &rules, &crate::file::policy(false))
+            .declare(name.as_bytes(), &rules, &crate::config::policy(false))
             .unwrap();
     }
     config.acl.declares_default = true;

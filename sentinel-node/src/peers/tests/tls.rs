@@ -7,7 +7,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::clock::SharedClock;
-use crate::file::{AuthClients, TlsConfig};
+use crate::config::{AuthClients, TlsConfig};
 use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;
 use crate::tls::Tls;

@@ -1,7 +1,7 @@
 //! Who changed what, the way back, and announced work.
 
 use super::*;
-use sentinel_core::replicated::{Author, Command, OptionChange, Signature, apply};
+use sentinel_core::commit::{Author, Command, OptionChange, Signature, apply};
 use sentinel_proto::peer::LOG_VERSION;
 
 const RIGHT: &str = "Authorization: Bearer t0ken\r\n";

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::types::HostPort;
 
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 //!
 //! Source: docs/DURABILITY.md.
 
-use sentinel_core::replicated::{Command, LedgerChange, PlanCause};
+use sentinel_core::commit::{Command, LedgerChange, PlanCause};
 
 use super::super::sync::Durability;
 use super::super::world::World;

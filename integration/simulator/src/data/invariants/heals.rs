@@ -3,7 +3,7 @@
 //!
 //! A probe kills a server for good, and keeps every other fault as it is. Source: docs/DURABILITY.md.
 
-use sentinel_core::quorum::guarantee::Level;
+use sentinel_core::decide::quorum::sync::Level;
 
 use super::super::schedule::{At, Fault};
 use super::super::world::World;

@@ -5,7 +5,7 @@
 //! Source: integration/scripts/28-cut-from-the-majority.txt. Where the group's
 //! `replica-witness` is off, nobody asks the replicas.
 
-use sentinel_core::replicated::{Command, PlanCause};
+use sentinel_core::commit::{Command, PlanCause};
 use sentinel_proto::evidence::EvidenceClass;
 
 use super::super::redis::{Process, shown};

@@ -6,12 +6,12 @@ mod confirmed;
 mod convergence;
 mod events;
 mod excluded;
-mod executors;
+mod failover_leaders;
 mod heals;
 mod healthy;
 mod never_held;
 mod paused;
-mod permit;
+mod authorized_promotion;
 mod planned_loss;
 mod reach;
 mod reads;
@@ -23,11 +23,11 @@ use std::ops::Range;
 
 use sentinel_core::operation::Condition;
 use sentinel_core::operation::{Guard, Operation};
-use sentinel_core::replicated::State;
+use sentinel_core::commit::State;
 use sentinel_proto::types::HostPort;
 
 use super::links::Sent;
-use super::orders::Came;
+use super::operations::Came;
 use super::world::World;
 
 /// Names of the invariants.
@@ -115,7 +115,7 @@ impl Kind {
 pub(crate) struct Invariants {
     pub(crate) broken: BTreeMap<Kind, String>,
     now: u64,
-    executors: executors::Executors,
+    executors: failover_leaders::Executors,
     addresses: addresses::Addresses,
     events: events::Events,
     deposed: Option<planned_loss::Deposed>,
@@ -163,7 +163,7 @@ impl Invariants {
         committed: &State,
         to: &HostPort,
     ) {
-        self.check(Kind::Permit, permit::sent(node, what, guard, committed, to));
+        self.check(Kind::Permit, authorized_promotion::sent(node, what, guard, committed, to));
     }
 
     pub(crate) fn published(&mut self, node: usize, entries: Range<usize>, counts: (usize, usize)) {
@@ -194,7 +194,7 @@ impl World {
 
         let result = self.invariants.executors.ordered(node, guard);
         self.invariants.check(Kind::Executors, result);
-        let result = permit::arrived(what, guard, self.log.last());
+        let result = authorized_promotion::arrived(what, guard, self.log.last());
         self.invariants.check(Kind::Permit, result);
         self.invariants.orders.insert(number);
     }

@@ -2,7 +2,7 @@
 //!
 //! Source: docs/DATA.md, rule 2.
 
-use sentinel_core::groups::Hold;
+use sentinel_core::decide::groups::Hold;
 
 use super::super::schedule::{Fault, Profile};
 use super::super::world::World;

@@ -1,6 +1,6 @@
 //! A planned failover loses no write of a master that can be reached, and never records less than it lost.
 
-use sentinel_core::replicated::{Command, Conclusion};
+use sentinel_core::commit::{Command, Conclusion};
 
 use super::super::world::World;
 use super::Kind;
@@ -8,7 +8,7 @@ use super::Kind;
 use crate::data::history::Point;
 use crate::data::redis::By;
 use crate::data::replication::Replaced;
-use sentinel_core::replicated::PlanCause;
+use sentinel_core::commit::PlanCause;
 
 /// A master process that a planned failover replaced, until it replicates from the new master.
 #[derive(Debug)]

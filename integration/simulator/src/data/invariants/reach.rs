@@ -2,8 +2,8 @@
 
 use super::super::redis::Process;
 use super::super::world::World;
-use sentinel_core::groups::GroupSoft;
-use sentinel_core::instance::InstanceFacts;
+use sentinel_core::decide::groups::GroupSoft;
+use sentinel_core::model::instance::InstanceFacts;
 
 /// Who has been in reach for longer is known.
 const KNOWN_MS: u64 = 1_000;

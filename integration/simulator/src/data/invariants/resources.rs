@@ -1,9 +1,9 @@
 //! Nothing grows without end, and nothing is tried again without a pause: the state, the log, orders, what waits for a connection.
 //!
-//! Source: `sentinel-core/src/replicated/limits.rs`; docs/dev/ARCHITECTURE.md.
+//! Source: `sentinel-core/src/commit/limits.rs`; docs/dev/ARCHITECTURE.md.
 
-use sentinel_core::replicated::HISTORY_LENGTH;
-use sentinel_core::replicated::limits::{MAX_REPLICAS, MAX_VALUE_BYTES};
+use sentinel_core::commit::HISTORY_LENGTH;
+use sentinel_core::commit::limits::{MAX_REPLICAS, MAX_VALUE_BYTES};
 
 use super::super::world::World;
 use super::Kind;

@@ -1,0 +1,108 @@
+//! `SLAVEOF NO ONE` is sent by the executor of the open plan only, and to the replica that is chosen in it. Nor does it arrive after a
+//! failover that somebody asked for has gone back to the old master: then there would be two. And the address is
+//! switched to no server that never was a master.
+//!
+//! Source: docs/dev/ARCHITECTURE.md (intent is committed before the act); `sentinel-core/src/reconcile/steps/revoke.rs`.
+
+use sentinel_core::operation::{Guard, Operation};
+use sentinel_core::commit::{ClosedPlan, Phase, Plan, State};
+use sentinel_proto::types::HostPort;
+
+use super::super::log::node_id;
+use super::super::world::World;
+use super::Kind;
+
+impl World {
+    /// An order reaches a server: one of the group's, and not the master that it is to follow under another name.
+    pub(super) fn judge_addressee(&mut self, server: usize, what: &Operation) {
+        if self.is_apart(server) {
+            self.invariants.fail(
+                Kind::Permit,
+                format!("R{server} is not of the group, and is told {what:?}"),
+            );
+        }
+        if matches!(what, Operation::Follow { master, .. } if self.servers.number_of(master) == Some(server))
+        {
+            self.invariants
+                .fail(Kind::Permit, format!("R{server} is made its own replica"));
+        }
+    }
+
+    /// A node proposes the switch.
+    pub(super) fn judge_switch(&mut self, node: usize, to: &HostPort) {
+        if self
+            .servers
+            .number_of(to)
+            .is_none_or(|server| !self.servers.have_been_masters.contains(&server))
+        {
+            self.invariants.fail(
+                Kind::Permit,
+                format!("n{node} switches to {to}, which nobody promoted"),
+            );
+        }
+    }
+}
+
+/// `committed`: the state at the moment of the permit.
+pub(crate) fn sent(
+    node: usize,
+    what: &Operation,
+    guard: &Guard,
+    committed: &State,
+    to: &HostPort,
+) -> Result<(), String> {
+    if !matches!(what, Operation::Promote { .. }) {
+        return Ok(());
+    }
+    let plan = committed
+        .groups
+        .get(&guard.master)
+        .and_then(|g| g.plan.as_deref());
+    let Some(plan) = plan else {
+        return Err(format!("n{node} promotes {to} without an open plan"));
+    };
+    match &plan.phase {
+        Phase::Chosen { replica } if replica == to && plan.executor == node_id(node) => Ok(()),
+        phase => Err(format!(
+            "n{node} promotes {to} while the plan of {:?} is at {phase:?}",
+            plan.executor
+        )),
+    }
+}
+
+/// An operation reaches its server.
+pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Result<(), String> {
+    let Some(plan) = guard
+        .plan
+        .as_ref()
+        .filter(|_| matches!(what, Operation::Promote { .. }))
+    else {
+        return Ok(());
+    };
+    let group = committed.groups.get(&guard.master);
+    // Under `sync`, a released server may be promoted late, because it has no replica to confirm anything. An enrolled one may not.
+    if let Some(ledger) = group.and_then(|group| group.ledger.as_ref()) {
+        let enrolled = plan
+            .replica
+            .as_ref()
+            .filter(|server| ledger.replicas.contains_key(*server));
+        return enrolled.map_or(Ok(()), |server| Err(format!("sync replica {server} is promoted")));
+    }
+    let mut history = group.into_iter().flat_map(|group| &group.history);
+    let closed = history.find(|closed| closed.plan.failover_epoch == plan.failover_epoch);
+    // One that it had given up for another follows at once when it has obeyed.
+    let is_last = |plan: &Plan| {
+        guard
+            .plan
+            .as_ref()
+            .is_some_and(|mark| mark.replica.as_ref() == plan.phase.replica())
+    };
+    let is_over = |closed: &&ClosedPlan| closed.plan.cause.revokes() && !closed.outcome.switched();
+    match closed.filter(|closed| is_over(closed) && is_last(&closed.plan)) {
+        None => Ok(()),
+        Some(closed) => Err(format!(
+            "plan {} ended with {:?}, and {:?} is promoted after that",
+            plan.failover_epoch, closed.outcome, plan.replica
+        )),
+    }
+}

@@ -1,0 +1,55 @@
+//! One executor for each generation of a plan: no two nodes give orders under the same one, and what a former one concluded changes
+//! nothing, however late it is committed.
+//!
+//! Source: docs/dev/ARCHITECTURE.md; sentinel.c has one failover leader per epoch (`sentinelGetLeader`).
+
+use std::collections::BTreeMap;
+
+use sentinel_core::operation::Guard;
+use sentinel_core::commit::Command;
+
+use super::super::log::node_id;
+use super::super::world::World;
+use super::Kind;
+
+#[derive(Debug, Default)]
+pub(crate) struct Executors(BTreeMap<(u64, u32), usize>);
+
+impl Executors {
+    pub(crate) fn ordered(&mut self, node: usize, guard: &Guard) -> Result<(), String> {
+        let Some(plan) = &guard.plan else {
+            return Ok(());
+        };
+        let plan = (plan.failover_epoch, plan.executor_generation);
+        let first = *self.0.entry(plan).or_insert(node);
+        if first == node {
+            return Ok(());
+        }
+        Err(format!(
+            "n{first} and n{node} both execute generation {} of plan {}",
+            plan.1, plan.0
+        ))
+    }
+}
+
+impl World {
+    /// What a node proposed was committed just now, and is in force.
+    pub(crate) fn judge_conclusion(&mut self, node: usize, proposed: &Command) {
+        let Command::Conclude {
+            failover_epoch,
+            executor_generation,
+            ..
+        } = proposed
+        else {
+            return;
+        };
+        let before = &self.log.states[self.log.len() - 1];
+        let plan = before.groups.get(&self.master).and_then(|g| g.plan.as_deref());
+        let is_current = plan
+            .is_some_and(|p| p.executor == node_id(node) && p.executor_generation == *executor_generation);
+        if !is_current {
+            let what = format!("n{node} concludes plan {failover_epoch}, and does not execute it any more");
+            self.invariants.fail(Kind::Executors, what);
+        }
+    }
+}

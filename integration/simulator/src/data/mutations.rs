@@ -1,0 +1,189 @@
+//! What the shell does with a rule out of force: see [`DataMutant`].
+
+use std::sync::Arc;
+
+use sentinel_core::model::instance::InstanceFacts;
+use sentinel_core::operation::{Guard, Operation, OperationResult};
+use sentinel_core::commit::{Command, GroupOptions};
+use sentinel_proto::role::{ReplicaLink, RoleReport};
+use sentinel_proto::types::HostPort;
+
+use super::mutants::DataMutant;
+use super::node::{Current, Request};
+use super::operations::{Came, Sending};
+use super::world::World;
+
+impl DataMutant {
+    /// The group's options.
+    pub(crate) fn change_options(self, options: &mut GroupOptions) {
+        options.replica_witness &= self != Self::NoWitness;
+    }
+}
+
+impl World {
+    pub(crate) fn is_out(&self, mutant: DataMutant) -> bool {
+        self.mutant == Some(mutant)
+    }
+
+    /// What a node makes of its observations.
+    pub(crate) fn as_seen(&self, server: usize, facts: &mut InstanceFacts) {
+        if self.is_out(DataMutant::TwoNames) && facts.address != self.servers.list[server].address {
+            facts.run_id = "".into();
+        }
+    }
+
+    /// What becomes of an operation that arrives.
+    pub(crate) fn operate(
+        &mut self,
+        server: usize,
+        what: &Operation,
+        guard: &Guard,
+        sending: Sending,
+    ) -> Came {
+        let Some(mutant) = self.mutant else {
+            return self.servers.operate(server, what, sending);
+        };
+        match (mutant, what) {
+            (DataMutant::FollowsNobody, Operation::Follow { .. })
+            | (DataMutant::PausesStay, Operation::ResumeWrites)
+            | (DataMutant::OldReports, Operation::ReadAll) => Came::nothing(),
+            (DataMutant::PausesStay, Operation::PauseWrites { ms, .. }) => {
+                let longer = Operation::PauseWrites {
+                    ms: ms * 10,
+                    rehearsal: None,
+                };
+                self.servers.operate(server, &longer, sending)
+            }
+            (DataMutant::OffsetsAhead, Operation::ReadRole) => {
+                self.servers.operate(server, what, sending).ahead()
+            }
+            (DataMutant::SecondUncompared, Operation::ReadRole) if self.has_failed(guard) => {
+                self.servers.operate(server, what, sending).ahead()
+            }
+            (DataMutant::NotDemoted, Operation::StepDown { parking: itself, .. }) => {
+                self.demoted_in_name(server, itself)
+            }
+            (DataMutant::PauseTrusted, Operation::PauseWrites { ms, .. }) => {
+                self.paused_at = self.servers.process(server).map(|p| p.offset);
+                let shorter = Operation::PauseWrites {
+                    ms: ms / 100,
+                    rehearsal: None,
+                };
+                self.servers.operate(server, &shorter, sending)
+            }
+            (DataMutant::PauseTrusted, Operation::StepDown { .. }) => self
+                .servers
+                .operate(server, what, sending)
+                .ended_at(self.paused_at),
+            (DataMutant::OldReports, Operation::Promote { .. }) => {
+                let unchecked = Operation::Promote {
+                    recheck: Box::default(),
+                    is_rehearsed: false,
+                };
+                self.servers.operate(server, &unchecked, sending)
+            }
+            _ => self.servers.operate(server, what, sending),
+        }
+    }
+
+    fn has_failed(&self, guard: &Guard) -> bool {
+        let group = self.log.last().groups.get(&guard.master);
+        group
+            .and_then(|g| g.plan.as_deref())
+            .is_some_and(|plan| !plan.failed.is_empty())
+    }
+
+    /// Says that it follows, and where its stream is, and goes on as a master that takes writes.
+    fn demoted_in_name(&mut self, server: usize, master: &HostPort) -> Came {
+        self.servers.resume_writes(server);
+        let report = match self.servers.read_replication(server) {
+            OperationResult::Done { report, .. } => report,
+            _ => None,
+        };
+        let role = Some(RoleReport::Replica {
+            master: master.clone(),
+            link: ReplicaLink::Connect,
+            offset: -1,
+        });
+        Came::done(OperationResult::Done { role, report })
+    }
+
+    /// What is committed instead.
+    pub(crate) fn as_committed(&self, command: Command) -> Option<Command> {
+        let plan = self.log.last().groups.get(&self.master);
+        let plan = plan.and_then(|g| g.plan.as_deref());
+        match (self.mutant, command, plan) {
+            (
+                Some(DataMutant::GenerationUnread),
+                Command::Conclude {
+                    master,
+                    failover_epoch,
+                    conclusion,
+                    at,
+                    ..
+                },
+                Some(plan),
+            ) if plan.failover_epoch == failover_epoch => Some(Command::Conclude {
+                master,
+                failover_epoch,
+                executor_generation: plan.executor_generation,
+                conclusion,
+                at,
+            }),
+            (Some(DataMutant::NoReasons), mut command, _) => {
+                if let Command::OpenFailover { evidence, .. } = &mut command {
+                    evidence.clear();
+                }
+                Some(command)
+            }
+            (_, command, _) => Some(command),
+        }
+    }
+
+    /// Changes the state after an entry as the mutant would have.
+    pub(crate) fn as_applied(&mut self, command: &Command) {
+        if let (Some(DataMutant::NoLimits), Command::SetOptions { changes, .. }, Some(state)) =
+            (self.mutant, command, self.log.states.last_mut())
+            && let Some(group) = Arc::make_mut(state).groups.get_mut(&self.master)
+        {
+            changes
+                .iter()
+                .for_each(|change| change.make(&mut Arc::make_mut(group).options));
+        }
+    }
+
+    /// What becomes of an answer that nobody waits for any more.
+    pub(crate) fn unawaited_answer(&mut self, node: usize, answer: OperationResult) {
+        if !self.is_out(DataMutant::LateAnswerCounts) {
+            return;
+        }
+        let mut watches = self.nodes[node].memory.iter().flat_map(|memory| &memory.watches);
+        let promotion = watches.find_map(|(instance, watch)| match watch.commands.current.as_ref()? {
+            Current {
+                number,
+                request:
+                    Request {
+                        what: Operation::Promote { .. },
+                        ..
+                    },
+                ..
+            } => Some((*instance, *number)),
+            _ => None,
+        });
+        if let Some((instance, number)) = promotion {
+            self.answered(node, instance, number, answer);
+        }
+    }
+
+    /// What a core is told of an order.
+    pub(crate) fn as_answered(&self, what: &Operation, result: OperationResult) -> OperationResult {
+        match (self.mutant, what, result) {
+            (
+                Some(DataMutant::SilenceIsRefusal),
+                Operation::Promote { .. },
+                OperationResult::Unanswered(why),
+            ) => OperationResult::Refused(why),
+            (.., result) => result,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! A group yields only to one that goes first: two never yield to each other.
+//!
+//! Source: MEMBERS R6 and R8 ("the one of larger rank (equal: of larger gid)").
+
+use std::collections::BTreeMap;
+
+use sentinel_core::commit::{Command, Outcome};
+use sentinel_proto::types::MasterName;
+
+use crate::raft_log::Payload;
+use crate::raft_model::Applied;
+
+#[derive(Debug, Default)]
+pub(crate) struct OrderOfGroups {
+    ranks: BTreeMap<u64, u64>,
+}
+
+impl OrderOfGroups {
+    pub(crate) fn enters(&mut self, gid: u64, rank: u64) {
+        self.ranks.insert(gid, rank);
+    }
+
+    pub(crate) fn applied(
+        &self,
+        applied: &Applied,
+        settled: &BTreeMap<u64, Vec<MasterName>>,
+    ) -> Result<(), String> {
+        let Payload::Command(command) = &applied.entry.payload else {
+            return Ok(());
+        };
+        let (other, settled_there) = match command {
+            Command::Suspend { other, .. } => (*other, false),
+            Command::Dissolve { into } => (*into, settled.contains_key(into)),
+            _ => return Ok(()),
+        };
+        let place = |gid: u64| self.ranks.get(&gid).map(|rank| (*rank, gid));
+        let applies = applied.outcome == Some(Outcome::Done);
+        let yields_wrongly = match (place(other), place(applied.gid)) {
+            (Some(other), Some(own)) => other >= own,
+            _ => false,
+        };
+        if applies && yields_wrongly && !settled_there {
+            return Err(format!(
+                "group {:x} yields to {:x}, which goes after it",
+                applied.gid >> 48,
+                other >> 48
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,309 @@
+//! The engine of a node that is in no group: settings on the disk, and no Raft.
+//!
+//! ```text
+//! propose ──> queue ──> [ take all that wait ] ──> apply to a copy ──> `lone` on the disk ──> view, Applied, answers
+//! ```
+//!
+//! Invariants:
+//! * what was answered with yes is durable; a copy that cannot be stored is thrown away;
+//! * only settings are taken: nothing here is agreed on with anybody, and nothing acts on it;
+//! * the file is not part of a generation: what was set survives joining a group and leaving it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use sentinel_core::commit::{Change, Command, Membership, Outcome, Rejection, State, apply};
+use sentinel_proto::types::{NodeId, SentinelId};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::engine::DRAIN_DEADLINE;
+use crate::error::OpenError;
+use crate::generation::Generation;
+use crate::handle::Proposal;
+use crate::layout;
+use crate::outlet::Outlet;
+use crate::sealed::Kind;
+use crate::status::RaftStatus;
+
+/// Proposals that may wait; more are refused.
+const QUEUE: usize = 1024;
+/// Proposals that one write takes at most.
+const GROUP: usize = 256;
+
+/// Why a lone node does not do something.
+pub(crate) const NOT_IN_A_GROUP: &str = "this sentinel has not joined a cluster yet";
+
+type Answer = oneshot::Sender<Proposal>;
+
+enum Ask {
+    Propose(Box<Command>, Answer),
+    Stop(oneshot::Sender<()>),
+}
+
+/// What the engine shows.
+#[derive(Debug, Clone)]
+struct Shown {
+    state: Arc<State>,
+    /// The last attempt to store failed.
+    failed: Option<String>,
+}
+
+/// The engine of a lone generation.
+pub(crate) struct LoneEngine {
+    generation: Arc<Generation>,
+    queue: mpsc::Sender<Ask>,
+    shown: watch::Receiver<Shown>,
+    outlet: Outlet,
+}
+
+impl LoneEngine {
+    /// Starts it over a state that [`settings`] gave. `announce`: send that state first, as news.
+    pub(crate) async fn start(
+        generation: &Generation,
+        file: PathBuf,
+        state: Arc<State>,
+        outlet: Outlet,
+        status: Arc<watch::Sender<RaftStatus>>,
+        announce: bool,
+    ) -> Self {
+        let generation = Arc::new(generation.clone());
+        if announce {
+            let state = Arc::clone(&state);
+            outlet.send(state.last_applied, state, Vec::new(), false).await;
+        }
+        let (shown_sender, shown) = watch::channel(Shown { state, failed: None });
+        let (queue, asks) = mpsc::channel(QUEUE);
+        let worker = Worker {
+            generation: Arc::clone(&generation),
+            file,
+            outlet: outlet.clone(),
+            shown: shown_sender,
+            status,
+        };
+        tokio::spawn(worker.run(asks));
+        Self {
+            generation,
+            queue,
+            shown,
+            outlet,
+        }
+    }
+
+    pub(crate) fn state(&self) -> Arc<State> {
+        Arc::clone(&self.shown.borrow().state)
+    }
+
+    pub(crate) fn status(&self) -> RaftStatus {
+        status(&self.generation, &self.shown.borrow())
+    }
+
+    pub(crate) async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
+        if !is_setting(&command, self.generation.raft_id) {
+            return Proposal::NoMajority(NOT_IN_A_GROUP.to_owned());
+        }
+        let (answer, answered) = oneshot::channel();
+        match self.queue.try_send(Ask::Propose(Box::new(command), answer)) {
+            Ok(()) => {}
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                return Proposal::NoMajority("too many changes are waiting for the disk".to_owned());
+            }
+            Err(mpsc::error::TrySendError::Closed(_)) => return not_taken(),
+        }
+        match tokio::time::timeout(deadline, answered).await {
+            Ok(Ok(proposal)) => proposal,
+            // Thrown away unseen.
+            Ok(Err(_)) => not_taken(),
+            Err(_) => Proposal::Unknown("not stored in time".to_owned()),
+        }
+    }
+
+    /// Stops it once everything that waits before is done: nothing is written or sent afterwards.
+    pub(crate) async fn stop(&self) -> Arc<State> {
+        let ended = async {
+            let (done, stopped) = oneshot::channel();
+            if self.queue.send(Ask::Stop(done)).await.is_ok() {
+                // An error means that it has ended already.
+                let _ = stopped.await;
+            }
+        };
+        tokio::pin!(ended);
+        if tokio::time::timeout(DRAIN_DEADLINE, &mut ended).await.is_err() {
+            tracing::warn!("raft: applied entries are no longer consumed; stopping");
+            self.outlet.cut();
+            ended.await;
+        }
+        self.state()
+    }
+}
+
+fn not_taken() -> Proposal {
+    Proposal::NoMajority("this sentinel is joining a cluster or shutting down".to_owned())
+}
+
+fn status(generation: &Generation, shown: &Shown) -> RaftStatus {
+    let index = shown.state.last_applied;
+    RaftStatus {
+        last_log: index,
+        committed: index,
+        applied: index,
+        ..RaftStatus::without_engine(generation, shown.failed.clone())
+    }
+}
+
+/// Commands that change settings.
+fn is_setting(command: &Command, me: NodeId) -> bool {
+    match command {
+        Command::Monitor { .. }
+        | Command::Remove { .. }
+        | Command::SetOptions { .. }
+        | Command::SetAddress { .. }
+        | Command::Reset { .. }
+        | Command::AddReplicas { .. }
+        | Command::ForgetAliases { .. }
+        | Command::RecordLineage { .. }
+        | Command::Import { .. }
+        | Command::Claim { .. }
+        | Command::WatchByAll { .. } => true,
+        Command::Admit { node, .. } => *node == me,
+        Command::Signed { command, .. } => is_setting(command, me),
+        _ => false,
+    }
+}
+
+/// The state of a lone node: the stored one, else `base`, without what only a group agrees on. Blocks on the disk.
+pub(crate) fn settings(file: &Path, base: &State, me: NodeId, myid: &SentinelId) -> Result<State, OpenError> {
+    let stored = layout::read(file, Kind::Lone)?;
+    Ok(own(stored.unwrap_or_else(|| base.clone()), me, myid))
+}
+
+/// A state with this node as its only member, under its present raft id. Whom the file names stays: RESET may have
+/// forgotten some of them.
+fn own(mut state: State, me: NodeId, myid: &SentinelId) -> State {
+    let known = state.members.get(&me).cloned();
+    let known = known.or_else(|| state.members.values().find(|m| m.myid == *myid).cloned());
+    state.members = known.into_iter().map(|member| (me, member)).collect();
+    state.membership = Arc::new(Membership {
+        watched_by_all: state.membership.watched_by_all.clone(),
+        expected: state.membership.expected.clone(),
+        ..Membership::default()
+    });
+    state
+}
+
+/// One proposal that was applied to the copy, and what came of it: the state after it and its changes.
+struct Tried {
+    answer: Answer,
+    result: Result<(Arc<State>, Vec<Change>), Rejection>,
+}
+
+struct Worker {
+    generation: Arc<Generation>,
+    file: PathBuf,
+    outlet: Outlet,
+    shown: watch::Sender<Shown>,
+    status: Arc<watch::Sender<RaftStatus>>,
+}
+
+impl Worker {
+    async fn run(self, mut asks: mpsc::Receiver<Ask>) {
+        self.publish_status();
+        let mut stopped = None;
+        while stopped.is_none() {
+            let Some(first) = asks.recv().await else {
+                return;
+            };
+            let (mut group, mut next) = (Vec::new(), Some(first));
+            while let Some(ask) = next {
+                match ask {
+                    Ask::Propose(command, answer) => group.push((command, answer)),
+                    Ask::Stop(done) => {
+                        stopped = Some(done);
+                        break;
+                    }
+                }
+                next = if group.len() < GROUP {
+                    asks.try_recv().ok()
+                } else {
+                    None
+                };
+            }
+            self.perform(group).await;
+        }
+        if let Some(done) = stopped {
+            // Nobody may be waiting any more.
+            let _ = done.send(());
+        }
+    }
+
+    async fn perform(&self, group: Vec<(Box<Command>, Answer)>) {
+        let before = Arc::clone(&self.shown.borrow().state);
+        let mut state = Arc::clone(&before);
+        let mut all_tried = Vec::with_capacity(group.len());
+        for (command, answer) in group {
+            let mut next = State::clone(&state);
+            let index = next.last_applied.saturating_add(1);
+            let result = match apply(&mut next, index, &command) {
+                (Outcome::Done, changes) => {
+                    state = Arc::new(next);
+                    Ok((Arc::clone(&state), changes))
+                }
+                (Outcome::Rejected(why), _) => Err(why),
+            };
+            all_tried.push(Tried { answer, result });
+        }
+        if !Arc::ptr_eq(&state, &before) {
+            if let Err(why) = self.store(state).await {
+                self.not_stored(&why, all_tried);
+                return;
+            }
+        }
+        for Tried { answer, result } in all_tried {
+            let proposal = match result {
+                Ok((state, changes)) => Proposal::Yes {
+                    index: self.show(state, changes).await,
+                },
+                Err(why) => Proposal::No(why),
+            };
+            // The asker may have gone.
+            drop(answer.send(proposal));
+        }
+    }
+
+    async fn show(&self, state: Arc<State>, changes: Vec<Change>) -> u64 {
+        let index = state.last_applied;
+        self.shown.send_replace(Shown {
+            state: Arc::clone(&state),
+            failed: None,
+        });
+        self.publish_status();
+        self.outlet.send(index, state, changes, false).await;
+        index
+    }
+
+    fn not_stored(&self, why: &str, all_tried: Vec<Tried>) {
+        tracing::error!(error = %why, "raft: cannot store the settings");
+        self.shown
+            .send_modify(|shown| shown.failed = Some(why.to_owned()));
+        self.publish_status();
+        for tried in all_tried {
+            // After a failed sync nobody knows what the next start finds.
+            let proposal = Proposal::Unknown(format!("not stored: {why}"));
+            drop(tried.answer.send(proposal));
+        }
+    }
+
+    async fn store(&self, state: Arc<State>) -> Result<(), String> {
+        let file = self.file.clone();
+        let write = move || layout::write(&file, Kind::Lone, &state);
+        match tokio::task::spawn_blocking(write).await {
+            Ok(written) => written.map_err(|e| e.to_string()),
+            Err(e) => Err(e.to_string()),
+        }
+    }
+
+    fn publish_status(&self) {
+        let status = status(&self.generation, &self.shown.borrow());
+        self.status.send_replace(status);
+    }
+}

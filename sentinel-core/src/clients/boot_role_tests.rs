@@ -1,0 +1,214 @@
+use std::sync::Arc;
+
+use sentinel_proto::types::WallTime;
+
+use super::*;
+use crate::fixture::{at, lineage, name, options, three_nodes};
+use crate::model::history::Record;
+
+fn position(offset: u64) -> Option<Position> {
+    Some(Position {
+        id: "aaaa".into(),
+        offset,
+    })
+}
+
+fn record(keys: u64, persists: bool) -> Record {
+    Record {
+        in_sync: true,
+        run_id: "run".into(),
+        position: position(500),
+        keys,
+        persists,
+        has_aof: false,
+        // A replica always has the snapshot of its last full sync.
+        was_master: !persists,
+        config_file: Default::default(),
+        executable: Default::default(),
+        seen: WallTime(1),
+    }
+}
+
+/// The master at 6379 and replicas at 6380 and 6381, with what is recorded of each.
+fn group(records: [Option<Record>; 3]) -> Group {
+    let state = three_nodes(options());
+    let mut group = (**state.groups.get(&name()).unwrap()).clone();
+    let known = Arc::make_mut(&mut group.lineage);
+    *known = (*lineage(&["aaaa"])).clone();
+    known.servers = (6379..)
+        .zip(records)
+        .filter_map(|(port, record)| Some((at(port), record?)))
+        .collect();
+    group
+}
+
+fn live(offset: u64) -> LiveMaster {
+    LiveMaster {
+        run_id: "run".to_owned(),
+        position: position(offset),
+    }
+}
+
+fn told(group: &Group, port: u16, has_data: Option<bool>, master: Option<LiveMaster>) -> BootRole {
+    let server = &at(port);
+    let starting = Starting {
+        server,
+        has_data,
+        waited_ms: 0,
+    };
+    boot_role(group, starting, &Running { master, ..both() })
+}
+
+/// Both replicas are up.
+fn both() -> Running {
+    Running {
+        replicas: [at(6380), at(6381)].into(),
+        ..Running::default()
+    }
+}
+
+#[test]
+fn a_master_with_data_waits_for_a_while() {
+    let full = || Some(record(5, true));
+    let all = group([full(), full(), full()]);
+    let server = &at(6379);
+    let ask = |waited_ms, running: &[u16]| {
+        let starting = Starting {
+            server,
+            has_data: Some(true),
+            waited_ms,
+        };
+        let running = Running {
+            replicas: running.iter().map(|port| at(*port)).collect(),
+            ..Running::default()
+        };
+        boot_role(&all, starting, &running)
+    };
+    let wait = BootRole::Wait(BootWait::Others(vec![at(6381)]));
+    assert_eq!(ask(0, &[6380]), wait);
+    let grace_ms = all.options.data_grace_ms;
+    // Who may have an old snapshot takes no writes before it is compared.
+    assert_eq!(ask(0, &[6380, 6381]), BootRole::ReplicaOf(at(6379)));
+    assert_eq!(ask(grace_ms, &[6380]), BootRole::ReplicaOf(at(6379)));
+    assert_eq!(ask(grace_ms, &[]), BootRole::Master);
+}
+
+#[test]
+fn a_paused_master_is_told_to_be_one_since_nobody_would_tell_it_later() {
+    let full = || Some(record(5, true));
+    let all = group([full(), full(), full()]);
+    let running = Running {
+        is_left_alone: true,
+        ..both()
+    };
+    let ask = |has_data| {
+        let starting = Starting {
+            server: &at(6379),
+            has_data: Some(has_data),
+            waited_ms: 0,
+        };
+        boot_role(&all, starting, &running)
+    };
+    assert_eq!(ask(true), BootRole::Master);
+    assert!(matches!(ask(false), BootRole::Wait(BootWait::Holders(_))));
+}
+
+#[test]
+fn an_empty_master_is_none_while_somebody_may_hold_data() {
+    let full = || Some(record(5, true));
+    let all = group([full(), full(), full()]);
+    let itself = BootRole::ReplicaOf(at(6379));
+    assert_eq!(told(&all, 6379, Some(false), None), itself);
+    let ask = |group: &Group, running: &Running, waited_ms| {
+        let starting = Starting {
+            server: &at(6379),
+            has_data: Some(false),
+            waited_ms,
+        };
+        boot_role(group, starting, running)
+    };
+    let nobody = Running::default();
+    let holders = BootRole::Wait(BootWait::Holders(vec![at(6380), at(6381)]));
+    assert_eq!(ask(&all, &nobody, 0), holders);
+    assert_eq!(ask(&all, &nobody, u64::MAX), holders);
+    // It keeps nothing over a restart, one of the others does.
+    let cache = group([Some(record(5, false)), Some(record(5, false)), full()]);
+    let holders = BootRole::Wait(BootWait::Holders(vec![at(6381)]));
+    assert_eq!(ask(&cache, &nobody, 0), holders);
+    assert_eq!(told(&cache, 6379, None, None), itself);
+    for nothing in [group([None, None, None]), group([full(), None, None])] {
+        assert_eq!(told(&nothing, 6379, Some(false), None), BootRole::Master);
+    }
+}
+
+#[test]
+fn a_replica_copies_only_who_has_what_it_held() {
+    let full = || Some(record(5, true));
+    let all = group([full(), full(), full()]);
+    let of = |port| BootRole::ReplicaOf(at(port));
+    let told = |has_data, master| told(&all, 6380, has_data, master);
+    assert_eq!(told(None, Some(live(600))), of(6379));
+    assert_eq!(told(None, None), of(6380), "who comes later may have less");
+    assert_eq!(told(Some(false), None), of(6379), "nothing to lose");
+    let another = LiveMaster {
+        run_id: "new".to_owned(),
+        ..live(600)
+    };
+    assert_eq!(
+        told(None, Some(another)),
+        of(6380),
+        "it came back, and nobody compared"
+    );
+    let foreign = LiveMaster {
+        position: Some(Position {
+            id: "bbbb".into(),
+            offset: 9,
+        }),
+        ..live(0)
+    };
+    assert_eq!(told(None, Some(foreign)), of(6380));
+}
+
+#[test]
+fn a_new_server_waits_for_a_master() {
+    let all = group([Some(record(5, true)), None, None]);
+    assert_eq!(told(&all, 1, None, Some(live(1))), BootRole::ReplicaOf(at(6379)));
+    let wait = BootWait::NoMaster(at(6379));
+    assert_eq!(told(&all, 1, None, None), BootRole::Wait(wait));
+}
+
+/// After an outage of everything the replicas start at once, and the master once they are there.
+#[test]
+fn a_cold_start_of_everything_goes_on() {
+    let records = || {
+        [
+            None,
+            Some(record(0, true)),
+            Some(record(5, false)),
+            Some(record(5, true)),
+        ]
+        .into_iter()
+    };
+    for a in records() {
+        for b in records() {
+            for disks in 0..8u8 {
+                let group = group([a.clone(), b.clone(), Some(record(5, true))]);
+                let ask = |port: u16, running: &Running| {
+                    let starting = Starting {
+                        server: &at(port),
+                        has_data: Some(disks & (1 << (port - 6379)) != 0),
+                        waited_ms: 0,
+                    };
+                    boot_role(&group, starting, running)
+                };
+                let nobody = Running::default();
+                for replica in [6380, 6381] {
+                    assert!(matches!(ask(replica, &nobody), BootRole::ReplicaOf(_)));
+                }
+                let told = ask(6379, &both());
+                let starts = !matches!(told, BootRole::Wait(_));
+                assert!(starts, "{told:?}");
+            }
+        }
+    }
+}

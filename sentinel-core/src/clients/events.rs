@@ -1,0 +1,494 @@
+//! What a node says about a change of the replicated state: Sentinel's events, in Sentinel's order. Pure.
+//!
+//! ```text
+//! change          every node                      executor only                    others only
+//! PlanOpened      +new-epoch, +vote-for-leader    +try-failover, +elected-leader,
+//!                                                 +failover-state-select-slave
+//! ReplicaChosen                                   +selected-slave,
+//!                                                 +failover-state-send-slaveof-noone
+//! Switched        +switch-master, +slave ...      +promoted-slave before,          +config-update-from
+//!                                                 +failover-state-reconf-slaves    before
+//!                                                 after
+//! PlanClosed                                      +failover-end, -failover-abort-...
+//! ```
+//!
+//! * Only names that this node watches are spoken of, as by a sentinel that has no others in its file; but `+switch-master`, and
+//!   the `+slave` after it, come for all names of the group, because address queries answer for all.
+//! * In another group of sentinels ([`jumped`]) only the difference to what was said before is news.
+//! * The executor is what Sentinel calls the leader of a failover; its log reads like that leader's log, the others'
+//!   like those of followers.
+//! * `+switch-master` comes once from each node, when the switch is applied, and `+slave` for every replica right after
+//!   it: clients depend on both.
+//!
+//! References: sentinel.c `sentinelStartFailover`, `sentinelVoteLeader`, `sentinelFailoverSelectSlave`,
+//! `sentinelResetMasterAndChangeAddress`. Deviations from Sentinel: `+switch-master` comes when the switch is committed, not
+//! after the last replica follows, so `+failover-state-reconf-slaves` and `+failover-end` name the new address; an attempt
+//! that ended because the master came back is `-failover-abort-not-elected`, for Sentinel has no name for it.
+
+mod servers;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
+use crate::commit::disabled::BY_OPERATOR;
+use crate::observe::delegation::{counts, watchers_differ, watches_here};
+use sentinel_proto::event::{Event, EventName, InstanceRef};
+use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId};
+
+/// A state, and who this node is to Raft in it.
+#[derive(Debug, Clone, Copy)]
+pub struct Seen<'a> {
+    /// The state.
+    pub state: &'a State,
+    /// This node.
+    pub me: NodeId,
+}
+
+impl<'a> Seen<'a> {
+    fn watches(self, master: &MasterName) -> bool {
+        watches_here(self.state, self.me, master)
+    }
+
+    /// The others that watch a name.
+    fn sentinels(self, master: &'a MasterName) -> impl Iterator<Item = &'a Member> {
+        let Self { state, me } = self;
+        let others = state.members.iter().filter(move |(node, _)| **node != me);
+        let watch = others.filter(move |(node, _)| state.watches(**node, master));
+        watch.map(|(_, member)| member)
+    }
+}
+
+/// The events of an entry, or of a snapshot (no changes), or of the first state of another group that this node shows.
+#[must_use]
+pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+    let other_group = before.state.membership.gid != after.state.membership.gid;
+    if changes.is_empty() || other_group {
+        return jumped(before, after);
+    }
+    let mut events: Vec<Event> = changes
+        .iter()
+        .flat_map(|change| of_change(change, before.state, after.state, after.me))
+        .collect();
+    if watchers_differ(before.state, after.state) {
+        events.extend(watch_changed(before, after));
+    }
+    events
+}
+
+/// The events of one change. `before` and `after`: the state before and after the entry that made it.
+#[must_use]
+pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> Vec<Event> {
+    let seen = Seen { state: after, me };
+    match change {
+        Change::MemberAdded(..)
+        | Change::MemberMoved(..)
+        | Change::MemberGone(..)
+        | Change::Settled(_)
+        | Change::Suspended(..)
+        | Change::Resumed(_)
+        | Change::Dissolved(_) => of_sentinels(change, Seen { state: before, me }, seen),
+        Change::PlanOpened(_)
+        | Change::ReplicaChosen(..)
+        | Change::ExecutorChanged { .. }
+        | Change::Switched { .. }
+        | Change::PlanClosed { .. } => of_plan(change, before, seen),
+        Change::Monitored(group) => about_watched(seen, &group.name, |_| monitored(group, seen)),
+        Change::Removed(group) => {
+            let watched = Seen { state: before, me }.watches(&group.name);
+            let event = || Event::about(EventName::MonitorEnd, &master_of(group));
+            watched.then(event).into_iter().collect()
+        }
+        Change::OptionSet(master, option) => about_watched(seen, master, |group| {
+            let text = option.event_text();
+            let (name, value) = text.split_once(' ').unwrap_or((&text, ""));
+            vec![Event::set(&master_of(group), name, &[value])]
+        }),
+        Change::Reset(master) => about_watched(seen, master, |group| {
+            vec![Event::about(EventName::ResetMaster, &master_of(group))]
+        }),
+        Change::LossAccepted(_) | Change::Parked(_) | Change::Released(_) | Change::Downtime(..) => {
+            servers::of_servers(change, seen)
+        }
+        Change::ReplicaAdded(master, replica) => about_watched(seen, master, |group| {
+            vec![Event::about(EventName::Slave, &replica_of(group, replica))]
+        }),
+        // Epochs rise only with a plan, whose events begin with the new epoch.
+        Change::EpochRaised(_) => Vec::new(),
+        Change::AddressSet { master, from, to } => about_group(after, master, |group| moved(group, from, to)),
+    }
+}
+
+/// About the members of the group of sentinels, and what it may act on.
+fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event> {
+    match change {
+        Change::MemberAdded(node, member) => about_sentinel(EventName::Sentinel, *node, member, seen),
+        Change::MemberMoved(node, member, _) => member_moved(*node, member, seen),
+        Change::MemberGone(node, member) => about_sentinel(EventName::SentinelEnd, *node, member, before),
+        Change::Settled(master) => about_watched(seen, master, |_| {
+            vec![Event::settled(master, seen.state.membership.gid)]
+        }),
+        Change::Suspended(master, BY_OPERATOR) => {
+            about_watched(seen, master, |_| vec![Event::paused(master, true)])
+        }
+        Change::Suspended(master, other) => {
+            about_watched(seen, master, |_| vec![Event::suspended(master, *other, true)])
+        }
+        Change::Resumed(master) => about_watched(seen, master, |_| {
+            let other = before.state.membership.suspended.get(master).copied();
+            match other {
+                Some(BY_OPERATOR) => vec![Event::paused(master, false)],
+                other => vec![Event::suspended(master, other.unwrap_or(0), false)],
+            }
+        }),
+        // `Dissolved` is not about a master: the gateway logs it.
+        _ => Vec::new(),
+    }
+}
+
+/// About a failover, from its plan's opening to its end.
+fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
+    let Seen { state: after, me } = seen;
+    match change {
+        Change::PlanOpened(master) => about_watched(seen, master, |group| plan_opened(group, after, me)),
+        Change::ReplicaChosen(master, replica) => about_watched(seen, master, |group| {
+            if group.plan.as_deref().is_none_or(|plan| plan.executor != me) {
+                return Vec::new();
+            }
+            let replica = replica_of(group, replica);
+            vec![
+                Event::about(EventName::SelectedSlave, &replica),
+                Event::about(EventName::FailoverStateSendSlaveofNoone, &replica),
+            ]
+        }),
+        Change::ExecutorChanged { master, to, .. } => {
+            about_watched(seen, master, |group| executor_changed(group, *to, after, me))
+        }
+        Change::Switched {
+            master,
+            from,
+            to,
+            executor,
+            ..
+        } => about_group(after, master, |group| {
+            let mut events = match seen.watches(master) {
+                true => before_switch(group, (from, to), *executor, before, me),
+                false => Vec::new(),
+            };
+            events.extend(moved(group, from, to));
+            if *executor == me {
+                events.push(Event::about(
+                    EventName::FailoverStateReconfSlaves,
+                    &master_of(group),
+                ));
+            }
+            events
+        }),
+        Change::PlanClosed {
+            master,
+            executor,
+            outcome,
+            ..
+        } => about_group(after, master, |group| {
+            if *executor == me {
+                plan_closed(group, outcome)
+            } else {
+                Vec::new()
+            }
+        }),
+        _ => Vec::new(),
+    }
+}
+
+/// The difference between two states that are not one entry apart: what changed for clients, without the steps in between.
+/// Nothing when nothing did.
+#[must_use]
+pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+    let all = before.me != after.me || watchers_differ(before.state, after.state);
+    let changed: Vec<&Arc<Group>> = match all {
+        true => after.state.groups.values().collect(),
+        false => after.state.groups_changed_since(before.state).collect(),
+    };
+    let is_new = |group: &&&Arc<Group>| !before.state.groups.contains_key(&group.name);
+    let new = changed.iter().filter(is_new).count();
+    let some_are_gone = before.state.groups.len().saturating_add(new) > after.state.groups.len();
+    // Most entries change nothing that is told, and there may be hundreds of groups.
+    let mut events = match all || some_are_gone {
+        true => no_longer_watched(before, after),
+        false => Vec::new(),
+    };
+    for group in changed {
+        let name = &group.name;
+        match before.state.groups.get(name) {
+            Some(known) if before.watches(name) && after.watches(name) => {
+                events.extend(difference(known, group, before, after));
+            }
+            _ if after.watches(name) => events.extend(with_replicas(group, after)),
+            Some(known) if known.address != group.address => {
+                events.extend(moved(group, &known.address, &group.address));
+            }
+            _ => {}
+        }
+    }
+    events
+}
+
+/// The names that this node watches from now on, and no longer, of those that the group had before and has now.
+fn watch_changed(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+    let both = |name: &MasterName| before.state.groups.contains_key(name);
+    let mut events = no_longer_watched(before, after);
+    events.retain(|event| {
+        let master = event.master.as_ref();
+        master.is_some_and(|name| after.state.groups.contains_key(name))
+    });
+    for (name, group) in after.state.groups.iter() {
+        if both(name) && !before.watches(name) && after.watches(name) {
+            events.extend(with_replicas(group, after));
+        }
+    }
+    events
+}
+
+fn no_longer_watched(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+    let groups = before.state.groups.values();
+    groups
+        .filter(|group| before.watches(&group.name) && !after.watches(&group.name))
+        .map(|group| Event::about(EventName::MonitorEnd, &master_of(group)))
+        .collect()
+}
+
+/// What is new about a master that was watched before.
+fn difference(known: &Group, group: &Group, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+    let mut events = match known.address == group.address {
+        false => moved(group, &known.address, &group.address),
+        true => {
+            let new = group.replicas.keys().filter(|r| !known.replicas.contains_key(*r));
+            new.map(|replica| Event::about(EventName::Slave, &replica_of(group, replica)))
+                .collect()
+        }
+    };
+    fn by_id<'a>(seen: Seen<'a>, group: &'a Group) -> BTreeMap<&'a SentinelId, &'a Member> {
+        let sentinels = seen.sentinels(&group.name);
+        sentinels.map(|member| (&member.myid, member)).collect()
+    }
+    let (was, is) = (by_id(before, known), by_id(after, group));
+    let gone = was.iter().filter(|(id, _)| !is.contains_key(*id));
+    let come = is.iter().filter(|(id, _)| !was.contains_key(*id));
+    let gone = gone.map(|(_, member)| (EventName::SentinelEnd, member));
+    let come = come.map(|(_, member)| (EventName::Sentinel, member));
+    events.extend(
+        gone.chain(come)
+            .map(|(name, member)| Event::about(name, &sentinel_of(group, member))),
+    );
+    events
+}
+
+/// The events of a start with state already in the log: `+monitor` for each master, as Sentinel does.
+#[must_use]
+pub fn startup_events(seen: Seen<'_>) -> Vec<Event> {
+    let groups = seen
+        .state
+        .groups
+        .values()
+        .filter(|group| seen.watches(&group.name));
+    groups
+        .map(|group| Event::monitor(&master_of(group), group.options.odown_quorum))
+        .collect()
+}
+
+/// `+sdown` or `-sdown` of another sentinel: one for each master that both watch, as Sentinel keeps it once per master.
+#[must_use]
+pub fn sentinel_sdown(member: &Member, down: bool, seen: Seen<'_>) -> Vec<Event> {
+    let name = if down {
+        EventName::Sdown
+    } else {
+        EventName::SdownEnd
+    };
+    let mut members = seen.state.members.iter();
+    let node = members.find(|(_, known)| known.myid == member.myid);
+    node.map(|(node, _)| about_sentinel(name, *node, member, seen))
+        .unwrap_or_default()
+}
+
+/// Nothing when the group is gone: a later change of the same entry removed it.
+fn about_group(state: &State, master: &MasterName, build: impl FnOnce(&Group) -> Vec<Event>) -> Vec<Event> {
+    state
+        .groups
+        .get(master)
+        .map(|group| build(group))
+        .unwrap_or_default()
+}
+
+/// The same, of a name that this node watches.
+fn about_watched(
+    seen: Seen<'_>,
+    master: &MasterName,
+    build: impl FnOnce(&Group) -> Vec<Event>,
+) -> Vec<Event> {
+    match seen.watches(master) {
+        true => about_group(seen.state, master, build),
+        false => Vec::new(),
+    }
+}
+
+fn master_of(group: &Group) -> InstanceRef {
+    InstanceRef::master(&group.name, &group.address)
+}
+
+fn replica_of(group: &Group, replica: &HostPort) -> InstanceRef {
+    InstanceRef::replica(replica, &group.name, &group.address)
+}
+
+fn sentinel_of(group: &Group, member: &Member) -> InstanceRef {
+    InstanceRef::sentinel(&member.myid, &member.address, &group.name, &group.address)
+}
+
+/// One event for each master that this node and the member watch. `seen`: a state in which it is one.
+fn about_sentinel(name: EventName, node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
+    let Seen { state, me } = seen;
+    let groups = state.groups.values();
+    groups
+        .filter(|group| node != me && seen.watches(&group.name) && counts(state, me, node, &group.name))
+        .map(|group| Event::about(name, &sentinel_of(group, member)))
+        .collect()
+}
+
+fn member_moved(node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
+    let Seen { state, me } = seen;
+    let both = |group: &&Arc<Group>| seen.watches(&group.name) && counts(state, me, node, &group.name);
+    let mut groups = state.groups.values().filter(both);
+    let Some(first) = groups.next().filter(|_| node != me) else {
+        return Vec::new();
+    };
+    let mut events = vec![Event::sentinel_address_switch(
+        &master_of(first),
+        &member.address,
+        &member.myid,
+    )];
+    let others = groups.count();
+    if others > 0 {
+        events.push(Event::sentinel_address_update(
+            &sentinel_of(first, member),
+            others,
+        ));
+    }
+    events
+}
+
+fn monitored(group: &Group, seen: Seen<'_>) -> Vec<Event> {
+    let mut events = vec![Event::monitor(&master_of(group), group.options.odown_quorum)];
+    let others = seen.sentinels(&group.name);
+    events.extend(others.map(|member| Event::about(EventName::Sentinel, &sentinel_of(group, member))));
+    events
+}
+
+/// A master that is new to this node, but not to its group.
+fn with_replicas(group: &Group, seen: Seen<'_>) -> Vec<Event> {
+    let mut events = monitored(group, seen);
+    let replicas = group.replicas.keys();
+    events.extend(replicas.map(|replica| Event::about(EventName::Slave, &replica_of(group, replica))));
+    events
+}
+
+fn plan_opened(group: &Group, after: &State, me: NodeId) -> Vec<Event> {
+    let Some(plan) = &group.plan else {
+        return Vec::new();
+    };
+    let master = master_of(group);
+    let mut events = vec![Event::new_epoch(&group.name, plan.failover_epoch)];
+    let executes = plan.executor == me;
+    if executes {
+        events.push(Event::about(EventName::TryFailover, &master));
+    }
+    if let Some(executor) = after.members.get(&plan.executor) {
+        events.push(Event::vote_for_leader(
+            &group.name,
+            &executor.myid,
+            plan.failover_epoch,
+        ));
+    }
+    if executes {
+        events.push(Event::about(EventName::ElectedLeader, &master));
+        events.push(Event::about(EventName::FailoverStateSelectSlave, &master));
+    }
+    events
+}
+
+/// The new executor says where it takes over; `+try-failover` is not repeated, for it is the same attempt.
+fn executor_changed(group: &Group, to: NodeId, after: &State, me: NodeId) -> Vec<Event> {
+    let Some(plan) = &group.plan else {
+        return Vec::new();
+    };
+    let mut events = Vec::new();
+    if let Some(executor) = after.members.get(&to) {
+        events.push(Event::vote_for_leader(
+            &group.name,
+            &executor.myid,
+            plan.failover_epoch,
+        ));
+    }
+    if to == me {
+        let master = master_of(group);
+        events.push(Event::about(EventName::ElectedLeader, &master));
+        events.push(match &plan.phase {
+            Phase::Opened => Event::about(EventName::FailoverStateSelectSlave, &master),
+            Phase::Chosen { replica } => Event::about(
+                EventName::FailoverStateSendSlaveofNoone,
+                &replica_of(group, replica),
+            ),
+            Phase::Switched { .. } => Event::about(EventName::FailoverStateReconfSlaves, &master),
+        });
+    }
+    events
+}
+
+/// What comes before `+switch-master`; still with the old address, as in Sentinel.
+fn before_switch(
+    group: &Group,
+    (from, to): (&HostPort, &HostPort),
+    executor: NodeId,
+    before: &State,
+    me: NodeId,
+) -> Vec<Event> {
+    if executor == me {
+        let promoted = InstanceRef::replica(to, &group.name, from);
+        return vec![Event::about(EventName::PromotedSlave, &promoted)];
+    }
+    let Some(member) = before.members.get(&executor) else {
+        return Vec::new();
+    };
+    let sentinel = InstanceRef::sentinel(&member.myid, &member.address, &group.name, from);
+    vec![Event::about(EventName::ConfigUpdateFrom, &sentinel)]
+}
+
+/// `+switch-master`, then `+slave` for each replica of the new master, the old one last.
+fn moved(group: &Group, from: &HostPort, to: &HostPort) -> Vec<Event> {
+    let mut events = vec![Event::switch_master(&group.name, from, to)];
+    let others = group.replicas.keys().filter(|replica| *replica != from);
+    let old = group.replicas.keys().filter(|replica| *replica == from);
+    events.extend(
+        others
+            .chain(old)
+            .map(|replica| Event::about(EventName::Slave, &replica_of(group, replica))),
+    );
+    events
+}
+
+fn plan_closed(group: &Group, outcome: &PlanOutcome) -> Vec<Event> {
+    let names: &[EventName] = match outcome {
+        PlanOutcome::Done => &[EventName::FailoverEnd],
+        PlanOutcome::DoneForTimeout => &[EventName::FailoverEndForTimeout, EventName::FailoverEnd],
+        PlanOutcome::NoGoodReplica => &[EventName::FailoverAbortNoGoodSlave],
+        PlanOutcome::ReplicaTimeout => &[EventName::FailoverAbortSlaveTimeout],
+        PlanOutcome::RevokeTimeout => &[EventName::FailoverAbortMasterTimeout],
+        PlanOutcome::MasterReturned => &[EventName::FailoverAbortNotElected],
+    };
+    names
+        .iter()
+        .map(|name| Event::about(*name, &master_of(group)))
+        .collect()
+}
+
+#[cfg(test)]
+#[path = "events_tests.rs"]
+mod tests;

@@ -1,0 +1,30 @@
+//! What is said about single data servers: what becomes of their data, and that somebody works on them.
+
+use sentinel_proto::event::{Event, EventName};
+
+use super::{Seen, about_watched, master_of, replica_of};
+use crate::commit::Change;
+
+pub(super) fn of_servers(change: &Change, seen: Seen<'_>) -> Vec<Event> {
+    match change {
+        Change::LossAccepted(master) => about_watched(seen, master, |group| {
+            vec![Event::about(EventName::LossAccepted, &master_of(group))]
+        }),
+        Change::Parked(master) => about_watched(seen, master, |group| {
+            let grace_ms = group.options.data_grace_ms;
+            vec![Event::data_parked(&master_of(group), grace_ms)]
+        }),
+        Change::Released(master) => about_watched(seen, master, |group| {
+            vec![Event::about(EventName::DataParkedEnd, &master_of(group))]
+        }),
+        Change::Downtime(master, server, seconds) => about_watched(seen, master, |group| {
+            let about = match *server == group.address {
+                true => master_of(group),
+                false => replica_of(group, server),
+            };
+            let reason = group.downtimes.get(server).map_or("", |own| own.reason.as_str());
+            vec![Event::downtime(&about, *seconds, reason)]
+        }),
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,105 @@
+//! Whether this node may name a master that no majority confirms: `sentinel stale-reads`.
+//!
+//! A node without a majority may have missed a failover. If it withholds the address, it answers as for an unknown name, so that
+//! clients ask the next sentinel. It never answers with an error, at which redis-py stops.
+
+use sentinel_proto::types::HostPort;
+
+use crate::model::instance::ReportedRole;
+use crate::commit::Group;
+use crate::time::MonoTime;
+
+/// Probes are at most a second apart.
+const LONGEST_MS: u64 = 2_000;
+/// A machine has other work, too.
+const SHORTEST_MS: u64 = 100;
+
+/// `sentinel stale-reads`: what a node without a majority answers to address queries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum StaleReads {
+    /// The last committed master, dead or alive, unless the servers show that it was replaced. Start scripts depend on an answer.
+    #[default]
+    Known,
+    /// Only what this node can itself verify.
+    Auto,
+    /// The last committed address, whatever its age.
+    Yes,
+    /// Nothing, as for an unknown name.
+    No,
+}
+
+/// What this node itself sees of a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Sighting<'a> {
+    /// When the last probe that was answered acceptably was sent.
+    pub answered_probe: Option<MonoTime>,
+    /// It is connected, and not subjectively down.
+    pub is_up: bool,
+    /// What it says that it is; `None` = it has not said so on this connection.
+    pub role: Option<ReportedRole>,
+    /// The master that it last reported.
+    pub follows: Option<&'a HostPort>,
+    /// Its link to that master is up.
+    pub is_linked: bool,
+    /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
+    pub no_hand_over_after: Option<MonoTime>,
+    /// Its process.
+    pub run_id: &'a str,
+}
+
+impl Sighting<'_> {
+    /// Whether the server at `address` is configured to replicate from another server. A parked one is not.
+    #[must_use]
+    pub fn follows_another(&self, address: &HostPort) -> bool {
+        self.role == Some(ReportedRole::Replica)
+            && self
+                .follows
+                .is_some_and(|master| master != address && *master != HostPort::nowhere())
+    }
+}
+
+impl StaleReads {
+    /// Judges one group by what `see` reports of its servers.
+    #[must_use]
+    pub fn may_name<'a>(
+        self,
+        group: &Group,
+        see: impl Fn(&HostPort) -> Option<Sighting<'a>>,
+        now: MonoTime,
+    ) -> bool {
+        match self {
+            Self::Yes => true,
+            Self::No => false,
+            Self::Auto => see(&group.address)
+                .is_some_and(|master| is_verified(master, group.options.down_after_ms, now)),
+            Self::Known => !is_replaced(group, see),
+        }
+    }
+}
+
+/// The probe must have been sent a moment ago: an answer that lay in the socket while this process was stopped proves nothing.
+fn is_verified(master: Sighting<'_>, down_after_ms: u64, now: MonoTime) -> bool {
+    let recent_ms = (down_after_ms / 2).clamp(SHORTEST_MS, LONGEST_MS);
+    master
+        .answered_probe
+        .is_some_and(|at| now.ms_since(at) <= recent_ms)
+        && master.is_up
+        && master.role == Some(ReportedRole::Master)
+}
+
+/// A server that restarts as a master, or as a replica of a dead server, only obeys its file. If that counted, the other servers'
+/// start scripts could wait for an address forever.
+fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<Sighting<'a>>) -> bool {
+    let was_promoted = |replica: &HostPort| {
+        let recorded = group
+            .lineage
+            .servers
+            .get(replica)
+            .filter(|record| !record.was_master);
+        recorded.zip(see(replica)).is_some_and(|(record, seen)| {
+            seen.role == Some(ReportedRole::Master) && record.run_id == seen.run_id
+        })
+    };
+    see(&group.address).is_some_and(|master| master.follows_another(&group.address) && master.is_linked)
+        || group.replicas.keys().any(was_promoted)
+}

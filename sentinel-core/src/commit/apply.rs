@@ -1,0 +1,409 @@
+//! Application of commands: compare-and-set on epochs, generations and addresses.
+
+use std::sync::Arc;
+
+use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
+
+use super::apply_ledger::apply_ledger;
+use super::apply_members;
+use super::change::Change;
+use super::command::{Command, Conclusion, Outcome, Rejection};
+use super::limits;
+use super::plan::{ClosedPlan, Phase, Plan, PlanCause, PlanOutcome, Step};
+use super::state::{Group, HISTORY_LENGTH, KnownReplica, State};
+use crate::model::history::Record;
+
+/// Applies one committed command.
+///
+/// Total and deterministic: a refused command answers [`Outcome::Rejected`] and changes nothing but
+/// `last_applied`. Changes are in the order in which they are to be published.
+pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<Change>) {
+    state.last_applied = index;
+    let may_enable_sync = command.enables_sync()
+        && state.understood >= sentinel_proto::peer::RECOVERY_SINCE
+        && !state.has_sync();
+    let applied = apply_command(state, index, command);
+    if may_enable_sync && state.has_sync() {
+        state.recovery.unstored_sync = Some(index);
+    }
+    if let (Ok(changes), false) = (&applied, matches!(command, Command::Merge(_))) {
+        super::provenance::stamp(state, index, changes);
+    }
+    match applied {
+        Ok(changes) => (Outcome::Done, changes),
+        Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),
+    }
+}
+
+type Applied = Result<Vec<Change>, Rejection>;
+
+pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) -> Applied {
+    if state.membership.dissolved.is_some() {
+        return Err(Rejection::Dissolved);
+    }
+    limits::check(command)?;
+    limits::fits(state, command)?;
+    match command {
+        Command::SetMember { .. }
+        | Command::Admit { .. }
+        | Command::Expect { .. }
+        | Command::Met { .. }
+        | Command::Settle { .. }
+        | Command::Suspend { .. }
+        | Command::Resume { .. }
+        | Command::Dissolve { .. }
+        | Command::Bar { .. }
+        | Command::Unexpect { .. }
+        | Command::Understand { .. }
+        | Command::SyncStored(_)
+        | Command::WatchByAll { .. } => apply_members::apply_members(state, command),
+        Command::Monitor { .. }
+        | Command::Remove { .. }
+        | Command::SetOptions { .. }
+        | Command::SetAddress { .. }
+        | Command::Reset { .. }
+        | Command::AddReplicas { .. }
+        | Command::ForgetAliases { .. }
+        | Command::Claim { .. } => super::apply_group::apply_group(state, index, command),
+        Command::RecordLineage { .. }
+        | Command::AcceptLoss { .. }
+        | Command::RecordLoss { .. }
+        | Command::RecordPositions { .. }
+        | Command::Park { .. }
+        | Command::Protect { .. }
+        | Command::RecordHeld { .. } => super::apply_data::apply_data(state, command),
+        Command::Import { .. } => super::apply_import::apply_import(state, index, command),
+        Command::OpenFailover { .. } => open_failover(state, command),
+        Command::Choose { .. } => choose(state, command),
+        Command::Switch {
+            master,
+            failover_epoch,
+            address,
+            steps,
+            at,
+        } => switch(state, master, *failover_epoch, address, steps, *at),
+        Command::Reassign {
+            master,
+            failover_epoch,
+            executor_generation: generation,
+            executor,
+            at,
+        } => reassign(state, master, *failover_epoch, *generation, *executor, *at),
+        Command::Close {
+            master,
+            failover_epoch,
+            outcome,
+            loss_bound_bytes,
+            at,
+        } => close(state, master, *failover_epoch, outcome, *loss_bound_bytes, *at),
+        Command::Ledger(master, change) => apply_ledger(state, index, master, change, None),
+        Command::LedgerWithStrays(master, change, strays) => {
+            apply_ledger(state, index, master, change, Some(strays))
+        }
+        Command::Conclude { .. } => conclude(state, command),
+        Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
+        Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
+        Command::Merge(step) => super::merge::apply_merge(state, index, step),
+        Command::Signed { by, command } => super::attributed::apply_signed(state, index, by, command),
+    }
+}
+
+/// The group by name, private to this state (copied if a reader still shares it).
+///
+/// Callers that may still reject must not have changed it: see [`super::apply_group`] and the order of checks.
+pub(super) fn group_mut<'a>(state: &'a mut State, master: &MasterName) -> Result<&'a mut Group, Rejection> {
+    state
+        .groups
+        .get_mut(master)
+        .map(Arc::make_mut)
+        .ok_or(Rejection::NoSuchMaster)
+}
+
+fn open_plan(group: &mut Group, failover_epoch: u64) -> Result<&mut Plan, Rejection> {
+    group
+        .plan
+        .as_deref_mut()
+        .filter(|p| p.failover_epoch == failover_epoch)
+        .ok_or(Rejection::StalePlan)
+}
+
+/// Whether the group is still as the proposer saw it.
+fn may_open(group: &Group, config_epoch: u64, chosen: Option<&HostPort>) -> Result<(), Rejection> {
+    if group.plan.is_some() {
+        return Err(Rejection::PlanOpen);
+    }
+    if group.config_epoch != config_epoch {
+        let stale = format!("config epoch is {}", group.config_epoch);
+        return Err(Rejection::Stale(stale));
+    }
+    match chosen.filter(|replica| !group.replicas.contains_key(*replica)) {
+        Some(replica) => Err(Rejection::NotAReplica(replica.clone())),
+        None => Ok(()),
+    }
+}
+
+fn open_failover(state: &mut State, command: &Command) -> Applied {
+    let Command::OpenFailover {
+        master,
+        config_epoch,
+        failover_epoch,
+        executor,
+        cause,
+        evidence,
+        before,
+        choice,
+        at,
+    } = command
+    else {
+        return Err(Rejection::WrongPhase);
+    };
+    if !state.may_act(master) {
+        return Err(Rejection::NotSettled);
+    }
+    if !state.watches(*executor, master) {
+        return Err(Rejection::NotAMember(*executor));
+    }
+    // Epochs are one counter for all groups; gaps are harmless, so proposals for several groups may be on their way at once.
+    if *failover_epoch <= state.current_epoch {
+        return Err(Rejection::Stale(format!(
+            "current epoch is {}",
+            state.current_epoch
+        )));
+    }
+    let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
+    may_open(group, *config_epoch, choice.as_ref().map(|(replica, _)| replica))?;
+    state.current_epoch = *failover_epoch;
+    let group = group_mut(state, master)?;
+    let mut timeline = before.clone();
+    timeline.push((Step::Opened, *at));
+    let mut changes = vec![
+        Change::EpochRaised(*failover_epoch),
+        Change::PlanOpened(master.clone()),
+    ];
+    let (mut phase, mut refused) = (Phase::Opened, Vec::new());
+    if let Some((replica, others)) = choice {
+        timeline.push((Step::Chosen, *at));
+        changes.push(Change::ReplicaChosen(master.clone(), replica.clone()));
+        let replica = replica.clone();
+        phase = Phase::Chosen { replica };
+        refused.clone_from(others);
+    }
+    group.plan = Some(Box::new(Plan {
+        failover_epoch: *failover_epoch,
+        cause: cause.clone(),
+        executor: *executor,
+        executor_generation: 1,
+        previous_executor: None,
+        old_address: group.address.clone(),
+        phase,
+        evidence: evidence.clone(),
+        refused,
+        failed: Vec::new(),
+        timeline,
+    }));
+    Ok(changes)
+}
+
+fn choose(state: &mut State, command: &Command) -> Applied {
+    let Command::Choose {
+        master,
+        failover_epoch,
+        executor_generation,
+        replica,
+        failed,
+        refused,
+        at,
+    } = command
+    else {
+        return Err(Rejection::WrongPhase);
+    };
+    let group = group_mut(state, master)?;
+    let known = group.replicas.contains_key(replica);
+    let plan = open_plan(group, *failover_epoch)?;
+    if plan.executor_generation != *executor_generation {
+        return Err(Rejection::StalePlan);
+    }
+    let failed_before = plan.failed.contains(replica) || failed.as_ref() == Some(replica);
+    // The chosen one may have its orders already: another one is only named instead of it, never beside it, as a second
+    // proposal made before the first was answered would.
+    let stands = match &plan.phase {
+        Phase::Opened => false,
+        Phase::Chosen { replica } => failed.as_ref() != Some(replica),
+        Phase::Switched { .. } => true,
+    };
+    if stands || failed_before {
+        return Err(Rejection::WrongPhase);
+    }
+    if !known {
+        return Err(Rejection::NotAReplica(replica.clone()));
+    }
+    if let Some(failed) = failed.as_ref().filter(|f| !plan.failed.contains(f)) {
+        plan.failed.push(failed.clone());
+    }
+    plan.refused.clone_from(refused);
+    plan.phase = Phase::Chosen {
+        replica: replica.clone(),
+    };
+    plan.timeline.push((Step::Chosen, *at));
+    if let Some(failed) = failed {
+        Arc::make_mut(&mut group.lineage).may_be_master(failed);
+    }
+    Ok(vec![Change::ReplicaChosen(master.clone(), replica.clone())])
+}
+
+fn conclude(state: &mut State, command: &Command) -> Applied {
+    let Command::Conclude {
+        master,
+        failover_epoch,
+        executor_generation,
+        conclusion,
+        at,
+    } = command
+    else {
+        return Err(Rejection::WrongPhase);
+    };
+    let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
+    let plan = group
+        .plan
+        .as_deref()
+        .filter(|p| p.failover_epoch == *failover_epoch);
+    if plan.is_none_or(|plan| plan.executor_generation != *executor_generation) {
+        return Err(Rejection::StalePlan);
+    }
+    match conclusion {
+        Conclusion::Switch { address, steps } => switch(state, master, *failover_epoch, address, steps, *at),
+        Conclusion::SwitchTo {
+            address,
+            steps,
+            branches,
+            process,
+        } => {
+            let changes = switch(state, master, *failover_epoch, address, steps, *at)?;
+            let lineage = Arc::make_mut(&mut group_mut(state, master)?.lineage);
+            for branch in branches {
+                lineage.line.enter(branch.clone());
+            }
+            lineage.servers.insert(address.clone(), Record::clone(process));
+            if let Some(given_up) = lineage
+                .given_up
+                .as_mut()
+                .filter(|g| g.current_epoch == *failover_epoch)
+            {
+                given_up.by.clone_from(&process.run_id);
+            }
+            Ok(changes)
+        }
+        Conclusion::Close {
+            outcome,
+            loss_bound_bytes,
+        } => close(state, master, *failover_epoch, outcome, *loss_bound_bytes, *at),
+    }
+}
+
+fn switch(
+    state: &mut State,
+    master: &MasterName,
+    failover_epoch: u64,
+    address: &HostPort,
+    steps: &[(Step, WallTime)],
+    at: WallTime,
+) -> Applied {
+    let group = group_mut(state, master)?;
+    let plan = open_plan(group, failover_epoch)?;
+    match &plan.phase {
+        Phase::Chosen { replica } if replica == address => {}
+        Phase::Switched { replica } if replica == address => return Ok(Vec::new()),
+        _ => return Err(Rejection::WrongPhase),
+    }
+    plan.phase = Phase::Switched {
+        replica: address.clone(),
+    };
+    plan.timeline.extend_from_slice(steps);
+    plan.timeline.push((Step::Switched, at));
+    let executor = plan.executor;
+    let gives_up_others = plan.cause == PlanCause::Named { accept_loss: true };
+    let from = std::mem::replace(&mut group.address, address.clone());
+    group.config_epoch = failover_epoch;
+    group.replicas.remove(address);
+    group.replicas.insert(from.clone(), KnownReplica { since: at });
+    let lineage = std::sync::Arc::make_mut(&mut group.lineage);
+    lineage.depose(&from);
+    lineage.protected.remove(address);
+    if gives_up_others {
+        lineage.accept_loss_of_others(address, failover_epoch);
+    }
+    Ok(vec![Change::Switched {
+        master: master.clone(),
+        from,
+        to: address.clone(),
+        executor,
+        config_epoch: failover_epoch,
+    }])
+}
+
+fn reassign(
+    state: &mut State,
+    master: &MasterName,
+    failover_epoch: u64,
+    executor_generation: u32,
+    executor: NodeId,
+    at: WallTime,
+) -> Applied {
+    if !state.watches(executor, master) {
+        return Err(Rejection::NotAMember(executor));
+    }
+    let group = group_mut(state, master)?;
+    let plan = open_plan(group, failover_epoch)?;
+    if plan.executor_generation != executor_generation {
+        return Err(Rejection::StalePlan);
+    }
+    let from = std::mem::replace(&mut plan.executor, executor);
+    plan.executor_generation = plan.executor_generation.saturating_add(1);
+    plan.previous_executor = Some(from);
+    plan.timeline.push((Step::Reassigned, at));
+    Ok(vec![Change::ExecutorChanged {
+        master: master.clone(),
+        from,
+        to: executor,
+    }])
+}
+
+pub(super) fn close(
+    state: &mut State,
+    master: &MasterName,
+    failover_epoch: u64,
+    outcome: &PlanOutcome,
+    loss_bound_bytes: Option<u64>,
+    at: WallTime,
+) -> Applied {
+    let group = group_mut(state, master)?;
+    let plan = open_plan(group, failover_epoch)?;
+    // A switched plan can only end as done, an unswitched one only as abandoned.
+    if matches!(plan.phase, Phase::Switched { .. }) != outcome.switched() {
+        return Err(Rejection::WrongPhase);
+    }
+    plan.timeline.push((Step::Closed, at));
+    let Some(plan) = group.plan.take() else {
+        return Err(Rejection::StalePlan);
+    };
+    let change = Change::PlanClosed {
+        master: master.clone(),
+        failover_epoch,
+        executor: plan.executor,
+        outcome: outcome.clone(),
+        replica: plan.phase.replica().cloned(),
+    };
+    group.history.push_back(ClosedPlan {
+        plan: *plan,
+        outcome: outcome.clone(),
+        loss_bound_bytes,
+    });
+    while group.history.len() > HISTORY_LENGTH {
+        group.history.pop_front();
+    }
+    Ok(vec![change])
+}
+
+#[cfg(test)]
+#[path = "apply_tests.rs"]
+mod tests;

@@ -1,0 +1,182 @@
+//! Changes of the [`Ledger`]. The proposer applies the rules; the log checks that nothing has changed since it did.
+
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
+use serde::{Deserialize, Serialize};
+
+use crate::model::durability::{Ledger, Strays};
+
+use super::apply::{apply_command, group_mut};
+use super::{
+    Change, Command, Conclusion, Group, KnownReplica, Phase, Refusal, Rejection, State, Step, limits,
+};
+
+/// See [`Command::Ledger`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LedgerChange {
+    /// Puts the guarantee in force at this config epoch. If it is in force already, clears the alarm.
+    Enable(u64, Ledger),
+    /// Between failovers: enrols or releases replicas, or raises the alarm.
+    Maintain(Ledger),
+    /// Releases all sync replicas, and names the server to promote.
+    Choose {
+        /// With the choice.
+        ledger: Ledger,
+        /// The failover leader's generation.
+        executor_generation: u32,
+        /// The other replicas.
+        refused: Vec<Refusal>,
+        /// Proposer's clock.
+        at: WallTime,
+    },
+    /// Commits the promoted process and its sync replicas.
+    Conclude {
+        /// With those.
+        ledger: Ledger,
+        /// The failover leader's generation.
+        executor_generation: u32,
+        /// A switch; or the end of the plan, if the address stays the same.
+        conclusion: Conclusion,
+        /// Proposer's clock.
+        at: WallTime,
+    },
+    /// An operator introduces a parked server, which no master would list.
+    Add(HostPort, WallTime),
+    /// An operator declares that a replica will never run again.
+    Destroy(HostPort),
+}
+
+impl LedgerChange {
+    /// The log entry. The encoding of a ledger leaves its strays out, so they travel beside it.
+    pub(crate) fn into_command(mut self, master: MasterName) -> Command {
+        let strays = match &mut self {
+            Self::Maintain(ledger) | Self::Choose { ledger, .. } | Self::Conclude { ledger, .. } => {
+                ledger.strays.take()
+            }
+            Self::Enable(..) | Self::Add(..) | Self::Destroy(_) => None,
+        };
+        match strays {
+            Some(strays) => Command::LedgerWithStrays(master, Box::new(self), strays),
+            None => Command::Ledger(master, Box::new(self)),
+        }
+    }
+}
+
+fn stale() -> Rejection {
+    Rejection::Stale("the master's sync replicas or its durability are different now".to_owned())
+}
+
+pub(super) fn apply_ledger(
+    state: &mut State,
+    index: u64,
+    master: &MasterName,
+    change: &LedgerChange,
+    strays: Option<&Strays>,
+) -> Result<Vec<Change>, Rejection> {
+    let group = group_mut(state, master)?;
+    let current = group.ledger.as_deref().cloned().ok_or_else(stale);
+    let replaced = |next: &Ledger| match &current {
+        Ok(current) if current.version == next.version => Ok(current),
+        _ => Err(stale()),
+    };
+    let (mut next, changes) = match change {
+        LedgerChange::Choose {
+            ledger,
+            executor_generation,
+            refused,
+            at,
+        } => {
+            replaced(ledger)?;
+            let changes = choose(group, ledger, *executor_generation, refused, *at)?;
+            (ledger.clone(), changes)
+        }
+        LedgerChange::Conclude {
+            ledger,
+            executor_generation,
+            conclusion,
+            at,
+        } => {
+            let (failover_epoch, _) = *replaced(ledger)?.chosen.as_ref().ok_or(Rejection::WrongPhase)?;
+            let conclude = Command::Conclude {
+                master: master.clone(),
+                failover_epoch,
+                executor_generation: *executor_generation,
+                conclusion: conclusion.clone(),
+                at: *at,
+            };
+            (ledger.clone(), apply_command(state, index, &conclude)?)
+        }
+        LedgerChange::Add(server, at) => return add(group, server, *at),
+        _ if group.is_replacing_master() => return Err(Rejection::PlanOpen),
+        LedgerChange::Maintain(ledger) => (replaced(ledger).map(|_| ledger.clone())?, Vec::new()),
+        LedgerChange::Enable(config_epoch, ledger) => {
+            if !group.options.is_sync
+                || group.config_epoch != *config_epoch
+                || !ledger.replicas.keys().eq(group.replicas.keys())
+            {
+                return Err(stale());
+            }
+            let mut next = current.unwrap_or_else(|_| ledger.clone());
+            next.alarm = None;
+            (next, Vec::new())
+        }
+        LedgerChange::Destroy(server) => {
+            let removed = group.replicas.remove(server);
+            removed.ok_or_else(|| Rejection::NotAReplica(server.clone()))?;
+            let Ok(next) = current else {
+                return Ok(Vec::new());
+            };
+            (next.without(server), Vec::new())
+        }
+    };
+    if strays.is_some() {
+        next.strays = strays.cloned();
+    }
+    group_mut(state, master)?.ledger.insert(Box::new(next)).version = index;
+    Ok(changes)
+}
+
+fn choose(
+    group: &mut Group,
+    ledger: &Ledger,
+    generation: u32,
+    refused: &[Refusal],
+    at: WallTime,
+) -> Result<Vec<Change>, Rejection> {
+    let (failover_epoch, replica) = ledger
+        .chosen
+        .clone()
+        .filter(|_| group.is_replacing_master())
+        .ok_or(Rejection::WrongPhase)?;
+    let plan = group
+        .plan
+        .as_deref_mut()
+        .filter(|plan| (plan.failover_epoch, plan.executor_generation) == (failover_epoch, generation))
+        .ok_or(Rejection::StalePlan)?;
+    if !group.replicas.contains_key(&replica) || plan.phase.replica() == Some(&replica) {
+        return Ok(Vec::new());
+    }
+    plan.phase = Phase::Chosen {
+        replica: replica.clone(),
+    };
+    plan.refused = refused.to_vec();
+    plan.timeline.push((Step::Chosen, at));
+    Ok(vec![Change::ReplicaChosen(group.name.clone(), replica)])
+}
+
+fn add(group: &mut Group, server: &HostPort, since: WallTime) -> Result<Vec<Change>, Rejection> {
+    if group.has_server(server) {
+        return Ok(Vec::new());
+    }
+    limits::count(
+        "The length of a host name",
+        server.host.len(),
+        limits::MAX_HOST_BYTES,
+    )?;
+    limits::count(
+        "The number of replicas of a master",
+        group.replicas.len() + 1,
+        limits::MAX_REPLICAS,
+    )?;
+    group.replicas.insert(server.clone(), KnownReplica { since });
+    Ok(vec![Change::ReplicaAdded(group.name.clone(), server.clone())])
+}

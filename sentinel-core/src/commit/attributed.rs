@@ -1,0 +1,257 @@
+//! Application of signed commands: the command itself, and its entry in the audit.
+
+use std::fmt;
+use std::sync::Arc;
+
+use sentinel_proto::types::{HostPort, MasterName};
+use serde::de::value::EnumAccessDeserializer;
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, Visitor};
+
+use super::BY_OPERATOR;
+use super::LedgerChange;
+use super::apply::apply_command;
+use super::audit::{Altered, Entry, Signature};
+use super::change::Change;
+use super::command::{Command, Rejection};
+use super::options::{GroupOptions, OptionChange};
+use super::plan::PlanCause;
+use super::state::State;
+
+/// Applies it; whatever it changed is in the audit, with whoever signed it.
+pub(super) fn apply_signed(
+    state: &mut State,
+    index: u64,
+    by: &Signature,
+    command: &Command,
+) -> Result<Vec<Change>, Rejection> {
+    if matches!(command, Command::Signed { .. }) {
+        return Err(Rejection::WrongPhase);
+    }
+    let told = tell(state, command);
+    let changes = apply_command(state, index, command)?;
+    if let Some(Told {
+        master,
+        what,
+        options,
+    }) = told
+    {
+        let entry = Entry {
+            index,
+            by: by.clone(),
+            master,
+            what,
+            options,
+        };
+        Arc::make_mut(&mut state.audit).push(entry);
+    }
+    Ok(changes)
+}
+
+/// What the audit says of a command.
+struct Told {
+    master: Option<MasterName>,
+    what: String,
+    options: Vec<Altered>,
+}
+
+impl Told {
+    fn of(master: &MasterName, what: String) -> Self {
+        Self {
+            master: Some(master.clone()),
+            what,
+            options: Vec::new(),
+        }
+    }
+
+    fn with(mut self, options: Vec<Altered>) -> Self {
+        self.options = options;
+        self
+    }
+}
+
+/// As clients write it.
+fn at(server: &HostPort) -> String {
+    format!("{} {}", server.host, server.port)
+}
+
+/// In the words that clients have for it; `None` = it changes nothing, or nobody asks for such a thing.
+fn tell(state: &State, command: &Command) -> Option<Told> {
+    Some(match command {
+        Command::Monitor {
+            master,
+            address,
+            options,
+            ..
+        } => {
+            let new = !state.groups.contains_key(master);
+            let what = format!(
+                "SENTINEL MONITOR {master} {} {}",
+                at(address),
+                options.odown_quorum
+            );
+            let usual = GroupOptions::with_quorum(options.odown_quorum);
+            new.then(|| Told::of(master, what).with(Altered::between(&usual, options)))?
+        }
+        Command::Remove { master } => {
+            let group = state.groups.get(master)?;
+            let what = format!("SENTINEL REMOVE {master} (it was at {})", group.address);
+            let usual = GroupOptions::with_quorum(1);
+            Told::of(master, what).with(Altered::between(&group.options, &usual))
+        }
+        Command::SetOptions { master, changes } => {
+            let mut options = state.groups.get(master)?.options.clone();
+            let altered = |change: &OptionChange| {
+                let before = change.as_in(&options);
+                change.make(&mut options);
+                Altered::new(&before, &change.as_in(&options))
+            };
+            let altered: Vec<Altered> = changes.iter().filter_map(altered).collect();
+            let words: Vec<String> = altered.iter().map(|option| option.after.event_text()).collect();
+            let what = format!("SENTINEL SET {master} {}", words.join(" "));
+            (!altered.is_empty()).then(|| Told::of(master, what).with(altered))?
+        }
+        Command::SetAddress { master, address, .. } => {
+            let before = &state.groups.get(master)?.address;
+            let what = format!("sentinel monitor {master} {} (it was at {before})", at(address));
+            Told::of(master, what)
+        }
+        Command::Reset { masters } => {
+            let names: Vec<&str> = masters.iter().map(MasterName::as_str).collect();
+            Told {
+                master: masters.first().filter(|_| masters.len() == 1).cloned(),
+                what: format!("SENTINEL RESET {}", names.join(" ")),
+                options: Vec::new(),
+            }
+        }
+        Command::Bar { .. } | Command::Unexpect { .. } | Command::Understand { .. } => {
+            return tell_of_sentinels(state, command);
+        }
+        _ => return tell_order(state, command),
+    })
+}
+
+/// What is to be done about a master, or not to be done.
+fn tell_order(state: &State, command: &Command) -> Option<Told> {
+    Some(match command {
+        Command::OpenFailover {
+            master,
+            cause,
+            choice,
+            ..
+        } => {
+            let to = choice.as_ref().map(|(replica, _)| format!(" TO {}", at(replica)));
+            let how = match cause {
+                PlanCause::Coordinated => " COORDINATED",
+                PlanCause::Named { accept_loss: true } => " ACCEPT-LOSS",
+                PlanCause::ObjectivelyDown { .. } | PlanCause::Forced | PlanCause::Named { .. } => "",
+            };
+            Told::of(
+                master,
+                format!("SENTINEL FAILOVER {master}{}{how}", to.unwrap_or_default()),
+            )
+        }
+        Command::AcceptLoss { master, address, .. } => {
+            Told::of(master, format!("SENTINEL ACCEPT-LOSS {master} {}", at(address)))
+        }
+        Command::Suspend { master, other } if *other == BY_OPERATOR => {
+            let new = !state.membership.suspended.contains_key(master);
+            new.then(|| Told::of(master, format!("SENTINEL PAUSE {master}")))?
+        }
+        Command::SetDowntime {
+            master,
+            server,
+            downtime,
+            at: now,
+        } => {
+            let seconds = downtime.until.0.saturating_sub(now.0) / 1_000;
+            let reason = &downtime.reason;
+            let what = format!("SENTINEL DOWNTIME {} {seconds} {reason}", at(server));
+            Told::of(master, what.trim_end().to_owned())
+        }
+        Command::Ledger(master, change) => Told::of(
+            master,
+            match &**change {
+                LedgerChange::Add(server, _) => format!("SENTINEL ADD-REPLICA {master} {}", at(server)),
+                LedgerChange::Destroy(server) => {
+                    format!("SENTINEL DECLARE-DESTROYED {master} {}", at(server))
+                }
+                LedgerChange::Enable(..) => {
+                    let server = state.groups.get(master)?.ledger.as_ref()?.alarm.as_ref()?;
+                    format!("SENTINEL SET {master} durability sync (clears the alarm about {server})")
+                }
+                _ => return None,
+            },
+        ),
+        Command::Resume { master } => Told::of(master, format!("SENTINEL RESUME {master}")),
+        _ => return None,
+    })
+}
+
+fn tell_of_sentinels(state: &State, command: &Command) -> Option<Told> {
+    let what = match command {
+        Command::Bar { node, .. } => match state.members.get(node) {
+            Some(member) => format!("SENTINEL RAFT REMOVE {} ({})", member.myid, member.address),
+            None => format!("SENTINEL RAFT REMOVE {node}"),
+        },
+        Command::Unexpect { myid, address } => {
+            let myid = myid.as_ref().map(|myid| format!("{myid} "));
+            format!("SENTINEL RAFT REMOVE {}({address})", myid.unwrap_or_default())
+        }
+        // Signed only by who founds a group: its log begins with that.
+        Command::Understand { .. } => "SENTINEL RAFT FOUND".to_owned(),
+        _ => return None,
+    };
+    Some(Told {
+        master: None,
+        what,
+        options: Vec::new(),
+    })
+}
+
+/// Reads a command that is not signed itself. One that is would hold another one, and so on, until the stack ends.
+pub(super) fn unsigned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Command>, D::Error> {
+    deserializer
+        .deserialize_enum("Command", &[], Unsigned)
+        .map(Box::new)
+}
+
+/// Its place among the commands: what is stored instead of a name.
+const SIGNED: u32 = 31;
+
+struct Unsigned;
+
+impl<'de> Visitor<'de> for Unsigned {
+    type Value = Command;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a command without an author")
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Command, A::Error> {
+        let (variant, content) = data.variant::<u32>()?;
+        if variant == SIGNED {
+            return Err(A::Error::custom("a command with two authors"));
+        }
+        Command::deserialize(EnumAccessDeserializer::new(Seen { variant, content }))
+    }
+}
+
+/// An enum whose variant was looked at already.
+struct Seen<V> {
+    variant: u32,
+    content: V,
+}
+
+impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for Seen<V> {
+    type Error = V::Error;
+    type Variant = V;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, V), V::Error> {
+        let variant = seed.deserialize(self.variant.into_deserializer())?;
+        Ok((variant, self.content))
+    }
+}
+
+#[cfg(test)]
+#[path = "attributed_tests.rs"]
+mod tests;

@@ -1,0 +1,158 @@
+use sentinel_proto::types::{SentinelId, WallTime};
+
+use super::*;
+use crate::commit::audit::{AUDIT_LENGTH, Author};
+use crate::commit::{Outcome, apply};
+
+fn name(name: &str) -> MasterName {
+    MasterName::new(name).unwrap()
+}
+
+fn signed(who: &str, command: Command) -> Command {
+    let author = Author {
+        name: who.to_owned(),
+        request: "SENTINEL X".to_owned(),
+        ..Author::default()
+    };
+    let by = Signature {
+        author,
+        sentinel: SentinelId::from_bytes([1; 20]),
+        at: WallTime(7),
+    };
+    Command::Signed {
+        by: Box::new(by),
+        command: Box::new(command),
+    }
+}
+
+fn set(changes: Vec<OptionChange>) -> Command {
+    Command::SetOptions {
+        master: name("m"),
+        changes,
+    }
+}
+
+fn monitored() -> State {
+    let mut state = State::default();
+    let mut options = GroupOptions::with_quorum(2);
+    options.auth_pass = Some("first-secret".to_owned());
+    let monitor = Command::Monitor {
+        master: name("m"),
+        address: HostPort::new("10.0.0.1", 6379),
+        options,
+        at: WallTime(1),
+    };
+    assert_eq!(apply(&mut state, 1, &signed("anna", monitor)).0, Outcome::Done);
+    state
+}
+
+fn told(state: &State) -> Vec<(u64, String, String)> {
+    let entries = state.audit.entries();
+    let line = |entry: &Arc<Entry>| (entry.index, entry.by.author.name.clone(), entry.what.clone());
+    entries.map(line).collect()
+}
+
+#[test]
+fn what_somebody_changes_is_told_with_who_it_was_and_without_passwords() {
+    let mut state = monitored();
+    let changes = vec![
+        OptionChange::OdownQuorum(2),
+        OptionChange::AuthPass(Some("second-secret".to_owned())),
+        OptionChange::DataGraceMs(5),
+        OptionChange::RenameCommand("config".to_owned(), "cfg".to_owned()),
+    ];
+    apply(&mut state, 2, &signed("ben", set(changes.clone())));
+    // Nothing changes, or it is refused: no entry.
+    apply(&mut state, 3, &signed("ben", set(changes)));
+    apply(
+        &mut state,
+        4,
+        &signed("ben", set(vec![OptionChange::DownAfterMs(0)])),
+    );
+    // The sentinels themselves.
+    apply(&mut state, 5, &set(vec![OptionChange::OdownQuorum(3)]));
+    let remove = Command::Remove { master: name("m") };
+    apply(&mut state, 6, &signed("anna", remove));
+    let expected = [
+        (1, "anna", "SENTINEL MONITOR m 10.0.0.1 6379 2"),
+        (
+            2,
+            "ben",
+            "SENTINEL SET m auth-pass ****** data-grace 5 rename-command CONFIG cfg",
+        ),
+        (6, "anna", "SENTINEL REMOVE m (it was at 10.0.0.1:6379)"),
+    ];
+    let expected = expected.map(|(index, who, what)| (index, who.to_owned(), what.to_owned()));
+    assert_eq!(told(&state), expected);
+    let all: Vec<&Arc<Entry>> = state.audit.entries().collect();
+    let grace = OptionChange::DataGraceMs;
+    assert_eq!(all[1].options[1].before, grace(30_000));
+    assert_eq!(all[1].options[1].after, grace(5));
+    assert_eq!(all[0].master, Some(name("m")));
+    for value in all.iter().flat_map(|entry| &entry.options) {
+        let texts = [value.before.value(), value.after.value()];
+        assert!(texts.iter().all(|text| !text.contains("secret")), "{texts:?}");
+    }
+}
+
+#[test]
+fn a_signed_command_does_what_it_does_without_a_signature() {
+    let (mut one, mut other) = (monitored(), monitored());
+    let change = set(vec![OptionChange::OdownQuorum(9)]);
+    let plain = apply(&mut one, 2, &change);
+    assert_eq!(apply(&mut other, 2, &signed("x", change)), plain);
+    other.audit = Arc::clone(&one.audit);
+    assert_eq!(one, other);
+}
+
+#[test]
+fn nested_signatures_are_refused() {
+    let mut state = monitored();
+    let before = state.clone();
+    let twice = signed("x", signed("x", set(vec![OptionChange::OdownQuorum(9)])));
+    let (outcome, _) = apply(&mut state, 1, &twice);
+    assert_eq!(outcome, Outcome::Rejected(Rejection::WrongPhase));
+    assert_eq!(state, before);
+}
+
+#[test]
+fn the_audit_does_not_grow_without_end() {
+    let mut state = monitored();
+    let long = |n: u64| "\u{20ac}".repeat(1_300) + &n.to_string();
+    for n in 2..2_500 {
+        let many = (0..10).map(|at| OptionChange::RenameCommand(format!("C{at}"), long(n)));
+        let changes = match n % 2 {
+            0 => vec![OptionChange::DataGraceMs(n)],
+            _ => many.collect(),
+        };
+        let command = Command::SetOptions {
+            master: name("m"),
+            changes,
+        };
+        // Straight to the audit: the limits of the commands themselves are not meant here.
+        let told = tell(&state, &command).unwrap();
+        let Command::Signed { by, .. } = signed(&long(n), command) else {
+            panic!("signed");
+        };
+        let entry = Entry {
+            index: n,
+            by: *by,
+            master: told.master,
+            what: told.what,
+            options: told.options,
+        };
+        Arc::make_mut(&mut state.audit).push(entry);
+    }
+    let entries: Vec<&Arc<Entry>> = state.audit.entries().collect();
+    assert!(entries.len() <= AUDIT_LENGTH);
+    assert_eq!(entries.last().unwrap().index, 2_499, "the newest stay");
+    let bytes: usize = entries.iter().map(|entry| format!("{entry:?}").len()).sum();
+    assert!(bytes < 4 * 1024 * 1024, "{bytes}");
+    assert!(
+        entries
+            .last()
+            .unwrap()
+            .what
+            .ends_with("are too long for the audit)")
+    );
+}

@@ -1,0 +1,114 @@
+//! Why nothing may be done about a name.
+//!
+//! | The state | then |
+//! |---|---|
+//! | of a lone node | it observes and answers, and sends no order to any server |
+//! | of a group that was dissolved | its members leave it |
+//! | a group that has not settled the name | somebody else may still be about to act on it |
+//! | a group that is suspended for the name | another settled group acts on it, an operator paused it, or a merge is under way |
+//! | anything else | [`State::may_act`] |
+
+use std::fmt;
+
+use sentinel_proto::types::MasterName;
+
+pub use crate::commit::BY_OPERATOR;
+use crate::commit::{FOR_MERGE, State};
+
+/// What stands in the way of every order, repair and failover of one name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standstill {
+    /// This node is in no group of sentinels.
+    Lone,
+    /// Its group was dissolved for that one.
+    Dissolved(u64),
+    /// Its group has not settled this name (yet).
+    NotSettled,
+    /// Its group is suspended for this name, because that one acts.
+    Suspended(u64),
+    /// An operator paused this name.
+    Paused,
+    /// The state of another cluster is about to be merged.
+    Merging,
+}
+
+/// Why nothing may be done about this name; `None` = it may.
+#[must_use]
+pub fn standstill(state: &State, master: &MasterName) -> Option<Standstill> {
+    if state.may_act(master) {
+        return None;
+    }
+    let membership = &state.membership;
+    let suspended = membership.suspended.get(master);
+    Some(match (membership.dissolved, suspended) {
+        _ if state.is_lone() => Standstill::Lone,
+        (Some(into), _) => Standstill::Dissolved(into),
+        (None, Some(&BY_OPERATOR)) => Standstill::Paused,
+        (None, Some(&FOR_MERGE)) => Standstill::Merging,
+        (None, Some(other)) => Standstill::Suspended(*other),
+        (None, None) => Standstill::NotSettled,
+    })
+}
+
+impl fmt::Display for Standstill {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lone => f.write_str(
+                "this sentinel has not joined a cluster yet: it answers queries but does not reconfigure Redis",
+            ),
+            Self::Dissolved(into) => write!(
+                f,
+                "this cluster was dissolved: its members are joining cluster {into:016x}"
+            ),
+            Self::NotSettled => f.write_str(
+                "failover is not enabled yet: SENTINEL RAFT MEMBERS shows what the sentinels are waiting for",
+            ),
+            Self::Paused => f.write_str(
+                "paused by an operator: no failover or repair until SENTINEL RESUME <master-name>",
+            ),
+            Self::Merging => f.write_str("the state of another sentinel cluster is being merged into this one"),
+            Self::Suspended(other) => {
+                write!(
+                    f,
+                    "suspended: sentinel cluster {other:016x} manages this master"
+                )
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::fixture::{every_membership, name};
+
+    #[test]
+    fn there_is_a_reason_exactly_where_nothing_may_be_done() {
+        let mut reasons = std::collections::BTreeSet::new();
+        for membership in every_membership() {
+            let state = State {
+                membership: Arc::new(membership),
+                ..State::default()
+            };
+            let why = standstill(&state, &name());
+            assert_eq!(why.is_none(), state.may_act(&name()), "{:?}", state.membership);
+            reasons.extend(why);
+            assert!(why.is_none_or(|why| !why.to_string().is_empty()));
+        }
+        assert_eq!(reasons.len(), 4, "{reasons:?}");
+    }
+
+    #[test]
+    fn a_pause_is_no_other_group() {
+        let mut membership = (*crate::fixture::settled()).clone();
+        membership.suspended.insert(name(), BY_OPERATOR);
+        let state = State {
+            membership: Arc::new(membership),
+            ..State::default()
+        };
+        assert!(!state.may_act(&name()));
+        assert_eq!(standstill(&state, &name()), Some(Standstill::Paused));
+    }
+}

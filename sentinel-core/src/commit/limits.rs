@@ -1,0 +1,292 @@
+//! How much the log takes: of one name, one value, one group, and of all together.
+//!
+//! A state that grows without end ends the group of sentinels: snapshots and frames have a greatest size, and every node
+//! reaches it with the same entry. So what would go beyond is refused, long before, by the same rule on every node.
+//!
+//! * What concerns a command alone is also looked at before it is proposed: a refusal then costs no entry.
+//! * What is known already is never refused: repetitions of `SENTINEL MONITOR` are `Done`, whatever their number.
+//! * Replicas that are too many are left out; a group is failed over with those that are known.
+
+use sentinel_proto::types::{HostPort, MasterName};
+
+use super::command::{Command, Conclusion, Rejection};
+use super::options::{GroupOptions, OPTIONS, OptionChange};
+use super::positions::{MAX_POSITIONS, Positions};
+use super::state::{Group, HISTORY_LENGTH, State};
+use crate::model::history::{Branch, Record};
+
+/// Of a master's name. It is in every event, and in the names of keys and files of those who monitor it.
+pub const MAX_NAME_BYTES: usize = 256;
+/// Of a host name, as in the DNS.
+pub const MAX_HOST_BYTES: usize = 255;
+/// Of a password, a user, a path (`PATH_MAX`).
+pub const MAX_VALUE_BYTES: usize = 4_096;
+/// Of a command's name, in `rename-command`.
+pub const MAX_COMMAND_BYTES: usize = 512;
+/// Of the reason for a downtime.
+pub const MAX_REASON_BYTES: usize = 256;
+/// Of renamed commands in a group, and of changes in one `SENTINEL SET`: more than Redis has commands.
+pub const MAX_RENAMED: usize = 512;
+/// Of known replicas in a group.
+pub const MAX_REPLICAS: usize = 256;
+/// Of groups. Ten times what was ever seen behind one group of sentinels.
+pub const MAX_GROUPS: usize = 2_000;
+/// Of all groups together, with what their plans may grow to: a quarter of what one frame carries.
+pub const MAX_STATE_BYTES: usize = 16 * 1024 * 1024;
+
+/// What a group takes besides texts and replicas.
+const GROUP_BYTES: usize = 1_024;
+/// What a replica takes besides its host; it may be named in each plan that is kept.
+const REPLICA_BYTES: usize = 48;
+const COPIES: usize = HISTORY_LENGTH + 2;
+
+/// Refuses a command that is too large by itself.
+///
+/// # Errors
+/// [`Rejection::Limit`], with what is limited.
+pub fn check(command: &Command) -> Result<(), Rejection> {
+    match command {
+        Command::Monitor {
+            master,
+            address,
+            options,
+            ..
+        } => name(master).and(host(address)).and(values(options)),
+        Command::Import {
+            master,
+            address,
+            options,
+            replicas,
+            ..
+        } => {
+            name(master).and(host(address)).and(values(options))?;
+            count("The number of replicas of a master", replicas.len(), MAX_REPLICAS)?;
+            replicas.iter().try_for_each(host)
+        }
+        Command::SetOptions { changes, .. } => {
+            count("The number of options in one command", changes.len(), MAX_RENAMED)?;
+            changes.iter().try_for_each(change)
+        }
+        Command::SetAddress { address, .. } | Command::Claim { address, .. } => host(address),
+        Command::AddReplicas { replicas, .. } => replicas.iter().try_for_each(host),
+        Command::RecordLineage {
+            branches, servers, ..
+        } => {
+            count(
+                "The number of servers in one command",
+                servers.len(),
+                MAX_REPLICAS + 1,
+            )?;
+            ids(branches)?;
+            servers.iter().try_for_each(|(_, of)| record(of))
+        }
+        Command::RecordPositions { groups } => positions(groups),
+        Command::AcceptLoss { truth, .. } => {
+            let most = MAX_REPLICAS + 1;
+            count(
+                "The number of servers in one command",
+                truth.processes.len(),
+                most,
+            )?;
+            count(
+                "The number of replication ids in one command",
+                truth.ids.len(),
+                most,
+            )?;
+            let processes = truth.processes.values();
+            processes
+                .chain(&truth.ids)
+                .chain([&truth.run_id, &truth.id])
+                .try_for_each(|id| bytes("A replication id", id, MAX_VALUE_BYTES))
+        }
+        Command::Conclude {
+            conclusion: Conclusion::SwitchTo {
+                branches, process, ..
+            },
+            ..
+        } => ids(branches).and(record(process)),
+        Command::SetDowntime { downtime, .. } => bytes("A reason", &downtime.reason, MAX_REASON_BYTES),
+        Command::Drain(_, drain) => bytes("A run ID", &drain.run_id, MAX_VALUE_BYTES),
+        Command::Signed { command, .. } => check(command),
+        _ => Ok(()),
+    }
+}
+
+fn positions(groups: &[Positions]) -> Result<(), Rejection> {
+    count(
+        "The number of masters in one command",
+        groups.len(),
+        MAX_POSITIONS,
+    )?;
+    let servers = groups.iter().map(|of| of.servers.len()).max().unwrap_or(0);
+    count("The number of servers in one command", servers, MAX_REPLICAS + 1)
+}
+
+/// Refuses a command that is well by itself, but too much for this state.
+pub(super) fn fits(state: &State, command: &Command) -> Result<(), Rejection> {
+    let more = match command {
+        Command::Monitor {
+            master,
+            address,
+            options,
+            ..
+        } => group_bytes(state, master, address, options, &[])?,
+        Command::Import {
+            master,
+            address,
+            options,
+            replicas,
+            ..
+        } => group_bytes(state, master, address, options, replicas)?,
+        Command::SetOptions { changes, .. } => changes.iter().map(change_bytes).sum(),
+        Command::AddReplicas { master, replicas, .. } => {
+            let known = state.groups.get(master);
+            let is_new = |r: &&HostPort| known.is_none_or(|group| !group.replicas.contains_key(*r));
+            replicas.iter().filter(is_new).map(replica_bytes).sum()
+        }
+        _ => return Ok(()),
+    };
+    if more == 0 {
+        return Ok(());
+    }
+    let total: usize = state.groups.values().map(|group| bytes_of(group)).sum();
+    count(
+        "The size of all monitored masters together, in bytes",
+        total.saturating_add(more),
+        MAX_STATE_BYTES,
+    )
+}
+
+/// What a name that is new would take; 0 for one that is known.
+fn group_bytes(
+    state: &State,
+    master: &MasterName,
+    address: &HostPort,
+    options: &GroupOptions,
+    replicas: &[HostPort],
+) -> Result<usize, Rejection> {
+    let known = state.groups.get(master);
+    if known.is_none() {
+        let groups = state.groups.len().saturating_add(1);
+        count("The number of monitored masters", groups, MAX_GROUPS)?;
+    }
+    let new: usize = replicas.iter().map(replica_bytes).sum();
+    Ok(match known {
+        Some(_) => new,
+        None => new
+            .saturating_add(GROUP_BYTES)
+            .saturating_add(master.as_str().len())
+            .saturating_add(address.host.len())
+            .saturating_add(option_bytes(options)),
+    })
+}
+
+fn bytes_of(group: &Group) -> usize {
+    let replicas: usize = group.replicas.keys().map(replica_bytes).sum();
+    replicas
+        .saturating_add(GROUP_BYTES)
+        .saturating_add(group.name.as_str().len())
+        .saturating_add(group.address.host.len())
+        .saturating_add(option_bytes(&group.options))
+}
+
+fn replica_bytes(replica: &HostPort) -> usize {
+    replica
+        .host
+        .len()
+        .saturating_add(REPLICA_BYTES)
+        .saturating_mul(COPIES)
+}
+
+fn option_bytes(options: &GroupOptions) -> usize {
+    let texts: usize = texts(options).map(|(_, text)| text.len()).sum();
+    let renamed = options.rename_commands.iter();
+    let renamed: usize = renamed
+        .map(|(old, new)| old.len().saturating_add(new.len()))
+        .sum();
+    texts.saturating_add(renamed)
+}
+
+fn change_bytes(change: &OptionChange) -> usize {
+    match change {
+        OptionChange::RenameCommand(old, new) => old.len().saturating_add(new.len()),
+        other => text_of(other).map_or(0, |(_, text)| text.len()),
+    }
+}
+
+fn texts(options: &GroupOptions) -> impl Iterator<Item = (&'static str, String)> {
+    let rows = OPTIONS.iter().filter(|row| row.is_text());
+    rows.map(|row| (row.name, row.of(options).value()))
+}
+
+fn text_of(change: &OptionChange) -> Option<(&'static str, String)> {
+    let row = change.row().filter(|row| row.is_text())?;
+    Some((row.name, change.value()))
+}
+
+fn values(options: &GroupOptions) -> Result<(), Rejection> {
+    texts(options).try_for_each(|(what, text)| bytes(what, &text, MAX_VALUE_BYTES))?;
+    renamed_count(options.rename_commands.len())?;
+    let renamed = options.rename_commands.iter().flat_map(|(old, new)| [old, new]);
+    renamed.into_iter().try_for_each(|text| command_name(text))
+}
+
+/// Of a group, after changes.
+pub(super) fn renamed_count(number: usize) -> Result<(), Rejection> {
+    count("The number of renamed commands of a master", number, MAX_RENAMED)
+}
+
+fn change(change: &OptionChange) -> Result<(), Rejection> {
+    match change {
+        OptionChange::RenameCommand(old, new) => command_name(old).and(command_name(new)),
+        other => match text_of(other) {
+            Some((what, text)) => bytes(what, &text, MAX_VALUE_BYTES),
+            None => Ok(()),
+        },
+    }
+}
+
+fn ids(branches: &[Branch]) -> Result<(), Rejection> {
+    branches
+        .iter()
+        .try_for_each(|branch| bytes("A replication id", &branch.id, MAX_VALUE_BYTES))
+}
+
+fn record(of: &Record) -> Result<(), Rejection> {
+    bytes("A run id", &of.run_id, MAX_VALUE_BYTES)?;
+    [&of.config_file, &of.executable]
+        .into_iter()
+        .try_for_each(|path| bytes("A path", path, MAX_VALUE_BYTES))
+}
+
+fn command_name(text: &str) -> Result<(), Rejection> {
+    bytes("The name of a command", text, MAX_COMMAND_BYTES)
+}
+
+fn name(master: &MasterName) -> Result<(), Rejection> {
+    bytes("The name of a master", master.as_str(), MAX_NAME_BYTES)
+}
+
+fn host(address: &HostPort) -> Result<(), Rejection> {
+    bytes("The name of a host", &address.host, MAX_HOST_BYTES)
+}
+
+fn bytes(what: &str, text: &str, limit: usize) -> Result<(), Rejection> {
+    refuse_beyond(format!("{what} is limited to {limit} bytes"), text.len(), limit)
+}
+
+pub(super) fn count(what: &str, number: usize, limit: usize) -> Result<(), Rejection> {
+    refuse_beyond(format!("{what} is limited to {limit}"), number, limit)
+}
+
+fn refuse_beyond(text: String, number: usize, limit: usize) -> Result<(), Rejection> {
+    if number > limit {
+        Err(Rejection::Limit(text))
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[path = "limits_tests.rs"]
+mod tests;

@@ -1,0 +1,291 @@
+//! The entries with which a cluster takes over the state of another branch of itself. [`crate::membership`] decides on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sentinel_proto::types::{HostPort, MasterName};
+use serde::{Deserialize, Serialize};
+
+use super::apply::{apply_command, close, group_mut};
+use super::apply_members::{resume, suspend};
+use super::audit::{Entry, Signature};
+use super::change::Change;
+use super::command::{Command, Rejection};
+use super::options::{GroupOptions, OptionChange};
+use super::plan::{Phase, PlanOutcome};
+use super::provenance::Stamps;
+use super::state::{BY_OPERATOR, FOR_MERGE, KnownReplica, State};
+use crate::model::history::{Lineage, Protection};
+
+/// One entry of a merge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MergeStep {
+    /// Nothing is reconfigured for these masters until [`Self::Release`].
+    Hold(Vec<MasterName>),
+    /// Takes over changes of one master.
+    Master(Box<MergedMaster>),
+    /// Records in the audit log what was not taken over.
+    Lost(Signature, MasterName, String),
+    /// The state now contains the other cluster's, up to these indices.
+    Done {
+        /// The Raft leader.
+        by: Signature,
+        /// The other cluster.
+        gid: u64,
+        /// What that cluster's state contained, itself included.
+        included: BTreeMap<u64, u64>,
+        /// Its current epoch.
+        current_epoch: u64,
+    },
+    /// Ends all holds.
+    Release,
+}
+
+/// What changes about one master.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MergedMaster {
+    /// The Raft leader.
+    pub by: Signature,
+    /// The master's name.
+    pub master: MasterName,
+    /// The other cluster's master, if it replaces this one's or this cluster has none.
+    pub adopted: Option<Adopted>,
+    /// The other cluster's config epoch, if this one's must rise above it.
+    pub above_epoch: Option<u64>,
+    /// The options that only the other cluster has changed.
+    pub options: Vec<OptionChange>,
+    /// Whether the master is paused, if only the other cluster has changed that.
+    pub is_paused: Option<bool>,
+    /// The stamps of all that is taken over.
+    pub stamps: Stamps,
+    /// The servers that must not be overwritten.
+    pub protected: BTreeMap<HostPort, Protection>,
+}
+
+/// The other cluster's master, with what that cluster knew of its servers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adopted {
+    /// Its address.
+    pub address: HostPort,
+    /// All replicas from now on.
+    pub replicas: Vec<HostPort>,
+    /// The replication history.
+    pub lineage: Lineage,
+    /// The options, for a master that is new here.
+    pub options: GroupOptions,
+    /// It was added with `SENTINEL MONITOR`.
+    pub is_watched_by_all: bool,
+}
+
+/// See [`super::apply`].
+pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Result<Vec<Change>, Rejection> {
+    match step {
+        MergeStep::Hold(masters) => {
+            // A hold lasts a second or two and needs no operator, so it publishes no event.
+            masters
+                .iter()
+                .for_each(|master| drop(suspend(state, master, FOR_MERGE)));
+        }
+        MergeStep::Release => Arc::make_mut(&mut state.membership)
+            .suspended
+            .retain(|_, held| *held != FOR_MERGE),
+        MergeStep::Master(merged) => {
+            // The steps can be rejected one by one, and a rejected entry must change nothing.
+            let mut next = state.clone();
+            let changes = merge_master(&mut next, index, merged)?;
+            audit(
+                &mut next,
+                index,
+                &merged.by,
+                Some(&merged.master),
+                merged.to_string(),
+            );
+            *state = next;
+            return Ok(changes);
+        }
+        MergeStep::Lost(by, master, what) => audit(state, index, by, Some(master), what.clone()),
+        MergeStep::Done {
+            by,
+            gid,
+            included,
+            current_epoch,
+        } => {
+            let own = state.membership.gid;
+            for (gid, last) in included.iter().filter(|(gid, _)| **gid != own) {
+                let known = Arc::make_mut(&mut state.provenance)
+                    .included
+                    .entry(*gid)
+                    .or_default();
+                *known = (*known).max(*last);
+            }
+            audit(
+                state,
+                index,
+                by,
+                None,
+                format!("merged the state of cluster {gid:016x}"),
+            );
+            if *current_epoch > state.current_epoch {
+                state.current_epoch = *current_epoch;
+                return Ok(vec![Change::EpochRaised(*current_epoch)]);
+            }
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<Vec<Change>, Rejection> {
+    let (master, at) = (&merged.master, merged.by.at);
+    let mut changes = Vec::new();
+    match &merged.adopted {
+        Some(adopted) if !state.groups.contains_key(master) => {
+            let config_epoch = merged.above_epoch.unwrap_or(0);
+            let import = Command::Import {
+                master: master.clone(),
+                address: adopted.address.clone(),
+                options: Box::new(adopted.options.clone()),
+                config_epoch,
+                current_epoch: config_epoch,
+                replicas: adopted.replicas.clone(),
+                at,
+            };
+            changes = apply_command(state, index, &import)?;
+        }
+        _ => {
+            if let Some(above) = merged.above_epoch {
+                changes = reconfigure(state, merged, above)?;
+            }
+        }
+    }
+    if let Some(adopted) = &merged.adopted {
+        group_mut(state, master)?.lineage = Arc::new(adopted.lineage.clone());
+        if adopted.is_watched_by_all {
+            apply_command(
+                state,
+                index,
+                &Command::WatchByAll {
+                    master: master.clone(),
+                },
+            )?;
+        }
+    }
+    let set_options = Command::SetOptions {
+        master: master.clone(),
+        changes: merged.options.clone(),
+    };
+    changes.extend(apply_command(state, index, &set_options)?);
+    let is_paused = state.membership.suspended.get(master) == Some(&BY_OPERATOR);
+    match merged.is_paused {
+        Some(true) => {
+            Arc::make_mut(&mut state.membership)
+                .suspended
+                .insert(master.clone(), BY_OPERATOR);
+            changes.extend((!is_paused).then(|| Change::Suspended(master.clone(), BY_OPERATOR)));
+        }
+        Some(false) if is_paused => changes.extend(resume(state, master)?),
+        Some(false) | None => {}
+    }
+    let group = group_mut(state, master)?;
+    group.stamps.extend(BTreeMap::clone(&merged.stamps));
+    for (server, protection) in merged
+        .protected
+        .iter()
+        .filter(|(server, _)| **server != group.address)
+    {
+        if group.ledger.take().is_some() && group.plan.is_some() {
+            return Err(Rejection::PlanOpen);
+        }
+        group
+            .replicas
+            .try_insert(server.clone(), KnownReplica { since: at });
+        Arc::make_mut(&mut group.lineage)
+            .protected
+            .insert(server.clone(), *protection);
+    }
+    Ok(changes)
+}
+
+/// Starts a config epoch above both clusters'. An open plan would end in a lower one, so it is closed.
+fn reconfigure(state: &mut State, merged: &MergedMaster, above: u64) -> Result<Vec<Change>, Rejection> {
+    let (master, at) = (&merged.master, merged.by.at);
+    let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
+    let mut changes = match group.plan.as_deref() {
+        None => Vec::new(),
+        Some(_) if group.ledger.is_some() => return Err(Rejection::PlanOpen),
+        Some(plan) => {
+            let outcome = match plan.phase {
+                Phase::Switched { .. } => PlanOutcome::Done,
+                Phase::Opened | Phase::Chosen { .. } => PlanOutcome::MasterReturned,
+            };
+            close(state, master, plan.failover_epoch, &outcome, None, at)?
+        }
+    };
+    let config_epoch = state.current_epoch.max(above).saturating_add(1);
+    state.current_epoch = config_epoch;
+    changes.push(Change::EpochRaised(config_epoch));
+    let group = group_mut(state, master)?;
+    group.config_epoch = config_epoch;
+    if let Some(adopted) = &merged.adopted {
+        let known = |replica: &HostPort| {
+            group
+                .replicas
+                .get(replica)
+                .cloned()
+                .unwrap_or(KnownReplica { since: at })
+        };
+        let replicas = adopted
+            .replicas
+            .iter()
+            .filter(|replica| **replica != adopted.address);
+        group.replicas = replicas
+            .map(|replica| (replica.clone(), known(replica)))
+            .collect();
+        group.ledger = None;
+        changes.push(Change::AddressSet {
+            master: master.clone(),
+            from: std::mem::replace(&mut group.address, adopted.address.clone()),
+            to: adopted.address.clone(),
+        });
+    }
+    Ok(changes)
+}
+
+fn audit(state: &mut State, index: u64, by: &Signature, master: Option<&MasterName>, what: String) {
+    Arc::make_mut(&mut state.audit).push(Entry {
+        index,
+        by: by.clone(),
+        master: master.cloned(),
+        what,
+        options: Vec::new(),
+    });
+}
+
+/// For the log and the audit log, without passwords.
+impl std::fmt::Display for MergedMaster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let adopted = self
+            .adopted
+            .iter()
+            .map(|adopted| format!("the master is {}", adopted.address));
+        let raised = self.above_epoch.filter(|_| self.adopted.is_none());
+        let raised = raised.map(|above| format!("the config epoch rises above {above}"));
+        let options = self
+            .options
+            .iter()
+            .map(|change| change.without_secret().event_text());
+        let pause = self
+            .is_paused
+            .map(|is_paused| if is_paused { "paused" } else { "resumed" }.to_owned());
+        let protected = self
+            .protected
+            .keys()
+            .map(|server| format!("{server} is protected"));
+        let parts: Vec<String> = adopted
+            .chain(raised)
+            .chain(options)
+            .chain(pause)
+            .chain(protected)
+            .collect();
+        write!(f, "merged {}: {}", self.master, parts.join("; "))
+    }
+}

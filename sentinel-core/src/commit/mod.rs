@@ -1,0 +1,63 @@
+//! The content of the Raft log: state, commands and their deterministic application.
+//!
+//! ```text
+//! Command --apply(&mut State, index)--> Outcome + Vec<Change>
+//!
+//! plan of a group:   (none) --Open--> Opened --Choose--> Chosen --Switch--> Switched --Close--> (none, history)
+//!                                        \________________/ Close(abandoned)
+//!                                         any phase: Reassign (another executor, next generation)
+//! ```
+//!
+//! Invariants:
+//! * at most one open plan per group; `failover_epoch` never repeats; epochs never fall;
+//! * one address per `config_epoch`;
+//! * `apply` is synchronous, total and deterministic: time and choices are in the command;
+//! * nothing is opened for a name that is not settled or is suspended; `Settle` is never taken back; nothing is applied after
+//!   `Dissolve`, which is refused once anything is settled;
+//! * nothing grows beyond [`limits`];
+//! * a stale or contradicting command is `Outcome::Rejected`, never an error, and changes nothing.
+//!
+//! References: sentinel.c `sentinelFailoverSwitchToPromotedSlave`, `sentinelVoteLeader`; Raft section 5.3.
+
+pub mod disabled;
+pub mod apply;
+mod apply_data;
+mod apply_group;
+pub mod apply_import;
+mod apply_ledger;
+mod apply_members;
+pub mod audit;
+mod master_map;
+pub mod change;
+pub mod command;
+pub mod downtime;
+mod draining;
+pub mod bootstrap;
+pub mod limits;
+pub mod merge;
+pub mod options;
+pub mod plan;
+mod positions;
+pub mod provenance;
+pub mod rollback;
+mod attributed;
+pub mod sparse_map;
+pub mod state;
+mod stored;
+
+pub use apply::apply;
+pub use apply_ledger::LedgerChange;
+pub use apply_members::configured;
+pub use audit::{Audit, Author, Signature};
+pub use master_map::{ByName, NameSet};
+pub use change::Change;
+pub use command::{Command, Conclusion, Outcome, Rejection};
+pub use downtime::Downtime;
+pub use draining::{Drain, DrainMark, Draining};
+pub use options::{GroupOptions, OptionChange};
+pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
+pub use positions::{Advance, MAX_POSITIONS, Positions};
+pub use state::{
+    BY_OPERATOR, Expected, FOR_MERGE, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery,
+    State, is_cluster,
+};

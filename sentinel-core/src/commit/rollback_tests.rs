@@ -1,0 +1,131 @@
+use std::sync::Arc;
+
+use sentinel_proto::types::{HostPort, SentinelId, WallTime};
+
+use super::*;
+use crate::commit::{Author, Command, GroupOptions, Outcome, Signature, apply};
+
+fn name(name: &str) -> MasterName {
+    MasterName::new(name).unwrap()
+}
+
+fn make(state: &mut State, index: u64, command: Command) {
+    let by = Signature {
+        author: Author::default(),
+        sentinel: SentinelId::from_bytes([1; 20]),
+        at: WallTime(1),
+    };
+    let signed = Command::Signed {
+        by: Box::new(by),
+        command: Box::new(command),
+    };
+    assert_eq!(apply(state, index, &signed).0, Outcome::Done);
+}
+
+fn set(state: &mut State, index: u64, master: &str, changes: &[OptionChange]) {
+    let command = Command::SetOptions {
+        master: name(master),
+        changes: changes.to_vec(),
+    };
+    make(state, index, command);
+}
+
+fn monitored() -> State {
+    let mut state = State::default();
+    for (index, master) in [(1, "other"), (5, "m")] {
+        let monitor = Command::Monitor {
+            master: name(master),
+            address: HostPort::new("10.0.0.1", 6379),
+            options: GroupOptions::with_quorum(2),
+            at: WallTime(1),
+        };
+        make(&mut state, index, monitor);
+    }
+    state
+}
+
+fn pass(text: &str) -> OptionChange {
+    OptionChange::AuthPass((!text.is_empty()).then(|| text.to_owned()))
+}
+
+#[test]
+fn each_state_since_the_beginning_can_be_brought_back() {
+    use OptionChange as C;
+    let mut state = monitored();
+    let rename = |new: &str| C::RenameCommand("INFO".to_owned(), new.to_owned());
+    let changes = [
+        vec![C::OdownQuorum(3), C::OdownQuorum(4), C::AutoFailover(false)],
+        vec![rename("x"), C::OdownQuorum(5)],
+        vec![rename("y"), C::AuthUser(Some("u".to_owned()))],
+        vec![rename("INFO"), C::AuthUser(None), C::AutoFailover(true)],
+    ];
+    let mut known = Vec::new();
+    for (index, change) in (10..).step_by(10).zip(&changes) {
+        known.push((index, state.groups[&name("m")].options.clone()));
+        set(&mut state, index, "m", change);
+        set(
+            &mut state,
+            index + 1,
+            "other",
+            &[C::OdownQuorum(u32::try_from(index).unwrap())],
+        );
+    }
+    for (index, options) in known {
+        let back = options_before(&state, &name("m"), index).unwrap();
+        assert_eq!(back.forgotten, None);
+        let mut copy = state.clone();
+        let changes: Vec<OptionChange> = back.options.iter().map(|o| o.after.clone()).collect();
+        if !changes.is_empty() {
+            set(&mut copy, 100, "m", &changes);
+        }
+        assert!(
+            copy.groups[&name("m")].options == options,
+            "before {index}: {back:?}"
+        );
+        // ... and from there to where it was.
+        if !changes.is_empty() {
+            let forth = options_before(&copy, &name("m"), 100).unwrap();
+            let changes: Vec<OptionChange> = forth.options.iter().map(|o| o.after.clone()).collect();
+            set(&mut copy, 101, "m", &changes);
+            assert!(copy.groups[&name("m")].options == state.groups[&name("m")].options);
+        }
+    }
+}
+
+#[test]
+fn a_password_that_was_changed_stays_and_is_said() {
+    let mut state = monitored();
+    set(&mut state, 10, "m", &[pass("one")]);
+    set(&mut state, 11, "m", &[pass("two"), OptionChange::OdownQuorum(9)]);
+    set(&mut state, 12, "m", &[pass("")]);
+    set(&mut state, 13, "m", &[pass("three")]);
+    let back = |index| options_before(&state, &name("m"), index).unwrap();
+    // Whether there was none is known.
+    assert_eq!(
+        (back(13).options[0].after.clone(), back(13).forgotten),
+        (pass(""), None)
+    );
+    assert_eq!(
+        (back(12).options, back(12).forgotten),
+        (vec![], Some(pass("******")))
+    );
+    assert_eq!(
+        (back(11).options.len(), back(11).forgotten),
+        (1, Some(pass("******")))
+    );
+    assert_eq!((back(10).options.len(), back(10).forgotten), (2, None));
+}
+
+#[test]
+fn what_nobody_knows_is_no_way_back() {
+    let mut state = monitored();
+    set(&mut state, 10, "m", &[OptionChange::OdownQuorum(9)]);
+    let why = |master: &str, index| options_before(&state, &name(master), index).unwrap_err();
+    assert_eq!(why("x", 10), NoWayBack::NoSuchMaster);
+    assert_eq!(why("m", 7), NoWayBack::NoSuchEntry(7));
+    assert_eq!(why("m", 5), NoWayBack::NotMonitored(5));
+    assert_eq!(why("m", 1), NoWayBack::NotMonitored(5));
+    let others = options_before(&state, &name("other"), 10).unwrap();
+    assert_eq!(others.options, []);
+    assert_eq!(Arc::strong_count(&state.audit), 1);
+}

@@ -1,0 +1,115 @@
+//! How the options of a master are stored: in the layout of the first builds, so that sentinels of several builds read one log.
+//!
+//! Options that came later are among the renamed commands, in lower case, which no renamed command is in, and only where they are not
+//! as usual.
+//! A build that does not know them keeps them, and does nothing about them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::options::GroupOptions;
+
+const AUTO_FAILOVER: &str = "auto-failover";
+const DURABILITY: &str = "durability";
+const FORGET_REPLICAS_AFTER: &str = "forget-replicas-after";
+
+/// The fields are positional: none may be added, moved or left out.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Stored {
+    odown_quorum: u32,
+    down_after_ms: u64,
+    failover_timeout_ms: u64,
+    parallel_syncs: u32,
+    auth_user: Option<String>,
+    auth_pass: Option<String>,
+    crash_down_after_ms: u64,
+    replica_witness: bool,
+    data_grace_ms: u64,
+    data_park: bool,
+    notification_script: Option<String>,
+    client_reconfig_script: Option<String>,
+    master_reboot_down_after_ms: u64,
+    rename_commands: BTreeMap<String, String>,
+}
+
+impl From<Stored> for GroupOptions {
+    fn from(stored: Stored) -> Self {
+        let mut rename_commands = stored.rename_commands;
+        let auto = rename_commands.remove(AUTO_FAILOVER);
+        let is_sync = rename_commands.remove(DURABILITY).is_some();
+        let forget = rename_commands.remove(FORGET_REPLICAS_AFTER);
+        Self {
+            odown_quorum: stored.odown_quorum,
+            down_after_ms: stored.down_after_ms,
+            failover_timeout_ms: stored.failover_timeout_ms,
+            parallel_syncs: stored.parallel_syncs,
+            auth_user: stored.auth_user,
+            auth_pass: stored.auth_pass,
+            crash_down_after_ms: stored.crash_down_after_ms,
+            replica_witness: stored.replica_witness,
+            data_grace_ms: stored.data_grace_ms,
+            data_park: stored.data_park,
+            notification_script: stored.notification_script,
+            client_reconfig_script: stored.client_reconfig_script,
+            master_reboot_down_after_ms: stored.master_reboot_down_after_ms,
+            rename_commands,
+            is_sync,
+            auto_failover: auto.is_none_or(|value| value != "no"),
+            forget_replicas_after_ms: forget.and_then(|ms| ms.parse().ok()).unwrap_or(0),
+        }
+    }
+}
+
+impl From<GroupOptions> for Stored {
+    fn from(options: GroupOptions) -> Self {
+        let mut rename_commands = options.rename_commands;
+        if options.is_sync {
+            rename_commands.insert(DURABILITY.to_owned(), "sync".to_owned());
+        }
+        if !options.auto_failover {
+            rename_commands.insert(AUTO_FAILOVER.to_owned(), "no".to_owned());
+        }
+        if options.forget_replicas_after_ms > 0 {
+            let ms = options.forget_replicas_after_ms.to_string();
+            rename_commands.insert(FORGET_REPLICAS_AFTER.to_owned(), ms);
+        }
+        Self {
+            odown_quorum: options.odown_quorum,
+            down_after_ms: options.down_after_ms,
+            failover_timeout_ms: options.failover_timeout_ms,
+            parallel_syncs: options.parallel_syncs,
+            auth_user: options.auth_user,
+            auth_pass: options.auth_pass,
+            crash_down_after_ms: options.crash_down_after_ms,
+            replica_witness: options.replica_witness,
+            data_grace_ms: options.data_grace_ms,
+            data_park: options.data_park,
+            notification_script: options.notification_script,
+            client_reconfig_script: options.client_reconfig_script,
+            master_reboot_down_after_ms: options.master_reboot_down_after_ms,
+            rename_commands,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commit::OptionChange;
+
+    #[test]
+    fn later_options_survive_and_usual_ones_take_no_room() {
+        let usual = GroupOptions::with_quorum(2);
+        assert!(Stored::from(usual.clone()).rename_commands.is_empty());
+        let mut options = usual;
+        options.auto_failover = false;
+        options.forget_replicas_after_ms = 7;
+        // Whoever renames a command of that name means no option.
+        let renamed = OptionChange::RenameCommand("auto-failover".to_owned(), "x".to_owned());
+        renamed.make(&mut options);
+        let stored = Stored::from(options.clone());
+        assert_eq!(stored.rename_commands.len(), 3);
+        assert_eq!(GroupOptions::from(stored), options);
+    }
+}

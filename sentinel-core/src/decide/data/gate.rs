@@ -1,0 +1,173 @@
+//! The gate that constructs every `REPLICAOF`.
+//!
+//! Each one carries a [`Recheck`]. The shell evaluates it against `INFO` on the connection that sends the command, so a
+//! server that restarted or changed since the decision is not touched.
+
+use sentinel_proto::HostPort;
+
+use super::GroupView;
+use super::protection::{Overwrite, is_manually_promoted, overwrite};
+use super::unrelated::is_unrelated;
+use crate::model::durability::{Ledger, Receipt};
+use crate::model::instance::{ReportedRole, Shown};
+use crate::operation::{Condition, Operation, Recheck};
+use crate::commit::PlanCause;
+
+/// A role change that the failover logic asks for. [`Operation`] describes the commands of each.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RoleChange<'a> {
+    Promote {
+        /// The server as it was when it was chosen.
+        chosen: Option<&'a Shown>,
+        is_rehearsed: bool,
+    },
+    Follow {
+        /// It is the old master of a planned failover, and its clients are waiting.
+        resume_writes: bool,
+    },
+    /// Under `durability sync`: promotes the parked process that gave this receipt.
+    PromoteParked(&'a Receipt),
+    TakeBack,
+    StepDown,
+    StepUp,
+    Park,
+    Unpark,
+    Protect,
+}
+
+/// The operation for a role change; `None` if the rules forbid it now. `parking` is the master that parks this server.
+pub(crate) fn pass(
+    view: &GroupView<'_>,
+    server: &HostPort,
+    change: RoleChange<'_>,
+    parking: HostPort,
+) -> Option<Operation> {
+    if let Some(ledger) = &view.group.ledger {
+        return pass_strictly(view, ledger, server, change, parking);
+    }
+    let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
+    let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
+    let shown = view.last_shown(server);
+    let recheck = |shown: Option<&Shown>, condition| {
+        let run_id = shown
+            .map(|shown| shown.run_id.clone())
+            .filter(|run_id| !run_id.is_empty());
+        Box::new(Recheck { run_id, condition })
+    };
+    let same_process = || recheck(shown, Condition::None);
+    let unchanged = || recheck(shown, before_overwriting(view, server));
+    let master = view.group.address.clone();
+    is_allowed(view, server, change, accepts_loss).then(|| match change {
+        RoleChange::Promote { chosen, is_rehearsed } => {
+            let is_named = matches!(cause, Some(PlanCause::Named { .. }));
+            let chosen = chosen.or(shown);
+            let bound = chosen.filter(|_| !is_named);
+            let condition = Condition::Promotable {
+                id: bound.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
+                had_data: !accepts_loss && chosen.is_some_and(|chosen| !chosen.is_empty),
+                is_named,
+            };
+            Operation::Promote {
+                recheck: recheck(bound, condition),
+                is_rehearsed,
+            }
+        }
+        RoleChange::Follow { resume_writes } => Operation::Follow {
+            master,
+            resume_writes,
+            recheck: unchanged(),
+        },
+        RoleChange::TakeBack => Operation::TakeBack {
+            master,
+            recheck: unchanged(),
+        },
+        RoleChange::StepDown => Operation::StepDown {
+            parking,
+            recheck: same_process(),
+        },
+        RoleChange::StepUp => Operation::StepUp {
+            recheck: same_process(),
+        },
+        RoleChange::Park => Operation::Park {
+            parking,
+            recheck: same_process(),
+        },
+        RoleChange::Unpark | RoleChange::PromoteParked(_) => Operation::Unpark {
+            recheck: same_process(),
+        },
+        RoleChange::Protect => Operation::Protect {
+            parking,
+            recheck: same_process(),
+        },
+    })
+}
+
+fn is_allowed(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>, accepts_loss: bool) -> bool {
+    match change {
+        RoleChange::Promote { .. } if accepts_loss => true,
+        // A planned failover has compared the two servers itself, and cannot wait for their monitors to reconnect.
+        RoleChange::Follow { resume_writes: true } => {
+            matches!(overwrite(view, server), Overwrite::Allowed | Overwrite::Wait)
+        }
+        RoleChange::Follow { .. } | RoleChange::TakeBack => overwrite(view, server) == Overwrite::Allowed,
+        _ => !is_unrelated(view, server),
+    }
+}
+
+/// Under `durability sync`: only the committed choice is promoted, and only enrolled processes are attached.
+fn pass_strictly(
+    view: &GroupView<'_>,
+    ledger: &Ledger,
+    server: &HostPort,
+    change: RoleChange<'_>,
+    parking: HostPort,
+) -> Option<Operation> {
+    let group = view.group;
+    let of = |run_id: &str| {
+        Box::new(Recheck {
+            run_id: Some(run_id.into()),
+            condition: Condition::Strict,
+        })
+    };
+    match change {
+        RoleChange::PromoteParked(receipt)
+            if ledger.may_promote(group.plan.as_ref()?.failover_epoch, server, receipt) =>
+        {
+            let recheck = of(&receipt.run_id);
+            Some(if *server == group.address {
+                Operation::Unpark { recheck }
+            } else {
+                Operation::Promote {
+                    recheck,
+                    is_rehearsed: false,
+                }
+            })
+        }
+        RoleChange::Follow { .. } if !group.is_replacing_master() => Some(Operation::Follow {
+            master: group.address.clone(),
+            resume_writes: false,
+            recheck: of(ledger.replicas.get(server)?.run_id.as_ref()?),
+        }),
+        RoleChange::Park => {
+            let shown = view.last_shown(server)?;
+            let is_chosen = ledger.chosen.as_ref().is_some_and(|(_, chosen)| chosen == server);
+            let is_alias = shown.run_id == ledger.master && *server != group.address && !is_chosen;
+            (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
+                parking,
+                recheck: of(&shown.run_id),
+            })
+        }
+        _ => None,
+    }
+}
+
+/// What must still hold for rule 4 not to apply.
+fn before_overwriting(view: &GroupView<'_>, server: &HostPort) -> Condition {
+    match view.last_shown(server).filter(|_| !view.is_classic()) {
+        Some(shown) if shown.role == ReportedRole::Replica => Condition::Replica,
+        Some(shown) if is_manually_promoted(view, server) && !shown.is_written() => {
+            Condition::Unwritten(shown.change)
+        }
+        _ => Condition::None,
+    }
+}

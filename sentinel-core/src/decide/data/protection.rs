@@ -1,0 +1,252 @@
+//! Rule 4: a server is not overwritten while it has data that no failover wrote off.
+
+use sentinel_proto::HostPort;
+
+use super::restart::{has_lost_part, verdict};
+use super::unrelated::{is_unrelated, visitor};
+use super::{GroupView, Loss};
+use crate::model::history::{Protection, Record};
+use crate::model::instance::{ReplicationLink, ReportedRole, Shown};
+use crate::commit::{Plan, RefusalReason};
+use crate::observe::repair_delay::{is_decided, is_followed};
+use crate::time::MonoTime;
+
+/// Sentinel leaves a manually promoted replica alone for four hello periods.
+const MANUAL_PATIENCE_MS: u64 = 8_000;
+
+/// Whether a server may be made a replica of the master.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Overwrite {
+    Allowed,
+    /// It or the master has not reported yet, or the master is in doubt.
+    Wait,
+    /// Rule 5 forbids it.
+    Unrelated,
+    /// Rule 4 forbids it.
+    Protect(Protection),
+    /// It may be the real master or its replica: nothing but a configuration file says otherwise.
+    Disputed,
+}
+
+impl Overwrite {
+    /// The text of `+data-held`, if the server waits for `ACCEPT-LOSS`.
+    pub(crate) fn held(self) -> Option<&'static str> {
+        match self {
+            Self::Protect(protection) => Some(protection.text()),
+            Self::Disputed => Some(Protection::ManualWrites.text()),
+            Self::Allowed | Self::Wait | Self::Unrelated => None,
+        }
+    }
+}
+
+/// Applies rules 4 and 5 to a server other than the master.
+pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
+    let master = &view.group.address;
+    let facts = view.instances.get(server).filter(|facts| facts.is_identified());
+    let Some(report) = facts.and_then(|facts| facts.report.as_ref()) else {
+        return Overwrite::Wait;
+    };
+    if is_unrelated(view, server) {
+        return Overwrite::Unrelated;
+    }
+    if report.link == ReplicationLink::Syncing && visitor(view, server).is_some() {
+        return Overwrite::Wait;
+    }
+    if view.is_classic() {
+        return match is_disputed(view, report.follows.as_ref().unwrap_or(server)) {
+            _ if is_unrelated(view, master) => Overwrite::Wait,
+            true => Overwrite::Disputed,
+            false => Overwrite::Allowed,
+        };
+    }
+    // A protection that was proposed before `ACCEPT-LOSS` may be committed after it.
+    if let Some(protection) = view.group.lineage.protected.get(server)
+        && !is_process_given_up(view, server)
+    {
+        return if has_nothing_to_protect(view, server) {
+            Overwrite::Allowed
+        } else {
+            Overwrite::Protect(*protection)
+        };
+    }
+    let is_current = |shown: &&Shown| shown.role == report.role && shown.all_at >= report.role_since;
+    let is_master_sound = view.is_master(master) && verdict(view).is_none();
+    let Some(shown) = view
+        .shown(server)
+        .filter(|shown| is_current(shown) && is_master_sound)
+    else {
+        return Overwrite::Wait;
+    };
+    if shown.is_empty
+        || view.streams(server)
+        || is_given_up(view, server, shown)
+        || view.loss(master, server) == Loss::None
+    {
+        Overwrite::Allowed
+    } else if has_manual_writes(view, server) {
+        Overwrite::Protect(Protection::ManualWrites)
+    } else if !view.has_data(server) {
+        Overwrite::Allowed
+    } else if is_parked_newcomer(view, server) || view.line.ends().any(|end| has_lost_part(view, server, end))
+    {
+        Overwrite::Protect(if view.has_data(master) {
+            Protection::MasterOlder
+        } else {
+            Protection::MasterEmpty
+        })
+    } else if was_not_awaited(view, server) {
+        Overwrite::Protect(Protection::NotAwaited)
+    } else if is_disputed(view, shown.follows.as_ref().unwrap_or(server)) {
+        Overwrite::Disputed
+    } else {
+        Overwrite::Allowed
+    }
+}
+
+/// Whether a protected server is empty or has copied the master. A sync can finish just before the fence cuts its link.
+fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let master = view
+        .shown(&view.group.address)
+        .filter(|master| master.role == ReportedRole::Master);
+    let is_copy = |shown: &Shown| master.is_some_and(|master| master.id == shown.id);
+    view.streams(server)
+        || view
+            .shown(server)
+            .is_some_and(|shown| shown.is_empty || is_copy(shown))
+}
+
+/// Whether a server started parked and has never been seen in sync. New sentinels cannot tell it from the last good copy.
+fn is_parked_newcomer(view: &GroupView<'_>, server: &HostPort) -> bool {
+    view.is_fenced(server) && view.record(server).is_none()
+}
+
+/// Whether somebody other than the sentinels turned a running replica into a master.
+pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let Some(shown) = view
+        .last_shown(server)
+        .filter(|shown| shown.role == ReportedRole::Master)
+    else {
+        return false;
+    };
+    let record = view.record(server);
+    let was_replica = match record.filter(|record| record.run_id == shown.run_id) {
+        // A former master shows a new fork only after it has been a replica again.
+        Some(record) if record.was_master => {
+            shown.former.is_some() && record.position.as_ref().is_some_and(|at| at.id != shown.id)
+        }
+        Some(_) => true,
+        None => shown.memory.followed.is_some(),
+    };
+    let is_committed = || {
+        view.tip()
+            .is_some_and(|tip| view.line.reach(&tip, &shown.id).is_some())
+    };
+    let closed = view.group.history.iter().map(|closed| &closed.plan);
+    let mut plans = view.group.plan.as_deref().into_iter().chain(closed);
+    let was_ordered = record.is_none_or(|r| r.was_master) && plans.any(|plan| plan.may_have_ordered(server));
+    was_replica && *server != view.group.address && !was_ordered && !is_committed()
+}
+
+/// The replica that a Redis Sentinel has failed over to. A stop script may end that sentinel before it announces the result,
+/// and then it ends the old master too.
+pub(crate) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    let (sentinel, master) = (view.redis_sentinel?, &view.group.address);
+    let has_stopped =
+        view.instances.get(master).is_some_and(|facts| !facts.connected) || view.has_restarted(master);
+    let is_implied = has_stopped && view.now.ms_since(sentinel.heard_at) < MANUAL_PATIENCE_MS;
+    view.replicas().find(|server| {
+        (is_implied || sentinel.announced.as_ref() == Some(*server))
+            && !view.group.lineage.protected.contains_key(*server)
+            && view.is_master(server)
+            && is_manually_promoted(view, server)
+    })
+}
+
+/// Until when a manually promoted server and its replicas are left alone, so that an operator can finish a switchover.
+/// Another deployment's new replica gets as long to begin its sync.
+pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Option<MonoTime> {
+    if let Some(shown) = visitor(view, server) {
+        return Some(shown.memory.ready_at.plus(MANUAL_PATIENCE_MS)).filter(|until| *until > view.now);
+    }
+    let source = view.shown(server)?.follows.as_ref().unwrap_or(server);
+    let until = view
+        .instances
+        .get(source)?
+        .report
+        .as_ref()?
+        .role_since
+        .plus(MANUAL_PATIENCE_MS);
+    let is_protected = view.group.lineage.protected.contains_key(server);
+    (until > view.now && !is_protected && is_manually_promoted(view, source)).then_some(until)
+}
+
+/// Whether a server was promoted manually and written to, or replicated such a server.
+fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let Some(own) = view.last_shown(server) else {
+        return false;
+    };
+    let is_source = |source: &HostPort| {
+        let is_protected = view.group.lineage.protected.get(source) == Some(&Protection::ManualWrites);
+        let shown = view.last_shown(source).filter(|shown| shown.id == own.id);
+        shown.is_some_and(|shown| is_protected || shown.is_written() && is_manually_promoted(view, source))
+    };
+    // Log version 6 held such servers by marking their IDs.
+    let held = view
+        .record(server)
+        .filter(|record| record.was_master && !record.in_sync);
+    let mut ids = held
+        .and_then(|record| record.position.as_ref())
+        .map(|at| &at.id)
+        .into_iter()
+        .chain([&own.id]);
+    let is_open = |id: &str| {
+        let is_committed = view.tip().is_some_and(|tip| view.line.reach(&tip, id).is_some());
+        !is_committed
+            && !view
+                .group
+                .lineage
+                .given_up
+                .as_ref()
+                .is_some_and(|given_up| given_up.ids.contains(id))
+    };
+    view.replicas().any(is_source) || ids.any(|id| view.line.is_by_hand(id) && is_open(id))
+}
+
+/// Whether `ACCEPT-LOSS` covered a server's data.
+fn is_given_up(view: &GroupView<'_>, server: &HostPort, shown: &Shown) -> bool {
+    view.group.lineage.given_up.as_ref().is_some_and(|given_up| {
+        let has_synced_since = view.record(server).is_some_and(|record| record.in_sync);
+        is_process_given_up(view, server) || !has_synced_since && given_up.ids.contains(&shown.id)
+    })
+}
+
+fn is_process_given_up(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let both = view.group.lineage.given_up.as_ref().zip(view.shown(server));
+    both.is_some_and(|(given_up, shown)| given_up.processes.get(server) == Some(&shown.run_id))
+}
+
+/// Whether a failover went ahead without a server that has not been in sync since.
+fn was_not_awaited(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let accepted = view
+        .group
+        .lineage
+        .given_up
+        .as_ref()
+        .map(|given_up| given_up.current_epoch);
+    view.switches().any(|plan: &Plan| {
+        let is_older = |record: &Record| Some(record.seen) <= plan.decided_at();
+        plan.refused
+            .iter()
+            .any(|r| r.reason == RefusalReason::NotAwaited && r.replica == *server)
+            && accepted < Some(plan.failover_epoch)
+            && view.record(server).is_some_and(is_older)
+    })
+}
+
+/// Whether a second master had replicas of its own before these sentinels ever saw it in sync or failed over.
+fn is_disputed(view: &GroupView<'_>, rival: &HostPort) -> bool {
+    *rival != view.group.address
+        && !is_decided(view.group)
+        && view.record(rival).is_none()
+        && is_followed(rival, view.instances.values())
+}

@@ -1,0 +1,134 @@
+//! What the Raft log must remember for the rules: the group's replication IDs, and which processes are in sync.
+
+use sentinel_proto::{HostPort, WallTime};
+
+use super::GroupView;
+use super::restart::{Verdict, may_have_lost_data, verdict};
+use super::unrelated::{CLOCKS_APART_MS, has_foreign_data, is_unrelated};
+use crate::model::history::{Branch, Record};
+use crate::model::instance::{Shown, Start};
+
+/// How often offsets are recorded while clients write.
+const REFRESH_MS: u64 = 30_000;
+/// An idle master still sends PINGs. Growth up to this many bytes a second is not worth a log entry.
+const IDLE_RATE: u64 = 2;
+
+/// What the Raft log lacks.
+#[derive(Debug, Default)]
+pub(crate) struct News {
+    pub(crate) branches: Vec<Branch>,
+    pub(crate) servers: Vec<(HostPort, Record)>,
+}
+
+/// Forks that servers show. After a second restart, nothing else would link such a server to the group.
+pub(crate) fn forks(view: &GroupView<'_>) -> Vec<Branch> {
+    view.line.beyond(&view.group.lineage.line)
+}
+
+/// The news about a master that may stay, and about the replicas that stream from it.
+pub(crate) fn news(view: &GroupView<'_>) -> Option<News> {
+    let master = &view.group.address;
+    let may_stay = view.is_master(master) && matches!(verdict(view), None | Some(Verdict::Keep));
+    let shown = view
+        .shown(master)
+        .filter(|shown| may_stay && !shown.id.is_empty())?;
+    let is_refresh_due = view.record(master).is_some_and(|record| {
+        let age_ms = view.wall.ms_since(record.seen);
+        let is_clock_set_back = record.seen.ms_since(timestamp(view)) > CLOCKS_APART_MS;
+        let grown = shown
+            .offset
+            .unwrap_or(0)
+            .saturating_sub(record.position.as_ref().map_or(0, |at| at.offset));
+        (age_ms >= REFRESH_MS || is_clock_set_back) && grown > (age_ms / 1_000).saturating_mul(IDLE_RATE)
+    });
+    let in_sync = view
+        .group
+        .servers()
+        .filter(|server| *server == master || view.streams(server));
+    let records = in_sync.filter_map(|server| {
+        let record = record(view, view.shown(server)?, server == master);
+        let is_new = is_refresh_due || view.record(server).is_none_or(|before| differs(before, &record));
+        is_new.then(|| (server.clone(), record))
+    });
+    Some(News {
+        branches: adopt(view, master, shown),
+        servers: records.collect(),
+    })
+}
+
+/// The branches that make the history of a new or restarted master the group's.
+pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, shown: &Shown) -> Vec<Branch> {
+    let mut line = view.line.clone();
+    let master = &view.group.address;
+    let recorded = view.record(master).and_then(|record| record.position.as_ref());
+    let has_restarted = view
+        .record(server)
+        .is_some_and(|record| record.run_id != shown.run_id);
+    let began_anew = has_restarted && shown.memory.start == Some(Start::Empty);
+    let has_lost = began_anew || has_restarted && server == master && may_have_lost_data(shown);
+    if let Some(recorded) = recorded.filter(|_| has_lost && !view.is_classic()) {
+        line.to_mut().enter(Branch::end_of(&recorded.id));
+    }
+    if !line.knows(&shown.id) && shown.branch(&line).is_none() {
+        // The server may have copied an unrelated one, which must not become ours.
+        let is_foreign = |id: &str| {
+            view.group.servers().any(|other| {
+                other != server
+                    && is_unrelated(view, other)
+                    && view.last_shown(other).is_some_and(|other| other.id == id)
+            })
+        };
+        let former = shown.former.as_ref().filter(|former| !is_foreign(&former.id));
+        let is_replaced = server == master && has_foreign_data(view, server);
+        let parent = recorded.filter(|_| !began_anew && !is_replaced);
+        line.to_mut().enter(Branch::assumed(
+            former.map_or(&shown.id, |former| &former.id),
+            parent,
+        ));
+    }
+    if let Some(branch) = shown.branch(&line) {
+        line.to_mut().enter(branch);
+    }
+    line.beyond(&view.group.lineage.line)
+}
+
+/// The record of the master, or of a replica that is in sync.
+pub(crate) fn record(view: &GroupView<'_>, shown: &Shown, was_master: bool) -> Record {
+    // Another sentinel may have seen this process save.
+    let saved = |record: &Record| record.run_id == shown.run_id && record.persists && !record.has_aof;
+    Record {
+        in_sync: true,
+        run_id: shown.run_id.clone(),
+        position: shown.place(),
+        keys: shown.keys.unwrap_or(0),
+        persists: shown.has_aof || shown.memory.has_saved || view.group.lineage.servers.values().any(saved),
+        has_aof: shown.has_aof,
+        was_master,
+        config_file: shown.config_file.clone(),
+        executable: shown.executable.clone(),
+        seen: timestamp(view),
+    }
+}
+
+/// The time for a record: later than the last failover, whichever sentinel's clock timed that.
+pub(crate) fn timestamp(view: &GroupView<'_>) -> WallTime {
+    let last = view.switches().next().and_then(|plan| plan.decided_at());
+    last.map_or(view.wall, |last| {
+        view.wall.max(WallTime(last.0.saturating_add(1)))
+    })
+}
+
+/// Whether more has changed than the offset and the number of keys.
+pub(crate) fn differs(before: &Record, now: &Record) -> bool {
+    fn key(r: &Record) -> impl PartialEq + '_ {
+        (
+            r.in_sync,
+            &r.run_id,
+            r.persists,
+            r.has_aof,
+            r.was_master,
+            r.position.as_ref().map(|at| &at.id),
+        )
+    }
+    key(before) != key(now) || before.keys == 0 && now.keys > 0
+}

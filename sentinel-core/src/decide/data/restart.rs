@@ -1,0 +1,193 @@
+//! Rule 1: a master that restarts with less than it had is replaced before its replicas copy it.
+
+use sentinel_proto::HostPort;
+
+use super::unrelated::{has_foreign_data, is_unrelated};
+use super::{GroupView, Loss};
+use crate::model::history::{Position, Record};
+use crate::model::instance::{Shown, Start};
+
+/// How long a verdict waits for the replicas to report what they have.
+const REPORTS_WITHIN_MS: u64 = 1_000;
+
+/// What to do about a new process at the master's address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It stays the master.
+    Keep,
+    /// Some replicas have not reported yet.
+    Wait,
+    /// `data-park` fences it, because an unreachable server may have more.
+    Park,
+    /// A candidate has data that it lost.
+    Stale,
+    /// It started as a replica of one of its own replicas, or a Redis Sentinel has promoted one.
+    WrongRole,
+    /// It is unrelated, and a candidate has the group's history.
+    Usurper,
+    /// It is unrelated, and nothing better is reachable.
+    Unrelated,
+}
+
+impl Verdict {
+    /// Whether the master counts as down at once.
+    pub(crate) fn replaces(self) -> bool {
+        matches!(self, Self::Stale | Self::WrongRole | Self::Usurper)
+    }
+}
+
+/// Judges the master; `None` if it is unreachable, or is the recorded process and nothing speaks against it.
+pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
+    if let Some(ledger) = &view.group.ledger {
+        return super::sync::is_deposed(view, ledger).then_some(Verdict::Stale);
+    }
+    let master = &view.group.address;
+    if super::protection::promoted_by_redis_sentinel(view).is_some() {
+        return Some(Verdict::WrongRole);
+    }
+    let shown = view.shown(master)?;
+    let is_stale = || view.replicas().any(|replica| has_more_than_master(view, replica));
+    if !view.has_restarted(master) {
+        return is_stale().then_some(Verdict::Stale);
+    }
+    let has_history = |replica: &HostPort| {
+        is_candidate(view, replica) && view.position(replica).is_some_and(|at| view.line.knows(&at.id))
+    };
+    let is_unheard = |replica: &HostPort| {
+        let is_connected = view.instances.get(replica).is_none_or(|facts| facts.connected);
+        is_connected
+            && view
+                .shown(replica)
+                .is_none_or(|other| other.at < shown.memory.ready_at)
+    };
+    Some(if is_unrelated(view, master) {
+        match !view.is_classic() && view.replicas().any(has_history) {
+            true => Verdict::Usurper,
+            false => Verdict::Unrelated,
+        }
+    } else if view.is_classic() {
+        Verdict::Keep
+    } else if shown
+        .follows
+        .as_ref()
+        .is_some_and(|other| view.group.replicas.contains_key(other))
+    {
+        Verdict::WrongRole
+    } else if is_stale() {
+        Verdict::Stale
+    } else if is_to_park(view, shown) {
+        Verdict::Park
+    } else if view.now.ms_since(shown.memory.ready_at) < REPORTS_WITHIN_MS && view.replicas().any(is_unheard)
+    {
+        Verdict::Wait
+    } else {
+        Verdict::Keep
+    })
+}
+
+fn is_candidate(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    view.instances
+        .get(replica)
+        .is_some_and(|facts| facts.priority > 0)
+        && view.has_data(replica)
+        && !is_unrelated(view, replica)
+        && !view.group.lineage.protected.contains_key(replica)
+}
+
+/// The end of the history that the master had before a restart within the last `data-grace`.
+pub(super) fn before_restart(view: &GroupView<'_>) -> Option<Position> {
+    let master = &view.group.address;
+    let shown = view.shown(master).filter(|_| !view.is_classic())?;
+    let serving_ms = match shown.memory.was_loading {
+        true => view.now.ms_since(shown.memory.ready_at),
+        false => shown.uptime_ms(view.now),
+    };
+    let is_recent = serving_ms < view.group.options.data_grace_ms;
+    if view.has_restarted(master) {
+        return view.tip().filter(|_| is_recent || !view.is_master(master));
+    }
+    // The process was recorded before a replica with more returned.
+    let was_promoted = || {
+        view.switches()
+            .next()
+            .is_some_and(|plan| plan.age_ms(view.wall) < shown.uptime_ms(view.now).saturating_add(1_000))
+    };
+    let applies = is_recent && may_have_lost_data(shown) && !was_promoted();
+    view.line.ends().next_back().filter(|_| applies).cloned()
+}
+
+/// Whether a process started empty or from a snapshot with a fork offset.
+pub(super) fn may_have_lost_data(shown: &Shown) -> bool {
+    shown.memory.start == Some(Start::Empty)
+        || !shown.has_aof && shown.former.as_ref().is_some_and(|fork| fork.offset > 0)
+}
+
+/// Whether a candidate has data that the master lost in a recent restart.
+pub(crate) fn has_more_than_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    before_restart(view).is_some_and(|end| is_candidate(view, replica) && has_lost_part(view, replica, &end))
+}
+
+/// Whether a server has a part of the history up to `end` that the master lacks. Writes beyond a fork of that history do
+/// not count: a failover wrote them off.
+pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Position) -> bool {
+    let master = &view.group.address;
+    let Some((own, shown)) = view.shown(server).zip(view.shown(master)) else {
+        return false;
+    };
+    let record = view.record(server);
+    let recorded = record.and_then(|record| record.position.as_ref());
+    let given_up = view.group.lineage.given_up.as_ref();
+    let is_given_up =
+        given_up.is_some_and(|given_up| given_up.ids.contains(&end.id)) && record.is_none_or(|r| !r.in_sync);
+    let has_synced_since = recorded.is_some_and(|at| view.line.is_later(&at.id, &end.id));
+    if is_given_up || has_synced_since || own.id == shown.id && view.is_master(master) {
+        return false;
+    }
+    // A fenced master and a replica that restarted from its AOF have no comparable offsets, so the key count breaks the tie.
+    let is_tie = view.is_fenced(master) && !shown.has_aof && own.has_aof && view.position(server).is_none();
+    if is_tie && record.is_some_and(|record| record.in_sync) && own.keys > shown.keys {
+        return true;
+    }
+    // An AOF has at least what the server was last known to have.
+    let position = view
+        .position(server)
+        .or_else(|| recorded.filter(|_| own.has_aof).cloned());
+    let part = position.and_then(|position| view.line.common(&position, end));
+    let lacked = part
+        .as_ref()
+        .zip(view.position(master))
+        .and_then(|(part, at)| view.line.excess(part, &at, false));
+    match (lacked, shown.memory.start) {
+        (Some(lacked), _) => lacked.bytes > 0,
+        (None, _) if !view.has_restarted(master) => part.is_some() && view.line.knows(&shown.id),
+        (None, Some(Start::Empty)) => true,
+        // Redis 6 does not say whether it loaded a snapshot, so the key count breaks the tie.
+        (None, Some(Start::PossiblyEmpty)) => {
+            view.stayed_in_sync(server) && (shown.has_aof || own.keys > shown.keys)
+        }
+        (None, _) => part.is_some() && has_foreign_data(view, master),
+    }
+}
+
+fn is_to_park(view: &GroupView<'_>, shown: &Shown) -> bool {
+    let master = &view.group.address;
+    let has_survivor = || {
+        view.replicas()
+            .any(|r| view.is_recorded_process(r) && view.record(r).is_some_and(|r| r.in_sync))
+    };
+    let is_behind = |record: &Record| {
+        record
+            .position
+            .as_ref()
+            .is_some_and(|at| matches!(view.lacks(master, at), Loss::Bytes(_)))
+    };
+    // Recorded offsets are old, so without a survivor any other snapshot may be the later one.
+    let may_have_more = |record: &Record| {
+        record.keys > 0 && (!view.has_data(master) || is_behind(record)) || !shown.has_aof && !has_survivor()
+    };
+    view.group.options.data_park
+        && !view.is_grace_over()
+        && view
+            .missing()
+            .any(|(_, record)| record.may_have_file() && may_have_more(record))
+}

@@ -1,0 +1,386 @@
+//! Choosing the replica to promote, with rules 2 and 3.
+//!
+//! Any reachable, related server of non-zero priority is a candidate. The field is narrowed in steps, and Sentinel's
+//! order decides among the rest. With `data-grace 0` the filters are those of `sentinelSelectSlave` instead.
+
+use std::cmp::Reverse;
+
+use sentinel_proto::HostPort;
+
+use super::protection::is_manually_promoted;
+use super::restart::{Verdict, before_restart, has_more_than_master, verdict};
+use super::unrelated::is_unrelated;
+use super::{GroupView, Loss};
+use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
+use crate::commit::{Refusal, RefusalReason};
+use crate::time::MonoTime;
+
+/// Sentinel distrusts a replica after five silent ping periods.
+const STALE_PING_MS: u64 = 5_000;
+/// A choice waits for a better replica that answered a probe this recently ...
+const LATE_PROBE_MS: u64 = 2_000;
+/// ... and `INFO` this recently.
+const LATE_INFO_MS: u64 = 15_000;
+/// A master pings its replicas every ten seconds by default. A link to a host that has vanished stays up for a minute.
+const SILENT_LINK_S: u64 = 12;
+
+/// What a selection depends on besides the group.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Criteria<'a> {
+    /// Older reports do not count.
+    pub(crate) reports_since: MonoTime,
+    /// Replicas whose promotion failed in this plan.
+    pub(crate) failed: &'a [HostPort],
+}
+
+/// The result of a selection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Selection {
+    pub(crate) chosen: Option<HostPort>,
+    /// Why each other replica was not chosen, and which servers were not waited for.
+    pub(crate) refused: Vec<Refusal>,
+    /// The servers that rule 2 is waiting for.
+    pub(crate) awaited: Vec<HostPort>,
+}
+
+impl Selection {
+    pub(crate) fn refusal_of(&self, replica: &HostPort) -> Option<RefusalReason> {
+        self.refused
+            .iter()
+            .find(|r| r.replica == *replica)
+            .map(|r| r.reason)
+    }
+
+    /// How many replicas could be promoted now.
+    pub(crate) fn promotable(&self) -> usize {
+        let others = self
+            .refused
+            .iter()
+            .filter(|r| r.reason == RefusalReason::RankedLower);
+        self.chosen
+            .as_ref()
+            .map_or(0, |_| others.count().saturating_add(1))
+    }
+
+    /// Whether to wait for the late report of a replica that was ahead of the chosen one.
+    pub(crate) fn is_early(&self, view: &GroupView<'_>) -> bool {
+        self.chosen
+            .as_ref()
+            .is_some_and(|chosen| self.is_early_for(chosen, view))
+    }
+
+    /// The same, for an earlier choice.
+    pub(crate) fn is_early_for(&self, chosen: &HostPort, view: &GroupView<'_>) -> bool {
+        use RefusalReason::{Disconnected, StaleReport};
+        let mut late = self
+            .refused
+            .iter()
+            .filter(|r| matches!(r.reason, StaleReport | Disconnected));
+        late.any(|r| r.replica != *chosen && is_late_and_ahead(view, &r.replica, chosen))
+    }
+}
+
+/// Selects the replica to promote.
+pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection {
+    if let Some(ledger) = &view.group.ledger {
+        return super::sync::selection(view, ledger);
+    }
+    let mut refused = Vec::new();
+    let mut refuse = |replica: &HostPort, reason| {
+        refused.push(Refusal {
+            replica: replica.clone(),
+            reason,
+        })
+    };
+    let mut reachable = Vec::new();
+    for facts in view.replicas().filter_map(|replica| view.instances.get(replica)) {
+        match check(view, facts, criteria) {
+            Ok(()) => reachable.push(&facts.address),
+            Err(reason) => refuse(&facts.address, reason),
+        }
+    }
+    let (empty, candidates): (Vec<_>, Vec<_>) = reachable
+        .iter()
+        .partition(|x| is_empty_beside(view, x, &reachable));
+    empty.into_iter().for_each(|x| refuse(x, RefusalReason::Blank));
+    let mut awaited = awaited(view, &candidates);
+    // While an unfenced master serves, waiting would only let the candidates copy it.
+    let is_urgent = view.is_master(&view.group.address) && !view.group.options.data_park;
+    let waits = !awaited.is_empty() && !view.is_grace_over() && !is_urgent;
+    let chosen = best(view, candidates.clone()).filter(|_| !waits);
+    for other in candidates.into_iter().filter(|x| Some(*x) != chosen) {
+        refuse(
+            other,
+            if waits {
+                RefusalReason::Awaiting
+            } else {
+                RefusalReason::RankedLower
+            },
+        );
+    }
+    if !waits {
+        awaited
+            .drain(..)
+            .for_each(|server| refuse(&server, RefusalReason::NotAwaited));
+    }
+    refused.sort_by(|a, b| (&a.replica, a.reason).cmp(&(&b.replica, b.reason)));
+    Selection {
+        chosen: chosen.cloned(),
+        refused,
+        awaited,
+    }
+}
+
+fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) -> Result<(), RefusalReason> {
+    use RefusalReason as Reason;
+    let refuse_if = |condition: bool, reason: Reason| if condition { Err(reason) } else { Ok(()) };
+    let (address, group) = (&replica.address, view.group);
+    let is_successor = successor(view) == Some(address);
+    refuse_if(criteria.failed.contains(address), Reason::PromotionFailed)?;
+    refuse_if(
+        group.downtime(address, view.wall).is_some() && !is_successor,
+        Reason::Downtime,
+    )?;
+    refuse_if(replica.sdown_since.is_some(), Reason::Down)?;
+    refuse_if(!replica.connected, Reason::Disconnected)?;
+    refuse_if(!replica.answers(view.now, STALE_PING_MS), Reason::StalePing)?;
+    refuse_if(replica.priority == 0, Reason::PriorityZero)?;
+    let report = replica.report.as_ref().ok_or(Reason::StaleReport)?;
+    let reported_at = replica
+        .shown
+        .as_ref()
+        .map_or(report.offset_at, |shown| shown.at.max(report.offset_at));
+    refuse_if(
+        reported_at.plus(replica.round_trip_ms) < criteria.reports_since,
+        Reason::StaleReport,
+    )?;
+    let follows_outsider = report
+        .follows
+        .as_ref()
+        .is_some_and(|master| !group.has_server(master));
+    refuse_if(
+        follows_outsider && report.link == ReplicationLink::Up || follows_newer_decision(view, address),
+        Reason::ForeignMaster,
+    )?;
+    refuse_if(is_unrelated(view, address), Reason::ForeignLineage)?;
+    let master = view.instances.get(&group.address);
+    let is_alias =
+        !replica.run_id.is_empty() && master.is_some_and(|m| m.connected && m.run_id == replica.run_id);
+    refuse_if(is_alias, Reason::NotAReplica)?;
+    let is_syncing = report.link == ReplicationLink::Syncing;
+    if !view.is_classic() {
+        // A replica keeps its data until it starts to load the copy.
+        refuse_if(
+            is_syncing && replica.is_shown && !replica.is_identified(),
+            Reason::Syncing,
+        )?;
+
+        return refuse_if(view.shown(address).is_none(), Reason::StaleReport);
+    }
+    refuse_if(
+        report.role == ReportedRole::Master && !is_successor,
+        Reason::NotAReplica,
+    )?;
+    refuse_if(is_syncing, Reason::Syncing)?;
+    let master_down_ms = master
+        .and_then(|m| m.sdown_since)
+        .map_or(0, |since| view.now.ms_since(since));
+    let tolerated = tolerated_link_down_ms(master_down_ms, group.options.down_after_ms);
+    refuse_if(report.link_down_ms > Some(tolerated), Reason::LinkDownTooLong)
+}
+
+/// Whether a server receives data from a server of the group other than the recorded master. Somebody has then decided on another
+/// master, as the successor of a cluster that was thought lost does. A chain of replicas is no such evidence.
+fn follows_newer_decision(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let report = view.instances.get(server).and_then(|facts| facts.report.as_ref());
+    let receiving = report.filter(|report| {
+        report.link == ReplicationLink::Up
+            && report.last_io_s.is_none_or(|silent_s| silent_s <= SILENT_LINK_S)
+    });
+    let source = receiving.and_then(|report| report.follows.as_ref());
+    source.is_some_and(|source| {
+        let seen = view.instances.get(source).filter(|facts| facts.connected);
+        view.group.replicas.contains_key(source)
+            && seen.and_then(InstanceFacts::role) != Some(ReportedRole::Replica)
+    })
+}
+
+/// How long Sentinel lets a candidate's link be down.
+pub(crate) fn tolerated_link_down_ms(master_down_ms: u64, down_after_ms: u64) -> u64 {
+    master_down_ms.saturating_add(down_after_ms.saturating_mul(10))
+}
+
+/// Rule 3. A server that replicated a `FLUSHALL` is rightly empty.
+fn is_empty_beside(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
+    let mut others = others.iter().copied().chain([&view.group.address]);
+    let has_more = |y| view.has_data(y) && !is_unrelated(view, y) && view.loss(x, y) != Loss::None;
+    !view.is_classic() && !view.has_data(x) && !view.stayed_in_sync(x) && others.any(has_more)
+}
+
+/// Rule 2: the unreachable servers that may return with more than any candidate has.
+fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
+    let saw_the_end = |x: &&HostPort| view.stayed_in_sync(x) || successor(view) == Some(*x);
+    if view.is_classic() || candidates.is_empty() || candidates.iter().any(saw_the_end) {
+        return Vec::new();
+    }
+    let all_persist = candidates
+        .iter()
+        .any(|x| view.has_restarted(x) && view.has_data(x));
+    let has_saved = |server| {
+        view.last_shown(server)
+            .is_some_and(|shown| shown.memory.has_saved)
+    };
+    let persistent = view
+        .missing()
+        .filter(|(server, record)| all_persist || record.persists || has_saved(*server));
+    let mut awaited: Vec<HostPort> = persistent.map(|(server, _)| server.clone()).collect();
+    awaited.sort();
+    awaited
+}
+
+/// The best of some candidates.
+pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Option<&'a HostPort> {
+    narrow(&mut field, |x, _| successor(view) == Some(x));
+    if !view.is_classic() {
+        narrow(&mut field, |x, _| has_more_than_master(view, x));
+        narrow(&mut field, |x, _| {
+            !is_unrelated(view, &view.group.address) || !view.streams(x)
+        });
+        narrow(&mut field, |x, all| {
+            let mut in_sync = all.iter().filter(|y| view.stayed_in_sync(y));
+            view.stayed_in_sync(x) || in_sync.all(|y| view.loss(x, y) == Loss::None)
+        });
+        narrow(&mut field, |x, all| !all.iter().any(|y| trails(view, x, y)));
+        narrow(&mut field, |x, _| is_manually_promoted(view, x));
+        let defects = |x: &HostPort| view.last_shown(x).map(|shown| shown.defects).unwrap_or_default();
+        narrow(&mut field, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
+        let is_comparable =
+            |x: &&HostPort| view.stayed_in_sync(x) || field.iter().all(|y| view.loss(x, y) != Loss::Unknown);
+        if !field.iter().all(is_comparable) {
+            let rank = |x: &HostPort| {
+                let was_in_sync = view.record(x).is_some_and(|record| record.in_sync);
+                (
+                    !view.has_restarted(x),
+                    was_in_sync,
+                    view.shown(x).and_then(|shown| shown.keys),
+                )
+            };
+            narrow(&mut field, |x, all| all.iter().all(|y| rank(x) >= rank(y)));
+        }
+    }
+    field.into_iter().min_by_key(|x| {
+        let facts = view.instances.get(x)?;
+        let offset = view
+            .position(x)
+            .map(|at| at.offset)
+            .or(facts.report.as_ref().map(|report| report.offset));
+        Some((
+            facts.priority,
+            Reverse(offset),
+            facts.run_id.is_empty(),
+            facts.run_id.to_ascii_lowercase(),
+            *x,
+        ))
+    })
+}
+
+/// The best candidate with data that a restarted master lost.
+pub(crate) fn better_than_master<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    best(
+        view,
+        view.replicas()
+            .filter(|x| has_more_than_master(view, x))
+            .collect(),
+    )
+}
+
+/// Keeps the candidates that pass a test, unless none does.
+fn narrow(field: &mut Vec<&HostPort>, passes: impl Fn(&HostPort, &[&HostPort]) -> bool) {
+    let kept: Vec<&HostPort> = field.iter().copied().filter(|x| passes(x, field)).collect();
+    if !kept.is_empty() {
+        *field = kept;
+    }
+}
+
+/// Whether `x` is more than the lag limit behind `y`. What `y` has beyond a fork of the committed history does not count.
+pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
+    let Some((own, other)) = view.position(x).zip(view.position(y)) else {
+        return false;
+    };
+    let tip = before_restart(view)
+        .filter(|_| has_more_than_master(view, y))
+        .or_else(|| view.tip());
+    let committed = tip
+        .filter(|_| own.id != other.id)
+        .and_then(|tip| view.line.common(&other, &tip));
+    let lacked = view
+        .line
+        .excess(&committed.unwrap_or(other), &own, view.is_master(x));
+    lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > view.lag_limit())
+}
+
+/// The server to which an operator has handed over, by making the running master its replica.
+fn successor<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    if let Some(promoted) = super::protection::promoted_by_redis_sentinel(view) {
+        return Some(promoted);
+    }
+    let master = view.instances.get(&view.group.address);
+    let master = master.filter(|m| m.connected && view.is_recorded_process(&m.address))?;
+    let followed = master.report.as_ref()?.follows.as_ref()?;
+    let is_master = view.instances.get(followed)?.role() == Some(ReportedRole::Master);
+    (is_master || view.group.lineage.protected.contains_key(followed)).then_some(followed)
+}
+
+/// Whether a replica whose report is late was last seen ahead of `candidate`.
+pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate: &HostPort) -> bool {
+    let Some((facts, shown)) = view.instances.get(late).zip(view.last_shown(late)) else {
+        return false;
+    };
+    let is_ahead = match view.last_position(late).map(|at| view.lacks(candidate, &at)) {
+        Some(Loss::None) | None => false,
+        Some(Loss::Bytes(bytes)) => shown.is_linked || bytes > view.lag_limit(),
+        Some(Loss::Unknown) => !shown.is_empty && !view.stayed_in_sync(candidate),
+    };
+    is_ahead
+        && !view.is_classic()
+        && !shown.is_loading
+        && !facts.has_crashed()
+        && view.now.ms_since(facts.last_ok) < LATE_PROBE_MS
+        && view.now.ms_since(shown.at) < LATE_INFO_MS
+}
+
+/// Whether a committed master that replicates from one of its replicas should be promoted again, instead of replaced.
+pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> bool {
+    let master = &view.group.address;
+    let followed = view.shown(master).and_then(|shown| shown.follows.as_ref());
+    let follows_replica = followed.is_some_and(|other| view.group.replicas.contains_key(other));
+    if view.is_classic() || !follows_replica || follows_newer_decision(view, master) {
+        return false;
+    }
+    let Some(chosen) = &selection.chosen else {
+        return selection.awaited.is_empty() && !selection.is_early_for(master, view);
+    };
+    let has_more = match view.loss(chosen, master) {
+        Loss::None => false,
+        Loss::Bytes(_) => trails(view, chosen, master),
+        Loss::Unknown => !view.stayed_in_sync(chosen) && verdict(view) == Some(Verdict::WrongRole),
+    };
+    has_more && view.has_data(master) && successor(view).is_none()
+}
+
+/// Whether promoting a server that an operator named needs `ACCEPT-LOSS`.
+pub(crate) fn needs_consent(view: &GroupView<'_>, named: &HostPort) -> bool {
+    let master = &view.group.address;
+    let has_data = |server| view.has_data(server) && !is_unrelated(view, server);
+    let is_empty = view
+        .shown(named)
+        .is_some_and(|shown| shown.is_empty && !shown.is_linked);
+    let is_apart = view.is_master(named) || view.group.lineage.protected.contains_key(named);
+    is_unrelated(view, named)
+        || is_empty && view.group.servers().any(has_data)
+        || is_apart && has_data(master) && view.loss(named, master) != Loss::None
+}
+
+#[cfg(test)]
+#[path = "selection_tests.rs"]
+mod tests;

@@ -1,0 +1,282 @@
+//! The rules of [`crate::model::durability`], applied to a group's servers.
+//!
+//! A failover chooses by the receipts of parked servers. The same choice made from the monitors' reports is a forecast: it
+//! decides whether a failover is worth opening, and is what `why` shows.
+
+use std::cmp::Reverse;
+
+use sentinel_proto::types::HostPort;
+
+use crate::model::durability::{Blocker, Ledger, Receipt, Receipts};
+use crate::model::instance::{ReplicationLink, ReportedRole, Shown};
+use crate::operation::{NoChoice, Wish};
+use crate::commit::{Refusal, RefusalReason};
+
+use super::GroupView;
+use super::selection::Selection;
+
+/// The reachable servers, as the monitors report them.
+pub(crate) fn reported(view: &GroupView<'_>) -> Receipts {
+    let receipt = |server: &HostPort| {
+        let (shown, facts) = (view.shown(server)?, view.instances.get(server)?);
+        let mut position = shown.place()?;
+        if let Some(report) = facts
+            .report
+            .as_ref()
+            .filter(|report| report.link == ReplicationLink::Up)
+        {
+            position.offset = position.offset.max(report.offset);
+        }
+        let receipt = Receipt {
+            run_id: shown.run_id.clone(),
+            position,
+            fork: shown.former.clone(),
+            priority: facts.priority,
+            keys: shown.keys.unwrap_or(0),
+            defects: shown.defects,
+            has_failed_load: shown.is_empty && shown.is_unsynced && shown.offset > Some(1),
+        };
+        Some((server.clone(), receipt))
+    };
+    view.group
+        .servers()
+        .filter(|server| !is_alias(view, server))
+        .filter_map(receipt)
+        .collect()
+}
+
+/// Whether the process at this address is the master or a sync replica under another address.
+pub(crate) fn is_alias(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let (group, run_id) = (view.group, view.shown(server).map(|shown| &shown.run_id));
+    group.ledger.as_ref().zip(run_id).is_some_and(|(ledger, run_id)| {
+        let is_master = view
+            .last_shown(&group.address)
+            .is_some_and(|master| master.run_id == *run_id);
+        *server != group.address
+            && !ledger.replicas.contains_key(server)
+            && (is_master || ledger.address_of(run_id).is_some())
+    })
+}
+
+/// With `auto-failover no`, or in its downtime, the master is not replaced. A plan may still make it serve again after a restart.
+pub(crate) fn keeps_master(view: &GroupView<'_>) -> bool {
+    !view.group.options.auto_failover || view.group.downtime(&view.group.address, view.wall).is_some()
+}
+
+/// Whether the master is parked, and has every confirmed write.
+pub(crate) fn can_restore_master(view: &GroupView<'_>, ledger: &Ledger) -> bool {
+    let (servers, master) = (reported(view), &view.group.address);
+    is_deposed(view, ledger)
+        && ledger
+            .released(&servers, false)
+            .is_ok_and(|released| best(view, &released, &servers, false, |server| server == master).is_ok())
+}
+
+/// The committed master process answers as a master.
+pub(crate) fn is_serving(view: &GroupView<'_>, ledger: &Ledger) -> bool {
+    view.shown(&view.group.address)
+        .is_some_and(|shown| shown.run_id == ledger.master && shown.role == ReportedRole::Master)
+}
+
+/// The master has restarted or was parked, so only a failover can provide one.
+pub(crate) fn is_deposed(view: &GroupView<'_>, ledger: &Ledger) -> bool {
+    let facts = view
+        .instances
+        .get(&view.group.address)
+        .filter(|facts| facts.connected && facts.is_shown);
+    let shown = facts.and_then(|facts| facts.shown.as_deref());
+    // A report from before the promotion has an earlier replication ID.
+    let is_current = |shown: &Shown| {
+        ledger
+            .floor
+            .iter()
+            .rev()
+            .skip(1)
+            .all(|floor| floor.id != shown.id)
+    };
+    !view.group.is_replacing_master()
+        && shown.is_some_and(|shown| {
+            shown.run_id != ledger.master || shown.role == ReportedRole::Replica && is_current(shown)
+        })
+}
+
+/// Under `durability sync`, the server is parked or has its role from the sentinels.
+pub(super) fn is_accounted_for(view: &GroupView<'_>, server: &HostPort) -> bool {
+    let Some((ledger, shown)) = view
+        .group
+        .ledger
+        .as_ref()
+        .and_then(|ledger| Some((ledger, view.last_shown(server)?)))
+    else {
+        return false;
+    };
+    let follows_another = shown
+        .follows
+        .as_ref()
+        .is_some_and(|other| other != server && view.group.has_server(other));
+    ledger.knows(&shown.run_id) || shown.role == ReportedRole::Replica && !shown.is_linked && !follows_another
+}
+
+/// A server that did not start parked.
+pub(crate) fn unparked<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    view.group
+        .servers()
+        .find(|server| view.shown(server).is_some() && !is_accounted_for(view, server))
+}
+
+/// The best `allowed` server at the floor. A planned failover keeps the old master only if no replica with data qualifies.
+pub(crate) fn best(
+    view: &GroupView<'_>,
+    released: &Ledger,
+    servers: &Receipts,
+    is_planned: bool,
+    allowed: impl Fn(&HostPort) -> bool,
+) -> Result<HostPort, Blocker> {
+    let candidates = servers.iter().filter(|(server, receipt)| {
+        allowed(server) && released.is_at_floor(receipt) && !receipt.has_failed_load
+    });
+    let best = candidates.min_by_key(|(server, receipt)| {
+        let is_old_master = **server == view.group.address;
+        (
+            receipt.defects.is_empty,
+            is_planned && is_old_master,
+            receipt.defects,
+            released.strays_of(server).next().is_some(),
+            is_old_master,
+            receipt.priority,
+            Reverse(released.progress(receipt)),
+            &receipt.run_id,
+        )
+    });
+    best.map(|(server, _)| server.clone())
+        .ok_or(Blocker::BelowFloor(released.floor_offset()))
+}
+
+/// Why a replica is not promoted unless an operator names it.
+pub(crate) fn exclusion(
+    view: &GroupView<'_>,
+    servers: &Receipts,
+    server: &HostPort,
+) -> Option<RefusalReason> {
+    match servers.get(server) {
+        _ if *server == view.group.address => None,
+        None => Some(RefusalReason::Disconnected),
+        Some(receipt) if receipt.priority == 0 => Some(RefusalReason::PriorityZero),
+        Some(_) => view
+            .group
+            .downtime(server, view.wall)
+            .map(|_| RefusalReason::Downtime),
+    }
+}
+
+pub(crate) fn refusals(view: &GroupView<'_>, servers: &Receipts, chosen: Option<&HostPort>) -> Vec<Refusal> {
+    let otherwise = chosen.map_or(RefusalReason::Awaiting, |_| RefusalReason::RankedLower);
+    let others = view
+        .group
+        .replicas
+        .keys()
+        .filter(|replica| Some(*replica) != chosen);
+    others
+        .map(|replica| Refusal {
+            replica: replica.clone(),
+            reason: exclusion(view, servers, replica).unwrap_or(otherwise),
+        })
+        .collect()
+}
+
+/// The server that a failover would promote now.
+pub(crate) fn forecast(view: &GroupView<'_>, ledger: &Ledger) -> Result<HostPort, Blocker> {
+    let servers = reported(view);
+    // Promoting a failing master again would not help.
+    let is_pointless = |server: &HostPort| *server == view.group.address && is_serving(view, ledger);
+    best(
+        view,
+        &ledger.released(&servers, false)?,
+        &servers,
+        false,
+        |server| exclusion(view, &servers, server).is_none() && !is_pointless(server),
+    )
+}
+
+pub(super) fn selection(view: &GroupView<'_>, ledger: &Ledger) -> Selection {
+    let chosen = forecast(view, ledger).ok();
+    Selection {
+        refused: refusals(view, &reported(view), chosen.as_ref()),
+        chosen,
+        awaited: Vec::new(),
+    }
+}
+
+/// The server that a requested failover would promote.
+pub(crate) fn requested(view: &GroupView<'_>, ledger: &Ledger, wish: &Wish) -> Result<HostPort, NoChoice> {
+    let (servers, master) = (reported(view), &view.group.address);
+    let is_planned = is_serving(view, ledger);
+    match &wish.target {
+        _ if wish.coordinated => return Err(NoChoice::Coordinated),
+        Some(target) if !view.group.has_server(target) || target == master && !wish.accept_loss => {
+            return Err(NoChoice::NotAReplica(target.clone()));
+        }
+        Some(target) if !servers.contains_key(target) => return Err(NoChoice::Unreachable(target.clone())),
+        target if wish.accept_loss && is_planned && target.as_ref().is_none_or(|target| target == master) => {
+            return Err(NoChoice::NothingHeld);
+        }
+        Some(target) if servers[target].has_failed_load => return Err(NoChoice::NoGoodReplica),
+        Some(target) if wish.accept_loss => return Ok(target.clone()),
+        None if wish.accept_loss => return fullest(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica),
+        _ => {}
+    }
+    let released = ledger.released(&servers, false).map_err(NoChoice::Unproven)?;
+    let allowed = |server: &HostPort| match &wish.target {
+        Some(target) => server == target,
+        None => exclusion(view, &servers, server).is_none() && !(is_planned && server == master),
+    };
+    // Replicas of a serving master catch up while its writes are paused.
+    best(
+        view,
+        if is_planned { ledger } else { &released },
+        &servers,
+        is_planned,
+        allowed,
+    )
+    .map_err(NoChoice::Unproven)
+}
+
+/// The server that `ACCEPT-LOSS` keeps by default. If the master's offset cannot be compared, as after a restart from an AOF, it is
+/// kept unless it is empty or a sync replica has kept running.
+fn fullest(ledger: &Ledger, servers: &Receipts, master: &HostPort) -> Option<HostPort> {
+    let has_survivor = servers.iter().any(|(server, receipt)| {
+        ledger.is_enrolled(server, &receipt.run_id)
+            && !receipt.defects.is_empty
+            && ledger.progress(receipt).is_some()
+    });
+    let loaded = servers.iter().filter(|(_, receipt)| !receipt.has_failed_load);
+    let fullest = loaded.max_by_key(|(server, receipt)| {
+        let (is_master, progress) = (*server == master, ledger.progress(receipt));
+        (
+            !receipt.defects.is_empty,
+            is_master && progress.is_none() && !has_survivor,
+            progress,
+            is_master,
+            receipt.keys,
+        )
+    });
+    fullest.map(|(server, _)| server.clone())
+}
+
+/// Whether a sync replica streams from the master, and has reached the floor in the master's ID.
+pub(crate) fn is_attached(
+    view: &GroupView<'_>,
+    ledger: &Ledger,
+    server: &HostPort,
+    receipt: &Receipt,
+) -> bool {
+    let report = view.instances.get(server).and_then(|facts| facts.report.as_ref());
+    let streams = report.is_some_and(|report| {
+        report.link == ReplicationLink::Up && report.follows.as_ref() == Some(&view.group.address)
+    });
+    let is_current = ledger
+        .floor
+        .last()
+        .is_some_and(|floor| floor.id == receipt.position.id && floor.offset <= receipt.position.offset);
+    streams && is_current && ledger.is_enrolled(server, &receipt.run_id)
+}

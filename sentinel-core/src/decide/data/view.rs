@@ -1,0 +1,308 @@
+//! The evidence about one replication group, and the comparison of two servers.
+
+use std::borrow::Cow;
+
+use sentinel_proto::{HostPort, WallTime};
+
+use crate::model::history::{Line, Position, Record};
+use crate::model::instance::{Instances, ReplicationLink, ReportedRole, Shown, Start};
+use crate::commit::{Group, Phase, Plan};
+use crate::time::MonoTime;
+
+/// A server that leaves a probe unanswered for longer is unreachable.
+const PATIENCE_MS: u64 = 1_000;
+/// Redis reports the age of a broken link in whole seconds.
+const LINK_DOWN_ERROR_MS: u64 = 1_000;
+/// The smallest lag limit, and the smallest rate a second that an estimate of loss assumes.
+const LEAST_BYTES: u64 = 1_024;
+/// How old a reply may be when it is read.
+const IN_FLIGHT_MS: u64 = 250;
+
+/// The hellos of Redis Sentinels that monitor a group.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RedisSentinel {
+    pub(crate) heard_at: MonoTime,
+    /// The master that one of them names in a later config epoch.
+    pub(crate) announced: Option<HostPort>,
+}
+
+/// What overwriting one server with another would discard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// Nothing.
+    None,
+    /// This much of the replication stream, which includes PINGs and messages.
+    Bytes(u64),
+    /// The two have no comparable history.
+    Unknown,
+}
+
+/// One replication group, as this sentinel sees it at one moment.
+#[derive(Debug)]
+pub struct GroupView<'a> {
+    pub(super) group: &'a Group,
+    pub(super) instances: &'a Instances,
+    /// The committed history, plus the forks that the servers show.
+    pub(super) line: Cow<'a, Line>,
+    pub(super) redis_sentinel: Option<&'a RedisSentinel>,
+    held_ms: u64,
+    pub(super) now: MonoTime,
+    pub(super) wall: WallTime,
+}
+
+impl<'a> GroupView<'a> {
+    /// Joins the committed state with the monitors' observations.
+    #[must_use]
+    pub fn new(group: &'a Group, instances: &'a Instances, now: MonoTime, wall: WallTime) -> Self {
+        let mut line = Cow::Borrowed(&group.lineage.line);
+        // One server may show the ID from which another forked.
+        for _ in group.servers() {
+            let mut shown = instances.values().filter_map(|facts| facts.shown.as_deref());
+            let Some(branch) = shown.find_map(|shown| shown.branch(&line)) else {
+                break;
+            };
+            line.to_mut().enter(branch);
+        }
+        Self {
+            group,
+            instances,
+            line,
+            redis_sentinel: None,
+            held_ms: group.lineage.held_ms,
+            now,
+            wall,
+        }
+    }
+
+    /// Adds what is known of Redis Sentinels that monitor the group.
+    pub(crate) fn beside(self, redis_sentinel: Option<&'a RedisSentinel>) -> Self {
+        Self {
+            redis_sentinel,
+            ..self
+        }
+    }
+
+    /// What `discard` has and `keep` lacks.
+    #[must_use]
+    pub fn loss(&self, keep: &HostPort, discard: &HostPort) -> Loss {
+        match (self.shown(discard), self.position(discard)) {
+            (Some(shown), Some(position)) if !shown.is_frozen() => self.lacks(keep, &position),
+            (Some(shown), _) if shown.is_empty => Loss::None,
+            _ => Loss::Unknown,
+        }
+    }
+
+    /// What a server lacks of the history up to `position`.
+    pub(crate) fn lacks(&self, server: &HostPort, position: &Position) -> Loss {
+        // A master has everything under its own ID, however old its last report is.
+        let owns = self.is_master(server);
+        match self
+            .position(server)
+            .and_then(|own| self.line.excess(position, &own, owns))
+        {
+            Some(excess) if excess.is_exact && excess.bytes == 0 => Loss::None,
+            Some(excess) if excess.is_exact => Loss::Bytes(excess.bytes),
+            _ => Loss::Unknown,
+        }
+    }
+
+    /// A reachable server's ID and offset, if they describe its data.
+    pub(super) fn position(&self, server: &HostPort) -> Option<Position> {
+        // An interrupted load leaves the old ID and offset behind.
+        let shown = self
+            .shown(server)
+            .filter(|shown| !(shown.is_unsynced && shown.is_empty))?;
+        let has_history = match self.has_restarted(server) && !shown.memory.was_linked {
+            true => !shown.has_aof && (shown.offset > Some(0) || self.line.knows(&shown.id)),
+            false => true,
+        };
+        self.last_position(server).filter(|_| has_history)
+    }
+
+    /// The last ID and offset that a server reported. Probes report the offset more often than `INFO`.
+    pub(super) fn last_position(&self, server: &HostPort) -> Option<Position> {
+        let shown = self.last_shown(server)?;
+        let mut position = shown.place()?;
+        let facts = self.instances.get(server)?;
+        let is_same_stream =
+            shown.role == ReportedRole::Master || shown.is_linked && !self.has_restarted(&self.group.address);
+        let probe = facts.report.as_ref().filter(|report| {
+            is_same_stream
+                && report.offset_at >= shown.at
+                && report.role == shown.role
+                && report.follows == shown.follows
+        });
+        position.offset = position.offset.max(probe.map_or(0, |report| report.offset));
+        Some(position)
+    }
+
+    /// The end of the committed history: everything under the master's recorded ID.
+    pub(super) fn tip(&self) -> Option<Position> {
+        let recorded = self.record(&self.group.address)?.position.as_ref()?;
+        Some(Position::end_of(&recorded.id))
+    }
+
+    /// What a server reports now; `None` if it is unreachable or loading.
+    pub(crate) fn shown(&self, server: &HostPort) -> Option<&'a Shown> {
+        let facts = self.instances.get(server)?;
+        let patience_ms = PATIENCE_MS.min(self.group.options.down_after_ms);
+        let answers = facts.answers(self.now, patience_ms) || facts.cannot_persist();
+        facts
+            .shown
+            .as_deref()
+            .filter(|_| answers && facts.is_identified())
+    }
+
+    pub(crate) fn last_shown(&self, server: &HostPort) -> Option<&'a Shown> {
+        self.instances.get(server)?.shown.as_deref()
+    }
+
+    pub(super) fn record(&self, server: &HostPort) -> Option<&'a Record> {
+        crate::model::small_map::find(&self.group.lineage.servers, server)
+    }
+
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &'a HostPort> + use<'a> {
+        self.group.replicas.keys()
+    }
+
+    pub(crate) fn is_master(&self, server: &HostPort) -> bool {
+        self.shown(server)
+            .is_some_and(|shown| shown.role == ReportedRole::Master)
+    }
+
+    /// Whether a server replicates from itself, which makes it read-only and impossible to copy.
+    pub(crate) fn is_fenced(&self, server: &HostPort) -> bool {
+        self.shown(server)
+            .is_some_and(|shown| shown.follows.as_ref() == Some(server))
+    }
+
+    /// Whether the last process seen at an address differs from the recorded one.
+    pub(crate) fn has_restarted(&self, server: &HostPort) -> bool {
+        let both = self.record(server).zip(self.last_shown(server));
+        both.is_some_and(|(record, shown)| !record.run_id.is_empty() && record.run_id != shown.run_id)
+    }
+
+    /// Whether a server answers as the recorded process, as far as that can be known.
+    pub(crate) fn is_recorded_process(&self, server: &HostPort) -> bool {
+        !self.has_restarted(server) && (self.shown(server).is_some() || self.record(server).is_none())
+    }
+
+    /// Whether a server has data of the group. Writes made since an empty restart do not count, nor do copies of them.
+    pub(crate) fn has_data(&self, server: &HostPort) -> bool {
+        let Some(shown) = self.shown(server) else {
+            return false;
+        };
+        let began_anew = |other: &HostPort| {
+            self.last_shown(other)
+                .is_some_and(|source| match source.memory.start {
+                    Some(Start::Empty) => source.id == shown.id && self.has_restarted(other),
+                    _ => source.memory.emptied_id.as_ref() == Some(&shown.id),
+                })
+        };
+        !shown.is_empty && (self.line.knows(&shown.id) || !self.group.servers().any(began_anew))
+    }
+
+    /// Whether a replica receives the master's present stream, directly or through another replica.
+    pub(super) fn streams(&self, replica: &HostPort) -> bool {
+        let both = self.shown(replica).zip(self.shown(&self.group.address));
+        both.is_some_and(|(shown, master)| shown.is_linked && shown.id == master.id)
+    }
+
+    /// Whether one process replicated from the master until that failed, or still does.
+    pub(super) fn stayed_in_sync(&self, replica: &HostPort) -> bool {
+        let master = &self.group.address;
+        let report = self
+            .instances
+            .get(replica)
+            .and_then(|facts| facts.report.as_ref());
+        let Some((shown, report)) = self.shown(replica).zip(report) else {
+            return false;
+        };
+        let was_in_sync =
+            !self.has_restarted(replica) && self.record(replica).is_some_and(|record| record.in_sync);
+        let linked_until = match (
+            report.follows.as_ref() == Some(master),
+            report.link,
+            report.link_down_ms,
+        ) {
+            (true, ReplicationLink::Up, _) => self.now,
+            (true, _, Some(0)) => report.at,
+            (true, _, Some(down_ms)) => MonoTime(report.last_io_at.0.saturating_sub(down_ms)),
+            _ if report.role == ReportedRole::Master && was_in_sync => report.role_since,
+            _ => return false,
+        };
+        let failed_at = match self.last_shown(master) {
+            Some(new) if self.has_restarted(master) && new.id == shown.id && new.follows.is_none() => {
+                return false;
+            }
+            Some(new) if self.has_restarted(master) => new.memory.predecessor_seen,
+            _ => self
+                .instances
+                .get(master)
+                .and_then(|facts| Some(facts.report.as_ref()?.at)),
+        };
+        !(shown.is_unsynced && shown.is_empty)
+            && failed_at.map_or(was_in_sync, |at| linked_until.plus(LINK_DOWN_ERROR_MS) >= at)
+    }
+
+    /// The master and in-sync replicas that are unreachable, or are loading after a restart.
+    pub(super) fn missing(&self) -> impl Iterator<Item = (&'a HostPort, &'a Record)> {
+        self.group.servers().filter_map(|server| {
+            let record = self
+                .record(server)
+                .filter(|record| record.in_sync || *server == self.group.address)?;
+            self.shown(server).is_none().then_some((server, record))
+        })
+    }
+
+    /// Whether rules 1 to 4 are off: `data-grace` is 0, or the servers report no replication IDs.
+    pub(crate) fn is_classic(&self) -> bool {
+        let has_no_id = |server| self.last_shown(server).is_none_or(|shown| shown.id.is_empty());
+        self.group.options.data_grace_ms == 0 || self.line.is_empty() && self.group.servers().all(has_no_id)
+    }
+
+    /// Adds waiting time that is not committed yet.
+    pub(crate) fn held_also(mut self, ms: u64) -> Self {
+        self.held_ms = self.held_ms.saturating_add(ms);
+        self
+    }
+
+    pub(super) fn is_grace_over(&self) -> bool {
+        self.held_ms >= self.group.options.data_grace_ms
+    }
+
+    /// How far a candidate may trail the best one and still win by priority: half a second of writes.
+    pub(super) fn lag_limit(&self) -> u64 {
+        let rate = |server| Some(self.last_shown(server)?.memory.mean_rate).filter(|rate| *rate > 0);
+        // A replica that has just caught up received faster than clients wrote.
+        let mean = rate(&self.group.address).or_else(|| self.replicas().filter_map(rate).min());
+        (mean.unwrap_or(0) / 2).max(LEAST_BYTES)
+    }
+
+    /// Failovers that changed the master, newest first.
+    pub(crate) fn switches(&self) -> impl Iterator<Item = &'a Plan> + use<'a> {
+        let closed = self.group.history.iter().rev().map(|closed| &closed.plan);
+        let plans = self.group.plan.as_deref().into_iter().chain(closed);
+        plans.filter(|plan| matches!(plan.phase, Phase::Switched { .. }))
+    }
+
+    /// An estimate, for people only, of the bytes that a failover from a crashed master loses: what `new` lacks of its
+    /// last offset, plus twice its recent rate for the time that nobody observed.
+    pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
+        let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;
+        let shown = self.last_shown(old).filter(|shown| !shown.is_frozen())?;
+        let known = self
+            .line
+            .excess(&self.last_position(old)?, &self.last_shown(new)?.place()?, false)?;
+        let seen = facts
+            .report
+            .as_ref()
+            .map_or(shown.at, |report| report.offset_at.max(shown.at));
+        let unseen_ms = facts.class_since.ms_since(seen).saturating_add(IN_FLIGHT_MS);
+        let rate = shown.memory.rate.max(LEAST_BYTES).saturating_mul(2);
+        let unseen = rate.saturating_mul(unseen_ms).div_ceil(1_000);
+        known
+            .is_exact
+            .then(|| known.bytes.saturating_add(unseen).saturating_add(LEAST_BYTES))
+    }
+}

@@ -1,0 +1,99 @@
+//! Rule 6: a master that is silent to the sentinels is not replaced while its replicas still receive from it.
+
+use sentinel_proto::{EvidenceClass, HostPort};
+
+use crate::model::instance::{InstanceFacts, ReplicationLink, Report};
+use crate::time::MonoTime;
+
+/// An idle master sends a `PING` to its replicas every 10 s by default, and Redis reports ages in whole seconds.
+const PING_GAP_MS: u64 = 12_000;
+/// A replica may lack this much merely because its master was asked later.
+const UNSEEN_BYTES: u64 = 1_024;
+
+/// From when data on a replica shows that the master works. A link that has stopped since then looks up for `repl-timeout`.
+pub(crate) fn evidence_since(silent_since: MonoTime, down_after_ms: u64, now: MonoTime) -> MonoTime {
+    silent_since.max(MonoTime(now.0.saturating_sub(down_after_ms.max(PING_GAP_MS))))
+}
+
+/// Whether a master that answers takes writes which have reached none of its linked replicas for a while.
+pub(crate) fn is_cut_off(
+    master: &InstanceFacts,
+    replicas: &[&InstanceFacts],
+    down_after_ms: u64,
+    now: MonoTime,
+) -> bool {
+    let Some(written) = master.report.as_ref().filter(|_| master.is_well()) else {
+        return false;
+    };
+    let reports = replicas
+        .iter()
+        .filter(|replica| replica.is_well())
+        .filter_map(|replica| replica.report.as_ref());
+    let mut linked = reports
+        .filter(|report| {
+            report.link == ReplicationLink::Up && report.follows.as_ref() == Some(&master.address)
+        })
+        .peekable();
+    let has_stopped = |report: &Report| {
+        let quiet_ms = now.ms_since(report.received_after.unwrap_or(report.role_since));
+        written.offset > report.offset.saturating_add(UNSEEN_BYTES)
+            && quiet_ms >= crate::deadlines::answer_ms(down_after_ms)
+    };
+    linked.peek().is_some() && linked.all(has_stopped)
+}
+
+/// Whether the master itself reports a failure. No replica outweighs that: a master whose disk is full refuses all
+/// writes, but still sends PINGs.
+pub(crate) fn is_own_error(class: EvidenceClass) -> bool {
+    matches!(class, EvidenceClass::PersistFail | EvidenceClass::ErrorReply)
+}
+
+/// A replica that certainly received data from the master after the master fell silent for us: the problem is ours. Either its
+/// offset went on, or it says so: Redis reports whole seconds, rounded down: "n s ago" is at least `n` and less than `n + 1`.
+///
+/// `reports_since`: the word of a replica that is not connected any more counts from then on. One connection that did not answer in
+/// time is no reason to forget it.
+#[must_use]
+pub(crate) fn witness_against<'a>(
+    replicas: &[&'a InstanceFacts],
+    master: &HostPort,
+    silent_since: MonoTime,
+    reports_since: MonoTime,
+) -> Option<&'a HostPort> {
+    let received_after = |replica: &&&InstanceFacts| {
+        let counts = |r: &&Report| replica.connected || r.at >= reports_since;
+        let Some(report) = replica.report.as_ref().filter(counts) else {
+            return false;
+        };
+        let follows = report.follows.as_ref() == Some(master) && report.link == ReplicationLink::Up;
+        let earliest = report.last_io_s.map(|s| {
+            report
+                .last_io_at
+                .0
+                .saturating_sub(s.saturating_add(1).saturating_mul(1_000))
+        });
+        let said = earliest.is_some_and(|at| at > silent_since.0);
+        let moved = report.received_after.is_some_and(|at| at > silent_since);
+        follows && (said || moved)
+    };
+    replicas.iter().find(received_after).map(|r| &r.address)
+}
+
+/// A replica that is linked to a master which a sentinel still hears (`is_heard`): whoever does not hear it is cut off.
+#[must_use]
+pub(crate) fn linked_replica<'a>(
+    replicas: &[&'a InstanceFacts],
+    master: &HostPort,
+    is_heard: bool,
+    reports_since: MonoTime,
+) -> Option<&'a HostPort> {
+    let is_linked = |replica: &&&InstanceFacts| {
+        let report = replica
+            .report
+            .as_ref()
+            .filter(|r| replica.connected && r.at >= reports_since);
+        report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Up)
+    };
+    let mut replicas = replicas.iter().filter(|_| is_heard);
+    replicas.find(is_linked).map(|r| &r.address)
+}

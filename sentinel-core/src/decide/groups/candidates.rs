@@ -1,0 +1,151 @@
+//! What a choice among the replicas rests on: the same for a look at what would happen, for the opening of a failover, and for its
+//! executor.
+
+use std::sync::Arc;
+
+use sentinel_proto::types::{HostPort, WallTime};
+use smol_str::SmolStr;
+
+use super::types::GroupSoft;
+use crate::decide::data::GroupView;
+use crate::decide::data::selection::{Criteria, Selection, select};
+use crate::model::instance::{InstanceFacts, Instances, Shown};
+use crate::commit::{Group, Refusal, RefusalReason};
+use crate::time::MonoTime;
+
+/// Replica reports older than this do not count as fresh.
+pub(crate) const FRESH_REPORT_MS: u64 = 300;
+
+/// What somebody is chosen for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Occasion<'a> {
+    /// Replicas whose promotion failed.
+    pub(crate) failed: &'a [HostPort],
+    /// Reports from [`FRESH_REPORT_MS`] before count.
+    pub(crate) since: MonoTime,
+}
+
+impl Occasion<'_> {
+    /// The committed master would be replaced now.
+    pub(crate) fn now(now: MonoTime) -> Self {
+        Self {
+            failed: &[],
+            since: now,
+        }
+    }
+}
+
+/// A replica as it looked when it was chosen.
+#[derive(Debug, Clone)]
+pub(crate) struct Candidate {
+    pub(crate) replica: HostPort,
+    pub(crate) run_id: Option<SmolStr>,
+    pub(crate) shown: Option<Arc<Shown>>,
+}
+
+impl Candidate {
+    pub(crate) fn of(replica: &HostPort, instances: &Instances) -> Box<Self> {
+        let facts = instances.get(replica);
+        Box::new(Self {
+            replica: replica.clone(),
+            run_id: facts.map(|f| f.run_id.clone()).filter(|id| !id.is_empty()),
+            shown: facts.and_then(|f| f.shown.clone()),
+        })
+    }
+}
+
+impl GroupSoft {
+    /// What the group's servers hold, as far as this node sees.
+    pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
+        GroupView::new(group, &self.instances, now, wall).beside(self.redis_sentinel.as_deref())
+    }
+
+    /// What is known of its replicas.
+    pub(crate) fn replicas(&self, group: &Group) -> Vec<&InstanceFacts> {
+        let replicas = group.replicas.keys();
+        replicas.filter_map(|r| self.instances.get(r)).collect()
+    }
+
+    /// The longest round trip to one of the group's servers.
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        self.instances
+            .values()
+            .map(|facts| facts.round_trip_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Whether a server is late with an answer, and not yet taken for broken.
+    pub(crate) fn is_slow(&self, group: &Group, server: &HostPort, now: MonoTime) -> bool {
+        self.instances.get(server).is_some_and(|facts| {
+            (!facts.connected || facts.silent_since.is_some())
+                && facts.may_serve(now, group.options.down_after_ms)
+        })
+    }
+
+    /// Whether a selection passed over a replica only because it is slow. That is never a reason to refuse a failover.
+    pub(crate) fn has_slow_candidate(
+        &self,
+        selection: &Selection,
+        is_slow: impl Fn(&HostPort) -> bool,
+    ) -> bool {
+        use RefusalReason::{Disconnected, StalePing, StaleReport};
+        selection.refused.iter().any(|refusal| {
+            let may_be_promoted = self
+                .instances
+                .get(&refusal.replica)
+                .is_some_and(|facts| facts.priority > 0);
+            matches!(refusal.reason, Disconnected | StalePing | StaleReport)
+                && may_be_promoted
+                && is_slow(&refusal.replica)
+        })
+    }
+
+    /// Whether nobody is promoted for now, for the sake of what may come back.
+    pub(crate) fn awaits_others(&self, group: &Group, now: MonoTime, wall: WallTime) -> bool {
+        let selection = self.choose(group, Occasion::now(now), (now, wall));
+        !selection.awaited.is_empty()
+    }
+
+    /// A choice as a plan keeps it, with a reason for every other replica: also for one that this node has not heard yet, and one that
+    /// was held until now.
+    pub(crate) fn for_the_plan(
+        &self,
+        group: &Group,
+        selection: Selection,
+    ) -> Option<(HostPort, Vec<Refusal>)> {
+        let (chosen, mut refused) = (selection.chosen?, selection.refused);
+        for replica in group.replicas.keys().filter(|replica| **replica != chosen) {
+            if let Err(place) = refused.binary_search_by(|refusal| refusal.replica.cmp(replica)) {
+                let reason = match self.instances.get(replica) {
+                    Some(_) => RefusalReason::RankedLower,
+                    None => RefusalReason::Disconnected,
+                };
+                let replica = replica.clone();
+                refused.insert(place, Refusal { replica, reason });
+            }
+        }
+        Some((chosen, refused))
+    }
+
+    /// The replica to promote.
+    pub(crate) fn choose(
+        &self,
+        group: &Group,
+        occasion: Occasion<'_>,
+        (now, wall): (MonoTime, WallTime),
+    ) -> Selection {
+        // An executor that waits has held its candidates for that time.
+        let view = self
+            .view(group, now, wall)
+            .held_also(now.ms_since(occasion.since));
+        let reports_since = MonoTime(occasion.since.0.saturating_sub(FRESH_REPORT_MS));
+        select(
+            &view,
+            Criteria {
+                reports_since,
+                failed: occasion.failed,
+            },
+        )
+    }
+}

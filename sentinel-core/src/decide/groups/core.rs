@@ -1,0 +1,49 @@
+//! The state that all groups share.
+
+use crate::decide::groups::schedule::Agenda;
+use crate::decide::groups::probe_level::Attended;
+use crate::decide::groups::unreachable::Away;
+use crate::decide::groups::digests::Refresh;
+use crate::decide::groups::position_batch::Gathered;
+use crate::decide::groups::tilt::Tilt;
+use crate::decide::groups::{GroupSoft, Times};
+use crate::operation::Crash;
+use crate::commit::State;
+use crate::observe::repair_delay::Presence;
+use crate::time::MonoTime;
+use sentinel_proto::types::{MasterName, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct GroupsCore {
+    pub(crate) me: NodeId,
+    pub(crate) started: MonoTime,
+    pub(crate) state: Arc<State>,
+    pub(crate) groups: BTreeMap<MasterName, Box<GroupSoft>>,
+    pub(crate) raft_leader: Option<NodeId>,
+    pub(crate) has_majority: bool,
+    pub(crate) connected: BTreeSet<NodeId>,
+    pub(crate) infrastructure: crate::observe::infrastructure::Infrastructure,
+    pub(crate) presence: Presence,
+    /// Highest failover epoch proposed: proposals for several groups may be on their way at once.
+    pub(crate) proposed_epoch: u64,
+    pub(crate) attended: Attended,
+    pub(crate) tilt: Tilt,
+    pub(crate) times: Times,
+    pub(crate) armed: BTreeSet<Crash>,
+    /// Groups whose proposals were applied at an index that this core has not seen yet.
+    pub(crate) awaited: BTreeMap<u64, Vec<MasterName>>,
+    pub(crate) refresh: Refresh,
+    pub(crate) gathered: Gathered,
+    pub(crate) agenda: Agenda,
+    pub(crate) away: Away,
+}
+
+impl GroupsCore {
+    /// This node is the raft_leader.
+    pub(crate) fn leads(&self) -> bool {
+        self.raft_leader == Some(self.me)
+    }
+}

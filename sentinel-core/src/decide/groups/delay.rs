@@ -1,0 +1,109 @@
+//! What holds a failover back.
+
+use std::fmt;
+
+use sentinel_proto::types::HostPort;
+
+use crate::commit::disabled::Standstill;
+use crate::time::MonoTime;
+
+/// Why an objectively down master is not failed over now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Hold {
+    /// This replica received data after the master fell silent for us.
+    Witness(HostPort),
+    /// No replica can be promoted, as far as any sentinel sees.
+    NoGoodReplica,
+    /// Waiting for fresh reports of the replicas.
+    Reports,
+    /// An attempt failed: waiting before the next.
+    Backoff,
+    /// Not in touch with a Raft majority.
+    NoMajority,
+    /// The sentinels may not act on this name.
+    NotSettled(Standstill),
+    /// These servers are away, and may come back with more than any candidate holds (`data-grace`).
+    Awaiting(Vec<HostPort>),
+    /// Another sentinel, which sees a candidate where this one sees none, holds it: for what is away, or for a witness.
+    AwaitingElsewhere,
+    /// The master says that it is a replica, and is told to be a master again.
+    ServesAgain,
+    /// An operator wants to decide himself (`auto-failover no`).
+    ByHand,
+    /// Somebody works on the master (`SENTINEL DOWNTIME`).
+    MasterRests,
+    /// Somebody works on this replica, and no other one can be promoted.
+    ReplicaRests(HostPort),
+    /// This replica says that it is a master, and the file of another sentinel may yet say so, too.
+    Unsettled(HostPort),
+    /// Under `durability sync`, no candidate can be proved to have every confirmed write.
+    Unproven(crate::model::durability::Blocker),
+}
+
+impl fmt::Display for Hold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Witness(replica) => {
+                write!(f, "replica {replica} still receives data from the master")
+            }
+            Self::NoGoodReplica => f.write_str("no replica can be promoted"),
+            Self::Reports => f.write_str("waiting for fresh reports from the replicas"),
+            Self::Unproven(blocker) => blocker.fmt(f),
+            Self::Backoff => f.write_str("waiting before the next attempt"),
+            Self::NoMajority => f.write_str("no Raft majority"),
+            Self::NotSettled(why) => why.fmt(f),
+            Self::Awaiting(servers) => {
+                f.write_str("waiting for unreachable servers that may hold more data than any candidate:")?;
+                servers.iter().try_for_each(|server| write!(f, " {server}"))
+            }
+            Self::AwaitingElsewhere => f.write_str(
+                "another sentinel is delaying the failover: an unreachable server may have more data, or \
+                 a replica still receives data from the master",
+            ),
+            Self::ByHand => f.write_str("auto-failover is 'no' for this master"),
+            Self::MasterRests => f.write_str("it is in downtime"),
+            Self::ReplicaRests(replica) => {
+                write!(f, "{replica} is in downtime, and no other replica can be promoted")
+            }
+            Self::ServesAgain => f.write_str(
+                "the master reports that it is a replica; it has the most data, so it is being promoted again",
+            ),
+            Self::Unsettled(replica) => {
+                write!(
+                    f,
+                    "replica {replica} is a master: waiting for the other sentinels' configuration"
+                )
+            }
+        }
+    }
+}
+
+/// What the log does not know yet.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct HeldClock {
+    /// Since when somebody is held.
+    pub(crate) since: Option<MonoTime>,
+    /// Milliseconds before that.
+    pub(crate) rest_ms: u64,
+    /// Since when the master has been there.
+    pub(crate) back_since: Option<MonoTime>,
+}
+
+impl HeldClock {
+    /// Milliseconds that are not in the log.
+    pub(crate) fn tick(&mut self, is_held: bool, now: MonoTime) -> u64 {
+        let running = self.since.map_or(0, |since| now.ms_since(since));
+        if !is_held {
+            self.rest_ms = self.rest_ms.saturating_add(running);
+            self.since = None;
+            return self.rest_ms;
+        }
+        self.since.get_or_insert(now);
+        self.rest_ms.saturating_add(running)
+    }
+
+    pub(crate) fn recorded(&mut self, now: MonoTime) {
+        self.rest_ms = 0;
+        self.since = self.since.map(|_| now);
+    }
+}

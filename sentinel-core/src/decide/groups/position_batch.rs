@@ -1,0 +1,60 @@
+//! Positions that wait for those of other groups, for a second at most.
+//!
+//! Nobody waits for the entry: no failover is held up by it, and what was lost on the way is found missing at the next look.
+
+use super::types::GroupsEffect;
+use crate::commit::{Command, MAX_POSITIONS, Positions};
+
+/// See the module's description.
+#[derive(Debug, Default)]
+pub(crate) struct Gathered(Vec<Positions>);
+
+impl Gathered {
+    /// In the place of what was gathered of that group before.
+    pub(crate) fn add(&mut self, positions: Positions, effects: &mut Vec<GroupsEffect>) {
+        self.0.retain(|other| other.master != positions.master);
+        self.0.push(positions);
+        if self.0.len() >= MAX_POSITIONS {
+            self.send(effects);
+        }
+    }
+
+    pub(crate) fn send(&mut self, effects: &mut Vec<GroupsEffect>) {
+        if !self.0.is_empty() {
+            let groups = std::mem::take(&mut self.0);
+            effects.push(GroupsEffect::Note(Command::RecordPositions { groups }));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sentinel_proto::types::{MasterName, WallTime};
+
+    use super::*;
+    use crate::commit::limits;
+
+    #[test]
+    fn each_group_is_named_once_in_entries_that_the_log_takes() {
+        let (mut gathered, mut effects) = (Gathered::default(), Vec::new());
+        for number in [0, 0].into_iter().chain(0..=MAX_POSITIONS) {
+            let positions = Positions {
+                master: MasterName::new(format!("m{number}")).unwrap(),
+                config_epoch: 0,
+                seen: WallTime(1),
+                servers: Vec::new(),
+            };
+            gathered.add(positions, &mut effects);
+        }
+        gathered.send(&mut effects);
+        gathered.send(&mut effects);
+        let size = |effect: &GroupsEffect| match effect {
+            GroupsEffect::Note(command @ Command::RecordPositions { groups }) => {
+                limits::check(command).map(|()| groups.len())
+            }
+            other => panic!("{other:?}"),
+        };
+        let sizes: Vec<_> = effects.iter().map(size).collect();
+        assert_eq!(sizes, [Ok(MAX_POSITIONS), Ok(1)]);
+    }
+}

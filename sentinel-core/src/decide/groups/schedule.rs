@@ -1,0 +1,122 @@
+//! When each group is to be looked at again: the passing of time costs what is due, however many groups there are.
+//!
+//! Nothing is suspected of most groups, and what their monitors tell repeats itself. Those are looked at once in a while, for
+//! what depends on time alone, each at another moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::types::MasterName;
+
+use crate::observe::monitor::CROWD;
+use crate::time::{MonoTime, spread};
+
+/// Without any news a group is looked at this often, in milliseconds. Whatever is due before that asks for it.
+const CALM_MS: u64 = 3_000;
+/// ... and in a crowd this often: about as often as INFO says something new of it.
+const CROWD_CALM_MS: u64 = 9_000;
+/// ... and up to a fifth more often, so that groups that once were looked at together are not for ever.
+const SPREAD: u64 = 5;
+/// With more groups than this the looks at calm ones were a fourteenth of all CPU.
+const THRONG: usize = 1_000;
+/// Each of them has its own period, from ... to ... milliseconds. So positions are recorded with every other look, within the minute that
+/// they may be old, and not those of all groups in the same few seconds.
+const THRONG_CALM_MS: (u64, u64) = (15_300, 29_000);
+/// In a crowd, at times that many have in common.
+const GRID_MS: u64 = 200;
+
+/// At most one time for each group.
+#[derive(Debug, Default)]
+pub(crate) struct Agenda {
+    due: BTreeSet<(MonoTime, MasterName)>,
+    by_name: BTreeMap<MasterName, MonoTime>,
+}
+
+impl Agenda {
+    /// The group was looked at: next at `at`, if that is before its turn comes anyway.
+    pub(crate) fn looked_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
+        let between = |(least, most): (u64, u64)| {
+            now.plus(most.saturating_sub(spread(name, most.saturating_sub(least))))
+        };
+        let about = |ms: u64| between((ms.saturating_sub(ms / SPREAD), ms));
+        let on_grid = |at: MonoTime| MonoTime((at.0 / GRID_MS).saturating_mul(GRID_MS));
+        let turn = match self.by_name.len() {
+            count if count > THRONG => on_grid(between(THRONG_CALM_MS)),
+            count if count > CROWD => on_grid(about(CROWD_CALM_MS)),
+            _ => about(CALM_MS),
+        };
+        let at = at.map_or(turn, |at| at.min(turn));
+        let before = self.by_name.get_mut(name);
+        if let Some(before) = before {
+            let before = std::mem::replace(before, at);
+            if before != at {
+                self.due.remove(&(before, name.clone()));
+                self.due.insert((at, name.clone()));
+            }
+        } else {
+            self.by_name.insert(name.clone(), at);
+            self.due.insert((at, name.clone()));
+        }
+    }
+
+    /// The group is gone.
+    pub(crate) fn forget(&mut self, name: &MasterName) {
+        if let Some(at) = self.by_name.remove(name) {
+            self.due.remove(&(at, name.clone()));
+        }
+    }
+
+    /// The earliest time.
+    pub(crate) fn next(&self) -> Option<MonoTime> {
+        self.due.first().map(|(at, _)| *at)
+    }
+
+    /// Who is due. Each has to be looked at, or forgotten, before the next call.
+    pub(crate) fn due(&self, now: MonoTime) -> Vec<MasterName> {
+        let due = self.due.iter().take_while(|(at, _)| *at <= now);
+        due.map(|(_, name)| name.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_group_is_due_once_at_its_latest_time() {
+        let [a, b, c] = ["a", "b", "c"].map(|name| MasterName::new(name).unwrap());
+        let (mut agenda, now) = (Agenda::default(), MonoTime(0));
+        agenda.looked_at(&a, Some(MonoTime(5)), now);
+        agenda.looked_at(&b, Some(MonoTime(3)), now);
+        agenda.looked_at(&c, Some(MonoTime(4)), now);
+        agenda.looked_at(&b, Some(MonoTime(7)), now);
+        agenda.forget(&c);
+        assert_eq!(agenda.next(), Some(MonoTime(5)));
+        assert_eq!(agenda.due(MonoTime(4)), []);
+        assert_eq!(agenda.due(MonoTime(6)), std::slice::from_ref(&a));
+        agenda.looked_at(&a, None, MonoTime(6));
+        assert_eq!(agenda.due(MonoTime(7)), std::slice::from_ref(&b));
+        agenda.looked_at(&b, None, MonoTime(7));
+        let turn = agenda.next().unwrap();
+        let soonest = 6 + CALM_MS - CALM_MS / SPREAD;
+        assert!(
+            (MonoTime(soonest)..=MonoTime(7 + CALM_MS)).contains(&turn),
+            "{turn:?}"
+        );
+    }
+
+    #[test]
+    fn the_more_groups_there_are_the_longer_a_calm_one_waits() {
+        for (count, calm_ms) in [
+            (CROWD, CALM_MS),
+            (THRONG, CROWD_CALM_MS),
+            (THRONG + 1, THRONG_CALM_MS.1),
+        ] {
+            let mut agenda = Agenda::default();
+            for number in (0..count).chain(0..count) {
+                agenda.looked_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
+            }
+            assert!(agenda.next() > Some(MonoTime(calm_ms / 2)), "{count}");
+            assert_eq!(agenda.due(MonoTime(calm_ms)).len(), count);
+        }
+    }
+}

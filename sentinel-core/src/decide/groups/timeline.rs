@@ -1,0 +1,109 @@
+//! The steps of a failover that nobody commits, as this node saw them. For people only: nothing is decided by them, so they cost no
+//! entry of the log, and end with the process.
+
+use sentinel_proto::types::WallTime;
+
+use crate::model::instance::InstanceFacts;
+use crate::commit::{Group, Phase, Plan};
+use crate::time::MonoTime;
+
+/// A write that comes later than this after a switch says that nobody wanted to write, not that nobody could.
+const FIRST_WRITE_WITHIN_S: u64 = 60;
+/// An idle master sends this much to its replicas every 10 seconds.
+const PING_BYTES: u64 = 14;
+
+/// What this node saw of one failover, by its own clock; `None` = not seen.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Observed {
+    failover_epoch: u64,
+    first_miss: Option<WallTime>,
+    switched: Option<MonoTime>,
+    first_write: Option<WallTime>,
+    /// Bytes, and since when the log says so.
+    loss: Option<(u64, WallTime)>,
+}
+
+/// Of the failovers that the log remembers, those that this node saw open.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Chronicle(Vec<Observed>);
+
+impl Chronicle {
+    /// The steps of that failover, by their names in the admin API.
+    pub fn steps(&self, failover_epoch: u64) -> impl Iterator<Item = (&'static str, WallTime)> {
+        let of_it = self
+            .0
+            .iter()
+            .filter(move |seen| seen.failover_epoch == failover_epoch);
+        let steps = of_it.flat_map(|seen| {
+            [
+                ("first-miss", seen.first_miss),
+                ("first-write", seen.first_write),
+                ("loss-counted", seen.loss.map(|(_, at)| at)),
+            ]
+        });
+        steps.filter_map(|(name, at)| Some((name, at?)))
+    }
+
+    /// Takes in what the log says now; `master`: the facts of the committed one.
+    pub(crate) fn follow(
+        &mut self,
+        group: &Group,
+        master: Option<&InstanceFacts>,
+        (now, wall): (MonoTime, WallTime),
+    ) {
+        if let Some(plan) = &group.plan {
+            let silent = master.and_then(|facts| facts.silent_since);
+            let first_miss = silent.map(|since| WallTime(wall.0.saturating_sub(now.ms_since(since))));
+            self.follow_open(plan, first_miss, now);
+        }
+        let open = group.plan.as_deref().map(|plan| plan.failover_epoch);
+        self.0.retain_mut(|seen| {
+            let mut history = group.history.iter();
+            let closed = history.find(|closed| closed.plan.failover_epoch == seen.failover_epoch);
+            let bytes = closed.and_then(|closed| closed.loss_bound_bytes);
+            if bytes != seen.loss.map(|(bytes, _)| bytes) {
+                seen.loss = bytes.map(|bytes| (bytes, wall));
+            }
+            closed.is_some() || open == Some(seen.failover_epoch)
+        });
+    }
+
+    fn follow_open(&mut self, plan: &Plan, first_miss: Option<WallTime>, now: MonoTime) {
+        let is_switched = matches!(plan.phase, Phase::Switched { .. });
+        match self.0.last_mut() {
+            Some(seen) if seen.failover_epoch == plan.failover_epoch => {
+                seen.switched = seen.switched.or(is_switched.then_some(now));
+            }
+            // Who learns of it this late has not seen it.
+            _ if is_switched => {}
+            _ => self.0.push(Observed {
+                failover_epoch: plan.failover_epoch,
+                first_miss: first_miss.filter(|_| !plan.cause.is_requested()),
+                ..Observed::default()
+            }),
+        }
+    }
+
+    /// Whether the facts of the new master are of interest.
+    pub(crate) fn awaits_write(&self, now: MonoTime) -> bool {
+        let last = self.0.last().filter(|seen| seen.first_write.is_none());
+        last.and_then(|seen| seen.switched)
+            .is_some_and(|at| now.ms_since(at) / 1_000 < FIRST_WRITE_WITHIN_S)
+    }
+
+    /// Takes them in: its stream has more than PINGs beyond the place where it was promoted.
+    pub(crate) fn look_for_write(&mut self, master: &InstanceFacts, wall: WallTime) {
+        // What it showed as a replica has the fork of an earlier failover.
+        let promoted = master.shown.as_ref().filter(|shown| shown.follows.is_none());
+        let fork = promoted.and_then(|shown| shown.former.as_ref());
+        let beyond = fork
+            .zip(master.report.as_ref())
+            .map(|(fork, report)| report.offset.saturating_sub(fork.offset));
+        let is_written = beyond.is_some_and(|bytes| {
+            bytes % PING_BYTES != 0 || bytes > PING_BYTES * (FIRST_WRITE_WITHIN_S / 10 + 1)
+        });
+        if let Some(seen) = self.0.last_mut().filter(|_| is_written) {
+            seen.first_write = Some(wall);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! How many servers take no connection. Each is tried ten times a second, which nobody can afford for hundreds.
+
+use std::collections::BTreeMap;
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::types::MasterName;
+
+use super::types::GroupSoft;
+use crate::model::instance::InstanceFacts;
+
+/// More than this are many, until half of them are left.
+const MANY: usize = 32;
+
+/// Who goes is counted at once, who comes back with the next count of all.
+#[derive(Debug, Default)]
+pub(crate) struct Away {
+    servers: usize,
+    are_many: bool,
+}
+
+impl Away {
+    pub(crate) fn are_many(&self) -> bool {
+        self.are_many
+    }
+
+    pub(crate) fn note(&mut self, before: Option<&InstanceFacts>, now: &InstanceFacts) {
+        if is_away(now) && !before.is_some_and(is_away) {
+            self.servers = self.servers.saturating_add(1);
+            self.are_many |= self.servers > MANY;
+        }
+    }
+
+    pub(crate) fn count(&mut self, groups: &BTreeMap<MasterName, Box<GroupSoft>>) {
+        if self.servers > 0 {
+            let all = groups.values().flat_map(|soft| soft.instances.values());
+            self.servers = all.filter(|facts| is_away(facts)).count();
+            self.are_many &= self.servers > MANY / 2;
+        }
+    }
+}
+
+fn is_away(facts: &InstanceFacts) -> bool {
+    !facts.connected && matches!(facts.class, EvidenceClass::Refused | EvidenceClass::Unreachable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{at, name};
+    use crate::time::MonoTime;
+
+    fn refusing(port: u16) -> InstanceFacts {
+        InstanceFacts {
+            class: EvidenceClass::Refused,
+            ..InstanceFacts::new(at(port), MonoTime(1))
+        }
+    }
+
+    #[test]
+    fn they_are_many_at_once_and_until_half_of_them_are_back() {
+        let mut away = Away::default();
+        for port in 0..32 {
+            away.note(None, &refusing(port));
+            away.note(Some(&refusing(port)), &refusing(port));
+        }
+        away.note(None, &InstanceFacts::new(at(99), MonoTime(1)));
+        assert!(!away.are_many(), "not yet asked, as at a start");
+        away.note(None, &refusing(32));
+        for (left, are_many) in [(17, true), (16, false)] {
+            let soft = GroupSoft {
+                instances: (0..left).map(refusing).collect(),
+                ..GroupSoft::default()
+            };
+            away.count(&[(name(), Box::new(soft))].into());
+            assert_eq!(away.are_many(), are_many);
+        }
+    }
+}

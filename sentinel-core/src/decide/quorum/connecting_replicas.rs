@@ -1,0 +1,56 @@
+//! Replicas that have not had the time yet to say whether they receive from a master that the sentinels do not hear.
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::types::HostPort;
+
+use super::open::RETURN_NOTICED_MS;
+use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
+use crate::time::MonoTime;
+
+/// Whether a replica has stood still until a moment ago, and may still be linked to the master: it has not read yet what came on that
+/// link meanwhile. One that woke before the master fell `silent` has missed nothing that would speak for it.
+pub(super) fn is_waking(
+    replica: &InstanceFacts,
+    master: &HostPort,
+    silent: Option<MonoTime>,
+    now: MonoTime,
+) -> bool {
+    let report = replica.report.as_ref().filter(|r| r.link == ReplicationLink::Up);
+    let is_linked = report.is_some_and(|r| r.follows.as_ref() == Some(master));
+    let is_back =
+        replica.class == EvidenceClass::Alive && now.ms_since(replica.class_since) < RETURN_NOTICED_MS;
+    replica.connected && is_linked && is_back && Some(replica.class_since) >= silent
+}
+
+/// Whether a replica was made one a moment ago, and `after` that time: it has not had the time to receive anything.
+pub(super) fn is_attaching(
+    replica: &InstanceFacts,
+    master: &HostPort,
+    after: Option<MonoTime>,
+    now: MonoTime,
+) -> bool {
+    let report = replica.report.as_ref().filter(|_| replica.connected);
+    report.is_some_and(|r| {
+        let is_new = now.ms_since(r.role_since) < RETURN_NOTICED_MS && Some(r.role_since) > after;
+        r.role == ReportedRole::Replica && r.follows.as_ref() == Some(master) && is_new
+    })
+}
+
+/// Whether a replica was started a moment ago, or has woken, and `after` that time: it dials its master within a second.
+pub(super) fn is_dialling(
+    replica: &InstanceFacts,
+    master: &HostPort,
+    after: MonoTime,
+    now: MonoTime,
+) -> bool {
+    let is_recent = |at: MonoTime| at > after && now.ms_since(at) < RETURN_NOTICED_MS;
+    let has_woken = replica.class == EvidenceClass::Alive && is_recent(replica.class_since);
+    let shown = replica
+        .shown
+        .as_ref()
+        .filter(|_| replica.connected && replica.is_shown);
+    shown.is_some_and(|shown| {
+        let has_started = shown.uptime_s == Some(0) && is_recent(shown.all_at);
+        (has_started || has_woken) && !shown.is_linked && shown.follows.as_ref() == Some(master)
+    })
+}

@@ -1,0 +1,131 @@
+//! Which servers a group has: replicas that the log does not know yet, and second names of servers that it knows.
+//!
+//! * A new replica is one that the master lists.
+//! * A second name is one that resolves to an address of the log ([`crate::observe::monitor`]), or one at which the very process answers
+//!   that answers at another address of the log: a server with two IPs, a virtual IP beside the real one. The master's address
+//!   stays, then the one that the master lists, then an IP.
+//! * With `forget-replicas-after` a replica is forgotten that nobody has reached for so long, and that a master which is well does not
+//!   list, either. If it comes back, it is one again as soon as it follows the master.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::event::{Event, InstanceRef};
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
+
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::model::instance::{InstanceFacts, Instances};
+use crate::commit::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
+use crate::commit::{Command, Group};
+use crate::time::MonoTime;
+
+/// Proposes replicas that the master lists and the log does not know, and to forget second names of its servers.
+pub(super) fn discover(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    group: &Group,
+    now: MonoTime,
+    wall: WallTime,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let records = core.records(name);
+    let Some(soft) = core.groups.get_mut(name).filter(|_| records) else {
+        return;
+    };
+    let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
+    let listed = listing.map_or(&[][..], |(_, listing)| &listing.replicas);
+    let new = unknown(group, listed);
+    let resolved = listing.map_or(&[][..], |(_, listing)| &listing.aliases);
+    let is_known = |replica: &&HostPort| group.replicas.contains_key(*replica);
+    let mut aliases: BTreeSet<HostPort> = resolved.iter().filter(is_known).cloned().collect();
+    aliases.extend(same_process(group, &soft.instances, listed));
+    let gone = gone(group, soft, now);
+    aliases.extend(gone.iter().map(|replica| (*replica).clone()));
+    let command = if !new.is_empty() {
+        Command::AddReplicas {
+            master: name.clone(),
+            listed_by: group.address.clone(),
+            replicas: new,
+            at: wall,
+        }
+    } else if !aliases.is_empty() && group.plan.is_none() && group.ledger.is_none() {
+        Command::ForgetAliases {
+            master: name.clone(),
+            address: group.address.clone(),
+            aliases: aliases.into_iter().collect(),
+        }
+    } else {
+        return;
+    };
+    if soft.proposing.busy(now).is_some() {
+        return;
+    }
+    if matches!(command, Command::ForgetAliases { .. }) {
+        effects.extend(gone.into_iter().map(|replica| {
+            let instance = InstanceRef::replica(replica, name, &group.address);
+            let after_ms = group.options.forget_replicas_after_ms;
+            GroupsEffect::Event(Event::replica_forgotten(&instance, after_ms))
+        }));
+    }
+    soft.propose(name, command, now, effects);
+}
+
+/// Replicas that have been away for too long, while the master is well and has none of that address.
+fn gone<'a>(group: &'a Group, soft: &GroupSoft, now: MonoTime) -> Vec<&'a HostPort> {
+    let is_well = |m: &InstanceFacts| m.connected && m.sdown_since.is_none() && m.silent_since.is_none();
+    let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
+    let (Some((_, listing)), true) = (listing, soft.instances.get(&group.address).is_some_and(is_well))
+    else {
+        return Vec::new();
+    };
+    let away =
+        away(group, soft).filter(|(replica, until)| *until <= now && !listing.replicas.contains(replica));
+    away.map(|(replica, _)| replica).collect()
+}
+
+/// Replicas that are down, and when each is to be forgotten.
+fn away<'a>(group: &'a Group, soft: &GroupSoft) -> impl Iterator<Item = (&'a HostPort, MonoTime)> {
+    let after_ms = group.options.forget_replicas_after_ms;
+    let replicas = group
+        .replicas
+        .keys()
+        .filter(move |replica| after_ms > 0 && !group.lineage.protected.contains_key(*replica));
+    replicas.filter_map(move |replica| {
+        let since = soft.instances.get(replica)?.sdown_since?;
+        Some((replica, since.plus(after_ms)))
+    })
+}
+
+/// When the next replica is to be forgotten: nothing else may happen until then.
+pub(crate) fn next_to_forget(group: &Group, soft: &GroupSoft, now: MonoTime) -> Option<MonoTime> {
+    away(group, soft).map(|(_, at)| at).filter(|at| *at > now).min()
+}
+
+/// What the log would not take is not proposed again and again.
+fn unknown(group: &Group, listed: &[HostPort]) -> Vec<HostPort> {
+    let room = MAX_REPLICAS.saturating_sub(group.replicas.len());
+    let is_new = |r: &&HostPort| **r != group.address && !group.replicas.contains_key(*r);
+    let fits = |r: &&HostPort| r.host.len() <= MAX_HOST_BYTES;
+    let new = listed.iter().filter(is_new).filter(fits).take(room);
+    new.cloned().collect()
+}
+
+/// Replicas of the log at which a process answers that has another address there already.
+fn same_process(group: &Group, instances: &Instances, listed: &[HostPort]) -> Vec<HostPort> {
+    let mut replicas: Vec<&HostPort> = group.replicas.keys().collect();
+    replicas.sort_by_key(|replica| (!listed.contains(replica), replica.ip().is_none()));
+    let mut taken = BTreeSet::new();
+    let mut second = Vec::new();
+    for address in std::iter::once(&group.address).chain(replicas) {
+        // Of who does not answer it is not known whether the process is still the one of then.
+        let answers = |facts: &&InstanceFacts| facts.connected && facts.sdown_since.is_none();
+        let run_id = instances.get(address).filter(answers).map(|facts| &facts.run_id);
+        let Some(run_id) = run_id.filter(|run_id| !run_id.is_empty()) else {
+            continue;
+        };
+        if !taken.insert(run_id) && *address != group.address {
+            second.push(address.clone());
+        }
+    }
+    second
+}

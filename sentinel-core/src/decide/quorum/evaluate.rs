@@ -1,0 +1,244 @@
+//! Opinions, and what follows from them.
+
+use sentinel_proto::event::{Event, EventName, InstanceRef};
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::types::{MasterName, NodeId, WallTime};
+
+use super::opinion::{differs, own_opinion, show};
+use super::{grace_period, recording, open, parking};
+use crate::decide::groups::Hold;
+use crate::decide::groups::probe_level::attend;
+use crate::decide::groups::candidates::FRESH_REPORT_MS;
+use crate::decide::groups::proposal::Proposing;
+use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
+use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
+use crate::commit::{Command, Group};
+use crate::time::MonoTime;
+use crate::observe::delegation::{caretaker, counts, stand_in, watches_here};
+
+impl GroupsCore {
+    /// Returns the groups to be looked at because of them.
+    pub(crate) fn take_opinions(
+        &mut self,
+        now: MonoTime,
+        from: NodeId,
+        opinions: Vec<Opinion>,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Vec<MasterName> {
+        show(&opinions, effects);
+        let mut touched = Vec::new();
+        for opinion in opinions {
+            let counts = counts(&self.state, self.me, from, &opinion.master) && from != self.me;
+            let Some(group) = self.groups.get_mut(&opinion.master).filter(|_| counts) else {
+                continue;
+            };
+            let name = opinion.master.clone();
+            let before = group.opinions.get(&from);
+            let had_it_down = before.is_some_and(|(before, _)| before.down);
+            let same = before.filter(|(before, _)| !differs(before, &opinion));
+            let repeats = same.is_some_and(|(_, at)| now.ms_since(*at) <= OPINION_TTL_MS);
+            self.refresh
+                .replaces(from, &opinion, before.map(|(before, _)| before));
+            group.is_asked |= opinion.down && !had_it_down;
+            if !repeats || group.is_attended() {
+                touched.push(name);
+            }
+            group.opinions.insert(from, (opinion, now));
+        }
+        touched
+    }
+
+    /// Forms this node's opinion of a group, counts all, and has the log know what it should.
+    pub(crate) fn judge(
+        &mut self,
+        group: &Group,
+        now: MonoTime,
+        wall: WallTime,
+        changed: &mut Vec<Opinion>,
+        effects: &mut Vec<GroupsEffect>,
+    ) {
+        let (name, tilt, leads) = (&group.name, self.tilt.is_on(), self.leads());
+        let Some(soft) = self.groups.get_mut(name) else {
+            return;
+        };
+        let (me, watches) = (self.me, watches_here(&self.state, self.me, name));
+        let count = soft.opinions.len();
+        soft.opinions.retain(|node, (_, at)| {
+            let fresh = *node == me || now.ms_since(*at) <= OPINION_TTL_MS;
+            fresh && counts(&self.state, me, *node, name)
+        });
+        if soft.opinions.len() < count {
+            self.refresh.forget_hashes();
+        }
+        let opinion = soft
+            .is_to_look(me, now)
+            .then(|| own_opinion(group, soft, tilt, now, wall));
+        if let Some(opinion) = opinion.flatten().filter(|_| watches) {
+            soft.looked_at = Some(now);
+            let before = soft.opinions.insert(self.me, (opinion.clone(), now));
+            self.refresh
+                .replaces(me, &opinion, before.as_ref().map(|(before, _)| before));
+            let contradicts = std::mem::take(&mut soft.is_asked) && !opinion.down;
+            if contradicts || before.is_none_or(|(before, _)| differs(&before, &opinion)) {
+                changed.push(opinion);
+                effects.push(GroupsEffect::Changed(name.clone()));
+            }
+        }
+        // A stalled node changes no verdict until it has looked again.
+        if tilt {
+            return attend(group, soft, &mut self.attended, (me, leads), now, effects);
+        }
+        judge(group, soft, watches.then_some(me), now, wall, effects);
+        attend(group, soft, &mut self.attended, (me, leads), now, effects);
+        super::unrelated::warn(group, soft, (now, wall), effects);
+        if watches {
+            super::sync::announce(&self.state, group, soft, (now, wall), effects);
+        }
+        super::discovery::discover(self, name, group, now, wall, effects);
+        recording::record(self, name, group, (now, wall), effects);
+        open::consider(self, name, group, now, wall, effects);
+        if group.ledger.is_none() {
+            parking::decide(self, name, group, (now, wall), effects);
+            grace_period::record(self, name, group, now, effects);
+        }
+    }
+
+    /// Whether this node records what the group's servers report, and repairs them between failovers.
+    pub(crate) fn records(&self, name: &MasterName) -> bool {
+        let caretaker = caretaker(&self.state, self.me, self.raft_leader, &self.connected, name);
+        // Nothing is applied any more after a dissolution.
+        let takes = self.has_majority && self.state.membership.dissolved.is_none();
+        let stands_in = |caretaker| {
+            let opinions = self.groups.get(name).map(|soft| &soft.opinions);
+            opinions.and_then(|opinions| stand_in(opinions, caretaker, self.me, &self.connected))
+                == Some(self.me)
+        };
+        takes && caretaker.is_some_and(|caretaker| caretaker == self.me || stands_in(caretaker))
+    }
+}
+
+impl GroupSoft {
+    /// Proposes what the log is to know, or to open a failover.
+    pub(super) fn propose(
+        &mut self,
+        name: &MasterName,
+        command: Command,
+        now: MonoTime,
+        effects: &mut Vec<GroupsEffect>,
+    ) {
+        self.proposing = Proposing::sent(now);
+        effects.push(GroupsEffect::Propose(name.clone(), Proposer::Judge, command));
+    }
+
+    /// It is suspect, and looked at with all that is said of it, also what is no news.
+    pub(crate) fn is_attended(&self) -> bool {
+        self.is_suspect() && !self.is_put_off
+    }
+
+    /// When time alone may change something, if that is soon.
+    pub(crate) fn next_look(&self, leads: bool, is_at_rest: bool, now: MonoTime) -> Option<MonoTime> {
+        let times = [
+            (leads && self.odown_since.is_some() && !self.is_put_off).then(|| now.plus(50)),
+            self.not_before,
+            self.reached_since.map(|t| t.plus(OUTVOTED_MS)),
+        ];
+        let times = times.into_iter().flatten().filter(|_| self.is_suspect());
+        // Where something is under way, the rest is looked at once a second.
+        let is_busy = self.is_suspect() || !is_at_rest;
+        let turn = is_busy.then(|| now.plus(BUSY_TURN_MS));
+        let due = recording::next_due(self).into_iter().chain(turn);
+        let times = times.chain(self.proposing.busy(now)).chain(due);
+        times.filter(|t| *t > now).min()
+    }
+
+    /// Whether this node's opinion may be another one now. What the others say does not change it, and while nothing is
+    /// suspected time alone does so slowly.
+    fn is_to_look(&self, me: NodeId, now: MonoTime) -> bool {
+        let rest_ms = if self.is_suspect() {
+            SUSPECT_REST_MS
+        } else {
+            OPINION_REFRESH_MS / 2
+        };
+        let is_recent = |at| now.ms_since(at) < rest_ms;
+        self.is_asked || !self.opinions.contains_key(&me) || !self.looked_at.is_some_and(is_recent)
+    }
+}
+
+/// While something is suspected, what time alone changes about an opinion is looked at this often. What is new is at once.
+const SUSPECT_REST_MS: u64 = 25;
+
+/// A group that is not calm is looked at this often at least.
+const BUSY_TURN_MS: u64 = 1_000;
+
+/// How long the others must agree before a node that does not see it is outvoted.
+const OUTVOTED_MS: u64 = 1_000;
+
+/// `me`: this node, if it watches the group; else it goes by what the others say, and publishes nothing about it.
+fn judge(
+    group: &Group,
+    soft: &mut GroupSoft,
+    me: Option<NodeId>,
+    now: MonoTime,
+    wall: WallTime,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let subject = Subject {
+        address: &group.address,
+        config_epoch: group.config_epoch,
+        odown_quorum: group.options.odown_quorum,
+        down_after_ms: group.options.down_after_ms,
+    };
+    let replicas = soft.replicas(group);
+    let plausible = crash_is_plausible(&replicas, MonoTime(now.0.saturating_sub(FRESH_REPORT_MS)));
+    let count = tally(&soft.opinions, subject, plausible, now);
+    soft.agreeing = count.agreeing;
+    // A suspicion that passed is not where the next failover began.
+    let is_suspected = soft.opinions.values().any(|(o, _)| o.down);
+    soft.first_down = is_suspected.then(|| soft.first_down.unwrap_or(wall));
+    soft.reached_since = count.reached.then(|| soft.reached_since.unwrap_or(now));
+    let mine = me.is_none_or(|me| soft.opinions.get(&me).is_some_and(|(o, _)| o.down));
+    let outvoted = soft
+        .reached_since
+        .is_some_and(|since| now.ms_since(since) >= OUTVOTED_MS);
+    // A committed plan says so too: a node that is slower than the failover still shows what it is about.
+    let committed = open::committed_agreement(group);
+    let odown = count.reached && (mine || outvoted) || committed.is_some();
+    // Who speaks of a later epoch knows of a switch that is still on its way here: that ends this, with its own events.
+    let overtaken = soft
+        .opinions
+        .values()
+        .any(|(o, _)| o.config_epoch > group.config_epoch);
+    if odown == soft.odown_since.is_some() || !odown && overtaken {
+        return;
+    }
+    let master = InstanceRef::master(&group.name, &group.address);
+    if odown {
+        soft.odown_since = Some(now);
+        soft.odown_at = Some(wall);
+        let agreeing = count.agreeing.max(committed.unwrap_or(0));
+        let agreeing = usize::try_from(agreeing).unwrap_or(usize::MAX);
+        let event = Event::odown(&master, agreeing, group.options.odown_quorum);
+        effects.extend(me.map(|_| GroupsEffect::Event(event)));
+    } else {
+        soft.odown_since = None;
+        soft.first_down = None;
+        soft.no_good_announced = false;
+        soft.awaited_announced.clear();
+        soft.hold = None;
+        let event = Event::about(EventName::OdownEnd, &master);
+        effects.extend(me.map(|_| GroupsEffect::Event(event)));
+    }
+    effects.push(GroupsEffect::Changed(group.name.clone()));
+}
+
+pub(super) fn set_hold(
+    soft: &mut GroupSoft,
+    hold: Option<Hold>,
+    name: &MasterName,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    if soft.hold != hold {
+        soft.hold = hold;
+        effects.push(GroupsEffect::Changed(name.clone()));
+    }
+}

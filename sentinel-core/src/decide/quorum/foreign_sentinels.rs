@@ -1,0 +1,47 @@
+//! Sentinels that are not of this group and watch the same master.
+//!
+//! A hello alone changes nothing. But they may fail the master over by themselves, as a chart's stop script makes the last one do
+//! during a migration. Such a failover is followed once the promoted replica confirms it, and every node
+//! warns of each sentinel once. The hellos of ours have other fields, so one of this kind is always foreign, also with the `myid` of a
+//! member: that is a classic sentinel that was left running when its file was taken over.
+
+use sentinel_proto::event::{Event, InstanceRef};
+use sentinel_proto::hello::Hello;
+use sentinel_proto::types::MasterName;
+
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::GroupsEffect;
+
+/// Foreign sentinels warned of per group.
+const MAX_WARNINGS: usize = 64;
+
+/// Takes a hello about this group. Returns whether it announces a new master, which must be judged at once:
+/// writes to the old one are lost until the switch.
+pub(crate) fn heard(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    hello: &Hello,
+    now: crate::time::MonoTime,
+    effects: &mut Vec<GroupsEffect>,
+) -> bool {
+    let group = core.state.groups.get(name);
+    let Some((group, soft)) = group.zip(core.groups.get_mut(name)) else {
+        return false;
+    };
+    let sentinel = soft.redis_sentinel.get_or_insert_default();
+    sentinel.heard_at = now;
+    let is_switch = hello.config_epoch > group.config_epoch
+        && group.replicas.contains_key(&hello.master)
+        && sentinel.announced.as_ref() != Some(&hello.master);
+    if is_switch {
+        sentinel.announced = Some(hello.master.clone());
+        soft.looked_at = None;
+    }
+    // The text of an event is split at spaces.
+    let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
+    if clean && soft.foreign.len() < MAX_WARNINGS && soft.foreign.insert(hello.id.clone()) {
+        let sentinel = InstanceRef::sentinel(&hello.id, &hello.address, name, &group.address);
+        effects.push(GroupsEffect::Event(Event::foreign_sentinel(&sentinel)));
+    }
+    is_switch
+}

@@ -1,0 +1,470 @@
+//! The raft_leader's decision to open a failover.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
+
+use super::evaluate::set_hold;
+use super::connecting_replicas::{is_attaching, is_dialling, is_waking};
+use super::reporting::{announce, evidence, steps_before};
+use crate::decide::data::GroupView;
+use crate::decide::data::protection::promoted_by_redis_sentinel;
+use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::data::selection::{Criteria, Selection, is_to_serve_again, select};
+use crate::decide::data::witness::{evidence_since, is_own_error, linked_replica, witness_against};
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::Hold;
+use crate::decide::groups::probe_level::{TURN_MS, Turn};
+use crate::decide::groups::candidates::Candidate;
+use crate::decide::groups::candidates::FRESH_REPORT_MS;
+use crate::decide::groups::candidates::Occasion;
+use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
+use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
+use crate::observe::repair_delay::{Presence, is_followed, settled_at};
+use crate::commit::disabled::standstill;
+use crate::time::MonoTime;
+use crate::observe::delegation::{best_sighted, counts, watches_here};
+
+/// How long to wait for the fresh report of a replica that seems reachable before going on without it.
+pub(crate) const REPORT_PATIENCE_MS: u64 = 150;
+
+/// Proposes `OpenFailover` when everything speaks for it; else records what holds it back.
+pub(crate) fn consider(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    group: &Group,
+    now: MonoTime,
+    wall: WallTime,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let (leads, tilt) = (core.leads(), core.tilt.is_on());
+    let bar = bar(core, group, (now, wall));
+    let failover_epoch = core
+        .proposed_epoch
+        .max(core.state.current_epoch)
+        .saturating_add(1);
+    let Some(soft) = core.groups.get_mut(name) else {
+        return;
+    };
+    let Some(odown_since) = soft.odown_since else {
+        return;
+    };
+    if let Some(hold) = bar {
+        return set_hold(soft, hold, name, effects);
+    }
+    if !leads && soft.hold.as_ref().is_some_and(is_bar) {
+        set_hold(soft, None, name, effects);
+    }
+    if !leads || tilt || soft.proposing.busy(now).is_some() {
+        return;
+    }
+    let council = Council {
+        state: &core.state,
+        me: core.me,
+        watches: watches_here(&core.state, core.me, name),
+        connected: &core.connected,
+        presence: core.presence,
+        round_trip_ms: core.infrastructure.round_trip_ms,
+    };
+    let (executor, selection) = match decide(group, soft, &council, odown_since, (now, wall)) {
+        Ok(decision) => decision,
+        Err(hold) => {
+            announce(&hold, soft, group, effects);
+            return set_hold(soft, Some(hold), name, effects);
+        }
+    };
+    set_hold(soft, None, name, effects);
+    if let Some(replica) = selection.as_ref().and_then(|s| s.chosen.as_ref()) {
+        soft.opened_with = Some((failover_epoch, Candidate::of(replica, &soft.instances)));
+    }
+    let command = Command::OpenFailover {
+        master: name.clone(),
+        config_epoch: group.config_epoch,
+        failover_epoch,
+        executor,
+        cause: PlanCause::ObjectivelyDown {
+            agreeing: soft.agreeing,
+            odown_quorum: group.options.odown_quorum,
+        },
+        evidence: evidence(soft, &core.state.members, now),
+        before: steps_before(soft),
+        choice: selection.and_then(|selection| soft.for_the_plan(group, selection)),
+        at: wall,
+    };
+    core.proposed_epoch = failover_epoch;
+    soft.plan_proposed = Some(failover_epoch);
+    soft.propose(name, command, now, effects);
+}
+
+fn is_bar(hold: &Hold) -> bool {
+    matches!(
+        hold,
+        Hold::NotSettled(_) | Hold::NoMajority | Hold::ByHand | Hold::MasterRests
+    )
+}
+
+/// What keeps everybody from opening a failover; `Some(None)` = there is a plan, nothing holds.
+fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Hold>> {
+    // Under `durability sync`, only a plan can make a restarted master serve again.
+    let restores = || {
+        group
+            .ledger
+            .as_deref()
+            .zip(core.groups.get(&group.name))
+            .is_some_and(|(ledger, soft)| {
+                crate::decide::data::sync::can_restore_master(&soft.view(group, now, wall), ledger)
+            })
+    };
+    match standstill(&core.state, &group.name) {
+        Some(why) => Some(Some(Hold::NotSettled(why))),
+        None if group.plan.is_some() => Some(None),
+        None if !group.options.auto_failover && !restores() => Some(Some(Hold::ByHand)),
+        None if group.downtime(&group.address, wall).is_some() && !restores() => {
+            Some(Some(Hold::MasterRests))
+        }
+        None => (!core.has_majority).then_some(Some(Hold::NoMajority)),
+    }
+}
+
+/// Whether rule 6 applies.
+fn heeds_witnesses(group: &Group, soft: &GroupSoft) -> bool {
+    let own = soft
+        .instances
+        .get(&group.address)
+        .filter(|master| master.connected)
+        .map(|master| master.class);
+    let others = soft
+        .opinions
+        .values()
+        .filter(|(o, _)| o.class == EvidenceClass::PersistFail)
+        .map(|(o, _)| o.class);
+    // See `own_opinion`: a sentinel that the master answers has found it cut off from its replicas.
+    let is_cut_off = soft.opinions.values().any(|(o, _)| {
+        o.class == EvidenceClass::Unreachable && o.is_calm() && o.config_epoch == group.config_epoch
+    });
+    group.options.replica_witness && !is_cut_off && !own.into_iter().chain(others).any(is_own_error)
+}
+
+/// A replica that received from the master after that fell silent for this node.
+pub(crate) fn witness<'a>(group: &Group, soft: &'a GroupSoft, now: MonoTime) -> Option<&'a HostPort> {
+    let silent = soft.instances.get(&group.address)?.silent_since?;
+    let silent = evidence_since(silent, group.options.down_after_ms, now);
+    let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
+    let wanted = heeds_witnesses(group, soft);
+    wanted.then(|| witness_against(&soft.replicas(group), &group.address, silent, recent))?
+}
+
+/// Whether another sentinel hears the master.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Heard {
+    /// Nobody does, or somebody says that it is another process, or no master.
+    No,
+    /// Who did last may not have noticed yet. It answers at once when others say that the master is down.
+    Asked,
+    /// A majority that does not hear it may itself be cut off.
+    Yes,
+}
+
+/// What others said before this node had not heard the master for a while does not count: they may not have noticed yet.
+fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: MonoTime) -> Heard {
+    let of_now = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch;
+    let opinions = || soft.opinions.values().filter(|(o, _)| of_now(o));
+    let is_other = |o: &Opinion| matches!(o.class, EvidenceClass::Foreign | EvidenceClass::WrongRole);
+    if opinions().any(|(o, _)| is_other(o)) {
+        return Heard::No;
+    }
+    let master = soft.instances.get(&group.address);
+    let noticed_ms = (group.options.down_after_ms / 2).min(NOTICED_MS);
+    // Who heard it long after others had lost it knows that they are cut off, as long as its own answers are late only.
+    let lost = |(o, at): &(Opinion, MonoTime)| at.0.saturating_sub(o.silent_ms.unwrap_or(0));
+    let last_lost = opinions().filter(|(o, _)| o.down).map(lost).max();
+    let heard_later =
+        |silent: MonoTime| last_lost.is_some_and(|lost| silent.0 > lost.saturating_add(RETURN_NOTICED_MS));
+    // An answer of its own that is late by less is no silence yet.
+    let answered = |m: &InstanceFacts| {
+        let is_late = m
+            .silent_since
+            .is_some_and(|since| now.ms_since(since) < noticed_ms || heard_later(since));
+        m.connected && m.class == EvidenceClass::Alive && m.sdown_since.is_none() && is_late
+    };
+    if master.is_some_and(answered) {
+        return Heard::Yes;
+    }
+    let since = match master {
+        Some(facts) => facts.silent_since.map(|since| since.plus(noticed_ms)),
+        None => soft.odown_since,
+    };
+    let is_new = |at: &MonoTime| since.is_none_or(|since| *at > since);
+    let hears = |o: &Opinion| !o.down && o.class == EvidenceClass::Alive && o.silent_ms.is_none();
+    let words = soft.opinions.iter().filter(|(_, (o, _))| of_now(o) && hears(o));
+    let heard = words.map(|(node, (_, at))| match (is_new(at), connected.contains(node)) {
+        (true, _) => Heard::Yes,
+        (false, true) => Heard::Asked,
+        (false, false) => Heard::No,
+    });
+    heard.max().unwrap_or(Heard::No)
+}
+
+/// Whether this node hears a master that others call down, and a replica is linked to it: who cannot reach them has no reason to have
+/// this node promote somebody.
+fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+    soft.opinions.values().any(|(o, _)| o.down) && is_seen_serving(group, soft, now)
+}
+
+/// Whether this node hears the master, and a replica is linked to it.
+pub(crate) fn is_seen_serving(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+    let hears = |m: &InstanceFacts| {
+        m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
+    };
+    let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
+    heeds_witnesses(group, soft)
+        && soft.instances.get(&group.address).is_some_and(hears)
+        && linked_replica(&soft.replicas(group), &group.address, true, recent).is_some()
+}
+
+/// Whether the master answers some sentinel again, and did not a moment ago.
+pub(crate) fn is_just_back(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+    let since = |class, age_ms| {
+        matches!(class, EvidenceClass::Alive | EvidenceClass::Loading) && age_ms < RETURN_NOTICED_MS
+    };
+    let master = soft.instances.get(&group.address);
+    let mine = master.is_some_and(|m| since(m.class, now.ms_since(m.class_since)));
+    let of_now = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch && !o.down;
+    let mut others = soft.opinions.values().filter(|(o, _)| of_now(o));
+    mine || others.any(|(o, at)| since(o.class, o.class_age_ms.saturating_add(now.ms_since(*at))))
+}
+
+/// How long to wait for the word of a sentinel that is asked.
+const WORD_PATIENCE_MS: u64 = 50;
+
+/// How long to wait until a replica that lost the master has said how far it got: INFO is asked for once a second.
+pub(crate) const PLACE_PATIENCE_MS: u64 = 1_000;
+
+/// Without a suspicion replicas are probed once a second.
+pub(crate) const RECENT_REPORT_MS: u64 = 2_000;
+
+/// Within this time every sentinel that can notices that a master is back.
+pub(crate) const RETURN_NOTICED_MS: u64 = 1_000;
+
+/// Within this time every sentinel notices that a master does not answer.
+const NOTICED_MS: u64 = 500;
+
+pub(crate) type Decision = (NodeId, Option<Selection>);
+
+/// The sentinels, as this node sees them.
+pub(crate) struct Council<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) me: NodeId,
+    /// This node watches the group.
+    pub(crate) watches: bool,
+    pub(crate) connected: &'a BTreeSet<NodeId>,
+    pub(crate) presence: Presence,
+    /// The longest round trip to another sentinel.
+    pub(crate) round_trip_ms: u64,
+}
+
+pub(crate) fn decide(
+    group: &Group,
+    soft: &GroupSoft,
+    council: &Council<'_>,
+    odown_since: MonoTime,
+    (now, wall): (MonoTime, WallTime),
+) -> Result<Decision, Hold> {
+    if soft.not_before.is_some_and(|t| t > now) {
+        return Err(Hold::Backoff);
+    }
+    // Reports are waited for from when they were asked for.
+    let odown_since = match soft.turn {
+        Turn::AtOnce => odown_since,
+        Turn::Awaited => return Err(Hold::Reports),
+        Turn::Since(since) => odown_since.max(since),
+    };
+    if let Some(ledger) = &group.ledger {
+        return super::sync::decide(group, ledger, soft, council, odown_since, (now, wall));
+    }
+    let replicas = soft.replicas(group);
+    let view = soft.view(group, now, wall);
+    // No file is needed to explain a master that a Redis Sentinel promoted, or that the old master replicates from.
+    let report = soft.instances.get(&group.address).and_then(|m| m.report.as_ref());
+    let successor = promoted_by_redis_sentinel(&view).or(report.and_then(|r| r.follows.as_ref()));
+    let is_master = |r: &&&InstanceFacts| {
+        r.connected && r.role() == Some(ReportedRole::Master) && successor != Some(&r.address)
+    };
+    if let Some(master) = replicas.iter().find(is_master) {
+        let followed = is_followed(&master.address, replicas.iter().copied());
+        let settled = settled_at(group, soft.config_since, council.presence, followed);
+        if settled.is_some_and(|at| at > now) {
+            return Err(Hold::Unsettled(master.address.clone()));
+        }
+    }
+    heed_witnesses(group, soft, council, odown_since, now)?;
+    // It has just come back, not all have heard of it, and nothing says that it is not to stay: nobody is promoted in its place for
+    // that moment.
+    if is_just_back(group, soft, now) && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
+    {
+        return Err(Hold::Reports);
+    }
+    let selection = soft.choose(group, Occasion::now(now), (now, wall));
+    if is_early(group, soft, &selection, odown_since, (now, wall)) {
+        return Err(Hold::Reports);
+    }
+    if is_to_serve_again(&view, &selection) {
+        return Err(Hold::ServesAgain);
+    }
+
+    if selection.chosen.is_some() && council.watches {
+        return Ok((council.me, Some(selection)));
+    }
+    // This node sees nobody to promote; another one may.
+    let own = soft.opinions.get(&council.me).filter(|_| council.watches);
+    let mine = own.map_or(0, |(o, _)| o.promotable_replicas);
+    let is_eligible = |node: NodeId| {
+        let watches = counts(council.state, council.me, node, &group.name);
+        watches && council.connected.contains(&node)
+    };
+    match best_sighted(&soft.opinions, is_eligible) {
+        Some((node, seen)) if seen > mine => Ok((node, None)),
+        _ if !selection.awaited.is_empty() => Err(Hold::Awaiting(selection.awaited)),
+        _ if held_by_others(soft, group, is_eligible) => Err(Hold::AwaitingElsewhere),
+        _ if soft.has_slow_candidate(&selection, |server| soft.is_slow(group, server, now)) => {
+            Err(Hold::Reports)
+        }
+        _ => Err(nobody(&selection)),
+    }
+}
+
+/// Whether a replica that receives from the master speaks against the failover, or may do so in a moment.
+pub(crate) fn heed_witnesses(
+    group: &Group,
+    soft: &GroupSoft,
+    council: &Council<'_>,
+    odown_since: MonoTime,
+    now: MonoTime,
+) -> Result<(), Hold> {
+    if !heeds_witnesses(group, soft) {
+        return Ok(());
+    }
+    let replicas = soft.replicas(group);
+    let heard = hearing(group, soft, council.connected, now);
+    let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
+    let linked = || linked_replica(&replicas, &group.address, heard == Heard::Yes, recent);
+    if let Some(witness) = witness(group, soft, now).or_else(linked) {
+        return Err(Hold::Witness(witness.clone()));
+    }
+    let is_asked = heard == Heard::Asked
+        && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(council.round_trip_ms);
+    let master = soft.instances.get(&group.address);
+    let silent = master.and_then(|m| m.silent_since);
+    // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.
+    let doubted = silent.filter(|_| master.is_some_and(|m| !m.has_crashed()));
+    let doubted = doubted.map(|since| since.plus(RETURN_NOTICED_MS));
+    let is_early = |r: &&InstanceFacts| {
+        is_waking(r, &group.address, silent, now)
+            || heard == Heard::Yes && is_attaching(r, &group.address, None, now)
+            || doubted.is_some() && is_attaching(r, &group.address, doubted, now)
+            || doubted.is_some_and(|after| is_dialling(r, &group.address, after, now))
+    };
+    match is_asked || replicas.iter().any(is_early) {
+        true => Err(Hold::Reports),
+        false => Ok(()),
+    }
+}
+
+/// Why nobody can be promoted: the one on which somebody works comes to mind first.
+fn nobody(selection: &Selection) -> Hold {
+    let mut refused = selection.refused.iter();
+    let resting = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
+    resting.map_or(Hold::NoGoodReplica, |refusal| {
+        Hold::ReplicaRests(refusal.replica.clone())
+    })
+}
+
+/// What slow links add to the wait for a report: it is asked for once the previous one has arrived.
+pub(crate) fn report_delay_ms(soft: &GroupSoft) -> u64 {
+    soft.round_trip_ms().saturating_mul(2)
+}
+
+/// Whether the choice has to wait for the fresh report of another replica.
+fn is_early(
+    group: &Group,
+    soft: &GroupSoft,
+    selection: &Selection,
+    odown_since: MonoTime,
+    (now, wall): (MonoTime, WallTime),
+) -> bool {
+    let odown_ms = now.ms_since(odown_since.plus(report_delay_ms(soft)));
+    let mut refused = selection.refused.iter();
+    let is_stale = refused.any(|r| r.reason == RefusalReason::StaleReport);
+    // It has lost the master, and what it said it holds is of before that.
+    let has_old_place = |f: &&InstanceFacts| {
+        let lost = f.report.as_ref().is_some_and(|r| r.link != ReplicationLink::Up);
+        f.connected && lost && f.shown.as_ref().is_some_and(|shown| shown.is_linked)
+    };
+    // Who has had to wait for its turn is judged by a node that is busy.
+    let patience_ms = if soft.turn == Turn::AtOnce {
+        REPORT_PATIENCE_MS
+    } else {
+        TURN_MS
+    };
+    // An order has closed the connection on which the master said that it is a replica: it may have been the order to serve again.
+    let has_old_role = |f: &InstanceFacts| {
+        f.connected && f.shown.is_some() && !f.is_shown && f.role() == Some(ReportedRole::Replica)
+    };
+    is_stale && odown_ms < patience_ms
+        || odown_ms < RECENT_REPORT_MS && soft.instances.get(&group.address).is_some_and(has_old_role)
+        || odown_ms < PLACE_PATIENCE_MS && soft.replicas(group).iter().any(has_old_place)
+        || selection.is_early(&soft.view(group, now, wall))
+}
+
+/// Another sentinel sees a candidate, and holds it.
+fn held_by_others(soft: &GroupSoft, group: &Group, counts: impl Fn(NodeId) -> bool) -> bool {
+    let mut held = soft
+        .opinions
+        .iter()
+        .filter(|(_, (o, _))| o.holds_candidate && o.config_epoch == group.config_epoch);
+    held.any(|(node, _)| counts(*node))
+}
+
+/// Whether a candidate that this node sees is held for the sake of what may come back.
+pub(crate) fn holds(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> bool {
+    let may_be = soft.odown_since.is_some() && group.plan.is_none();
+    if may_be && witness(group, soft, now).is_some() {
+        return true;
+    }
+    let selected = || select_by_reports(view, FRESH_REPORT_MS, now);
+    may_be && !selected().awaited.is_empty()
+}
+
+/// Replicas that this node could promote, by reports of the last probes.
+pub(crate) fn promotable(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> u32 {
+    if witness(group, soft, now).is_some() || is_outvoted(group, soft, now) {
+        return 0;
+    }
+    u32::try_from(select_by_reports(view, RECENT_REPORT_MS, now).promotable()).unwrap_or(u32::MAX)
+}
+
+fn select_by_reports(view: &GroupView<'_>, within_ms: u64, now: MonoTime) -> Selection {
+    let reports_since = MonoTime(now.0.saturating_sub(within_ms));
+    select(
+        view,
+        Criteria {
+            reports_since,
+            failed: &[],
+        },
+    )
+}
+
+/// Sentinels that agreed when the open plan was committed, until it switches.
+pub(crate) fn committed_agreement(group: &Group) -> Option<u32> {
+    let plan = group
+        .plan
+        .as_deref()
+        .filter(|plan| !matches!(plan.phase, Phase::Switched { .. }))?;
+    match plan.cause {
+        PlanCause::ObjectivelyDown { agreeing, .. } => Some(agreeing),
+        PlanCause::Forced | PlanCause::Coordinated | PlanCause::Named { .. } => None,
+    }
+}

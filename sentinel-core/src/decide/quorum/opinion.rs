@@ -1,0 +1,85 @@
+//! The opinion of this node about a group's master, and when others hear of one.
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::info::ReportedRole;
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::types::WallTime;
+
+use super::open;
+use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::data::witness::is_cut_off;
+use crate::decide::groups::digests::gist;
+use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::model::instance::{InstanceFacts, Report};
+use crate::commit::Group;
+use crate::time::MonoTime;
+
+/// What this node says about the group's master; in TILT never that it is down. `None` = it has not looked yet.
+pub(super) fn own_opinion(
+    group: &Group,
+    soft: &GroupSoft,
+    in_tilt: bool,
+    now: MonoTime,
+    wall: WallTime,
+) -> Option<Opinion> {
+    let facts = soft.instances.get(&group.address)?;
+    if is_of_before_the_switch(group, soft, facts) {
+        return None;
+    }
+    // Another process than the one that was judged: what it does to the others' data decides, without down-after.
+    let view = soft.view(group, now, wall);
+    let is_alive = facts.class == EvidenceClass::Alive;
+    // What it said before it was away is no word of now.
+    let said = facts
+        .report
+        .as_ref()
+        .filter(|report| report.at >= facts.class_since);
+    // One that follows itself is to be compared, or is parked: it may be let serve in a moment.
+    let says_replica = said.is_some_and(|report| report.role == ReportedRole::Replica)
+        && !facts.follows_itself()
+        && !view.is_fenced(&group.address);
+    let wrong_role = is_alive && says_replica;
+    let replaced = verdict(&view).is_some_and(Verdict::replaces)
+        || super::sync::cannot_confirm(group, soft, now, wall);
+    // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
+    let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
+    let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
+    // This only withdraws the objection of rule 6. The others still need their quorum.
+    let is_cut_off = soft.reached_since.is_some()
+        && is_cut_off(facts, &soft.replicas(group), group.options.down_after_ms, now);
+    Some(Opinion {
+        master: group.name.clone(),
+        address: group.address.clone(),
+        config_epoch: group.config_epoch,
+        down: !in_tilt && (is_down || replaced),
+        class: match (wrong_role, replaced) {
+            (true, _) => EvidenceClass::WrongRole,
+            (_, true) => EvidenceClass::Foreign,
+            _ if is_cut_off => EvidenceClass::Unreachable,
+            _ => facts.class,
+        },
+        class_age_ms: now.ms_since(facts.class_since),
+        // An early verdict with refusals needs the replicas' confirmation, also from a Raft leader of an earlier release.
+        refused_count: facts.refused_count.max(facts.has_vanished.into()),
+        silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
+        promotable_replicas: open::promotable(group, soft, &view, now),
+        holds_candidate: open::holds(group, soft, &view, now),
+    })
+}
+
+/// In a planned failover the monitors keep still ([`crate::observe::monitor::hush_ms`]): that the new master is a replica is no news for anybody.
+fn is_of_before_the_switch(group: &Group, soft: &GroupSoft, master: &InstanceFacts) -> bool {
+    let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.revokes());
+    let is_old = |report: &Report| report.role == ReportedRole::Replica && report.at < soft.config_since;
+    is_planned && master.is_well() && master.report.as_ref().is_some_and(is_old)
+}
+
+/// Readers see how old each opinion is: one that only repeats the last is news, too.
+pub(crate) fn show(opinions: &[Opinion], effects: &mut Vec<GroupsEffect>) {
+    effects.extend(opinions.iter().map(|o| GroupsEffect::Changed(o.master.clone())));
+}
+
+/// Whether peers must hear of it at once; ages alone can wait for the refresh.
+pub(super) fn differs(a: &Opinion, b: &Opinion) -> bool {
+    gist(a) != gist(b)
+}

@@ -1,0 +1,56 @@
+//! Making a master harmless that came back with less than servers that are away may hold (`data-park yes`), and letting it serve
+//! again. Both are in the log: each raft_leader releases what it cannot justify.
+
+use sentinel_proto::types::{MasterName, WallTime};
+use smol_str::SmolStr;
+
+use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::commit::{Command, Group};
+use crate::time::MonoTime;
+
+/// Proposes what has to change.
+pub(super) fn decide(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    group: &Group,
+    (now, wall): (MonoTime, WallTime),
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let concerns = group.options.data_park || group.lineage.parked.is_some();
+    if !concerns || group.plan.is_some() || !core.records(name) || !core.state.may_act(name) {
+        return;
+    }
+    let Some(soft) = core.groups.get_mut(name) else {
+        return;
+    };
+    let Some(run_id) = wanted(group, soft, now, wall) else {
+        return;
+    };
+    if run_id == group.lineage.parked || soft.proposing.busy(now).is_some() {
+        return;
+    }
+    let command = Command::Park {
+        master: name.clone(),
+        address: group.address.clone(),
+        run_id,
+        branches: Vec::new(),
+    };
+    soft.propose(name, command, now, effects);
+}
+
+/// The process to park, if any; `None` leaves things as they are.
+fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Option<SmolStr>> {
+    let view = soft.view(group, now, wall);
+    let run_id = &view.shown(&group.address)?.run_id;
+    match verdict(&view) {
+        Some(Verdict::Park) => Some(Some(run_id.clone())),
+        // Writes that it took while its successor waits for others would be lost.
+        Some(Verdict::Stale) if group.options.data_park && soft.awaits_others(group, now, wall) => {
+            Some(Some(run_id.clone()))
+        }
+        Some(Verdict::Stale | Verdict::Wait | Verdict::Usurper | Verdict::Unrelated) => None,
+        Some(Verdict::Keep | Verdict::WrongRole) | None => Some(None),
+    }
+}

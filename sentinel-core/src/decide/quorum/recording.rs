@@ -1,0 +1,124 @@
+//! When to propose what [`crate::decide::data::recording`] wants the Raft log to remember.
+
+use sentinel_proto::peer::POSITIONS_SINCE;
+use sentinel_proto::{HostPort, MasterName, WallTime};
+
+use crate::decide::data::recording::{News, differs, forks, news, timestamp};
+use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect};
+use crate::model::history::Record;
+use crate::model::instance::InstanceFacts;
+use crate::model::instance::ReportedRole;
+use crate::commit::{Command, Group, Positions};
+use crate::time::MonoTime;
+
+/// News that can wait is gathered for this long.
+const GATHER_MS: u64 = 1_000;
+/// A replica is no longer in sync once the master has served without it for this long.
+const LEAVE_MS: u64 = 10_000;
+
+/// Proposes what the Raft log lacks. While the master is down, only forks are recorded.
+pub(super) fn record(
+    core: &mut GroupsCore,
+    name: &MasterName,
+    group: &Group,
+    (now, wall): (MonoTime, WallTime),
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let records = core.records(name) && !group.is_replacing_master();
+    let Some(soft) = core.groups.get_mut(name) else {
+        return;
+    };
+    let master = soft.instances.get(&group.address).filter(|m| m.is_well());
+    let serves = soft.odown_since.is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
+    note_away(group, soft, records && serves, now);
+    let since = soft.lineage_since.take().unwrap_or(now);
+    // A failover that is about to be proposed goes first.
+    if !records || soft.odown_since.is_some() && soft.hold.is_none() {
+        return;
+    }
+    let view = soft.view(group, now, wall);
+    let News {
+        branches,
+        mut servers,
+    } = news(&view).filter(|_| serves).unwrap_or_else(|| News {
+        branches: forks(&view),
+        servers: Vec::new(),
+    });
+    let before = |server: &HostPort| group.lineage.servers.get(server);
+    servers.extend(out_of_sync(group, soft, now));
+    if branches.is_empty() && servers.is_empty() {
+        return;
+    }
+    let is_progress =
+        |(server, record): &(HostPort, Record)| before(server).is_some_and(|before| !differs(before, record));
+    if branches.is_empty()
+        && core.state.understood >= POSITIONS_SINCE
+        && servers.iter().all(is_progress)
+        && let Some(positions) = Positions::of(group, &servers, timestamp(&view))
+    {
+        return core.gathered.add(positions, effects);
+    }
+    let changes_role = |(server, record): &(HostPort, Record)| match before(server) {
+        Some(before) => before.was_master && (before.run_id != record.run_id || !record.was_master),
+        None => record.was_master,
+    };
+    let is_urgent =
+        !group.lineage.line.is_empty() && (!branches.is_empty() || servers.iter().any(changes_role));
+    soft.lineage_since = Some(since);
+    if soft.proposing.busy(now).is_none() && (is_urgent || now.ms_since(since) >= GATHER_MS) {
+        soft.lineage_since = Some(now);
+        let (master, address) = (name.clone(), group.address.clone());
+        soft.propose(
+            name,
+            Command::RecordLineage {
+                master,
+                address,
+                branches,
+                servers,
+            },
+            now,
+            effects,
+        );
+    }
+}
+
+/// The new records of replicas that have been away for too long.
+fn out_of_sync(group: &Group, soft: &GroupSoft, now: MonoTime) -> impl Iterator<Item = (HostPort, Record)> {
+    let left = soft
+        .away
+        .iter()
+        .filter(move |(_, since)| now.ms_since(**since) >= LEAVE_MS);
+    left.filter_map(|(server, _)| {
+        let mut record = group.lineage.servers.get(server)?.clone();
+        record.in_sync = false;
+        Some((server.clone(), record))
+    })
+}
+
+/// When time alone makes a record or a warning due.
+pub(super) fn next_due(soft: &GroupSoft) -> Option<MonoTime> {
+    let gathered = soft.lineage_since.map(|since| since.plus(GATHER_MS));
+    let left = soft.away.values().map(|since| since.plus(LEAVE_MS));
+    gathered
+        .into_iter()
+        .chain(left)
+        .chain(soft.unrelated.values().flatten().copied())
+        .min()
+}
+
+/// Notes since when each in-sync replica has been without a link to a master that `serves`.
+fn note_away(group: &Group, soft: &mut GroupSoft, serves: bool, now: MonoTime) {
+    let is_linked = |facts: &InstanceFacts| {
+        let shown = facts.shown.as_ref().filter(|_| facts.connected && facts.is_shown);
+        shown.is_some_and(|s| s.is_linked && s.follows.as_ref().is_some_and(|f| group.has_server(f)))
+    };
+    let away = group.lineage.servers.iter().filter(|(server, record)| {
+        serves
+            && record.in_sync
+            && **server != group.address
+            && !soft.instances.get(server).is_some_and(is_linked)
+    });
+    soft.away = away
+        .map(|(server, _)| (server.clone(), soft.away.get(server).copied().unwrap_or(now)))
+        .collect();
+}

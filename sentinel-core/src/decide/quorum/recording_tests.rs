@@ -1,0 +1,308 @@
+//! What is recorded of a group's line and in-sync set, and another process in the master's place.
+
+use super::*;
+use crate::fixture::shown;
+use crate::model::history::{Branch, Fork, Position, Record};
+use crate::commit::Outcome;
+use sentinel_proto::types::HostPort;
+
+/// A process as `run`, which shows this.
+fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&mut InstanceFacts) {
+    move |facts| {
+        let role = if follows.is_some() {
+            "slave\nmaster_link_status:up"
+        } else {
+            "master"
+        };
+        let text = format!("run_id:{run}\nrole:{role}\nconfig_file:/m\nexecutable:/redis\n{lines}");
+        let mut seen = shown(&text, follows.map(at));
+        (seen.at, seen.all_at) = (facts.last_ok, facts.last_ok);
+        facts.run_id = run.into();
+        facts.shown = Some(Arc::new(seen));
+        facts.is_shown = true;
+        if let Some(report) = &mut facts.report {
+            report.link = ReplicationLink::Up;
+        }
+    }
+}
+
+fn place(id: &str, offset: u64, keys: u64) -> String {
+    format!("master_replid:{id}\nmaster_repl_offset:{offset}\nslave_repl_offset:{offset}\nkeys:{keys}")
+}
+
+fn known() -> World {
+    let mut world = World::new();
+    world.see(6379, showing("m", place("aaaa", 100, 5), None));
+    world.see(6380, showing("r", place("aaaa", 100, 5), Some(6379)));
+    world
+}
+
+/// Time goes by without a stall.
+fn pass(world: &mut World, ms: u64) {
+    for _ in 0..ms / 500 {
+        world.pass(500);
+    }
+}
+
+fn branch(id: &str, fork: Option<(&str, u64)>) -> Branch {
+    Branch {
+        id: id.into(),
+        fork: fork.map(|(id, offset)| Fork {
+            parent: Position {
+                id: id.into(),
+                offset,
+            },
+            start: offset,
+            is_fuzzy: false,
+        }),
+    }
+}
+
+type News = (Vec<Branch>, Vec<(HostPort, Record)>);
+
+/// The last command, if it is a record, applied.
+fn recorded(world: &mut World) -> Option<News> {
+    let command = world.proposals().into_iter().last().cloned()?;
+    let index = world.state.last_applied + 1;
+    assert_eq!(apply(&mut world.state, index, &command).0, Outcome::Done);
+    world.input(GroupsInput::Proposed(name(), Proposer::Judge, Some(index)));
+    world.input(GroupsInput::State(Arc::new(world.state.clone())));
+    world.effects.clear();
+    match command {
+        Command::RecordLineage {
+            branches, servers, ..
+        } => Some((branches, servers)),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn news_are_gathered_and_recorded_in_one_command() {
+    let mut world = known();
+    assert_eq!(world.proposals(), Vec::<&Command>::new());
+    world.pass(1_000);
+    let (branches, servers) = recorded(&mut world).unwrap();
+    assert_eq!(branches, [branch("aaaa", None)]);
+    let told: Vec<_> = servers
+        .iter()
+        .map(|(a, r)| (a.port, r.in_sync, r.run_id.as_str(), r.keys))
+        .collect();
+    assert_eq!(told, [(6379, true, "m", 5), (6380, true, "r", 5)]);
+    assert!(servers[0].1.was_master && !servers[1].1.was_master);
+    world.pass(5_000);
+    assert_eq!(world.proposals(), Vec::<&Command>::new(), "nothing is new");
+}
+
+#[test]
+fn positions_follow_where_clients_write_and_not_for_pings() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    world.see(6379, showing("m", place("aaaa", 142, 5), None));
+    pass(&mut world, 31_000);
+    assert_eq!(world.proposals(), Vec::<&Command>::new(), "three PINGs");
+    world.see(6379, showing("m", place("aaaa", 999, 6), None));
+    pass(&mut world, 2_000);
+    let (_, servers) = recorded(&mut world).unwrap();
+    let master = &servers[0].1;
+    assert_eq!(
+        (master.position.as_ref().map(|p| p.offset), master.keys),
+        (Some(999), 6)
+    );
+}
+
+/// Half a minute after the first record, in a group that understands the short form. Returns that.
+fn advanced() -> (World, Command) {
+    let mut world = known();
+    world.state.understood = sentinel_proto::peer::POSITIONS_SINCE;
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    pass(&mut world, 31_000);
+    world.see(6379, showing("m", place("aaaa", 999, 6), None));
+    pass(&mut world, 2_000);
+    assert_eq!(world.proposals(), Vec::<&Command>::new());
+    let note = world.effects.iter().find_map(|effect| match effect {
+        GroupsEffect::Note(command) => Some(command.clone()),
+        _ => None,
+    });
+    (world, note.unwrap())
+}
+
+fn recorded_place(state: &State) -> (u64, u64) {
+    let record = state.groups[&name()].lineage.servers.get(&at(6379)).unwrap();
+    (record.position.as_ref().unwrap().offset, record.keys)
+}
+
+#[test]
+fn positions_alone_are_said_in_short_where_all_understand_that() {
+    let (mut world, note) = advanced();
+    assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
+    assert_eq!(recorded_place(&world.state), (999, 6));
+}
+
+#[test]
+fn positions_that_come_late_do_not_count_for_a_later_record() {
+    let changes: [fn(&mut crate::commit::Group, &mut Record); 3] = [
+        |_, record| (record.run_id, record.seen.0) = ("later".into(), record.seen.0 + 1),
+        |_, record| record.in_sync = false,
+        |group, _| group.config_epoch += 1,
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let (mut world, note) = advanced();
+        let group = Arc::make_mut(world.state.groups.get_mut(&name()).unwrap());
+        let mut record = group.lineage.servers.get(&at(6379)).unwrap().clone();
+        change(group, &mut record);
+        Arc::make_mut(&mut group.lineage).servers.insert(at(6379), record);
+        assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
+        assert_eq!(recorded_place(&world.state), (100, 5), "change {number}");
+    }
+}
+
+#[test]
+fn the_id_of_a_promotion_is_recorded_at_once() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    let heir =
+        "master_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:91\nmaster_repl_offset:120\nkeys:5";
+    world.see(6379, showing("m", heir.to_owned(), None));
+    let (branches, _) = recorded(&mut world).unwrap();
+    assert_eq!(branches, [branch("bbbb", Some(("aaaa", 90)))]);
+}
+
+#[test]
+fn an_id_of_the_masters_without_a_known_past_is_recorded_at_once() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    // Whoever was promoted had copied a master that came back empty, and whose new id nobody had recorded.
+    let unknown =
+        "master_replid:cccc\nmaster_replid2:bbbb\nsecond_repl_offset:91\nmaster_repl_offset:120\nkeys:5";
+    world.see(6379, showing("m", unknown.to_owned(), None));
+    let (branches, _) = recorded(&mut world).unwrap();
+    assert_eq!(
+        branches,
+        [
+            Branch::assumed(
+                "bbbb",
+                Some(&Position {
+                    id: "aaaa".into(),
+                    offset: 100
+                })
+            ),
+            branch("cccc", Some(("bbbb", 90)))
+        ]
+    );
+}
+
+#[test]
+fn a_server_leaves_the_set_when_the_master_has_served_without_it() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    world.see(6380, |f| f.connected = false);
+    pass(&mut world, 9_000);
+    assert_eq!(world.proposals(), Vec::<&Command>::new());
+    pass(&mut world, 2_500);
+    let (_, servers) = recorded(&mut world).unwrap();
+    let told: Vec<_> = servers.iter().map(|(a, r)| (a.port, r.in_sync)).collect();
+    assert_eq!(told, [(6380, false)]);
+}
+
+#[test]
+fn a_foreign_server_in_the_masters_place_is_down_while_a_replica_holds_the_data() {
+    for (keys, down) in [(5, true), (0, false)] {
+        let mut world = known();
+        world.pass(1_000);
+        recorded(&mut world).unwrap();
+        let (run, id) = if down { ("r", "aaaa") } else { ("r2", "gggg") };
+        world.see(6380, showing(run, place(id, 100, keys), None));
+        world.effects.clear();
+        world.see(6379, |f| {
+            showing("x", place("ffff", 900, 7), None)(f);
+            Arc::make_mut(f.shown.as_mut().unwrap()).loaded_snapshot = true;
+        });
+        let told = world.effects.iter().find_map(|e| match e {
+            GroupsEffect::Broadcast(all) => all.iter().find(|o| o.down).map(|o| (o.down, o.class)),
+            _ => None,
+        });
+        assert_eq!(
+            told,
+            down.then_some((true, EvidenceClass::Foreign)),
+            "{keys} keys"
+        );
+        world.hear(2, |o| o.class = EvidenceClass::Foreign);
+        assert_eq!(world.events().iter().any(|e| e.starts_with("+odown")), down);
+    }
+}
+
+#[test]
+fn the_end_of_what_a_master_wrote_is_noted_when_it_comes_back_from_a_snapshot() {
+    for (aof, is_noted) in [(0, true), (1, false)] {
+        let mut world = known();
+        world.pass(1_000);
+        recorded(&mut world).unwrap();
+        let older =
+            "master_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:61\nmaster_repl_offset:60\nkeys:4";
+        let copied = place("bbbb", 60, 4);
+        world.see(6380, showing("r", copied, Some(6379)));
+        world.see(6379, showing("m2", format!("{older}\naof_enabled:{aof}"), None));
+        pass(&mut world, 1_500);
+        let (branches, _) = recorded(&mut world).unwrap();
+        assert_eq!(
+            branches.contains(&Branch::end_of("aaaa")),
+            is_noted,
+            "{branches:?}"
+        );
+        let known = &world.state.groups[&name()].lineage.line;
+        assert!(known.ids().all(|id| id.len() == 4), "it is no id");
+    }
+}
+
+/// It has more than a master that came back from an older snapshot, and only this node knows that it may be promoted.
+#[test]
+fn too_few_who_want_a_returned_master_replaced_do_not_keep_it_from_being_recorded_for_ever() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    let by_hand = |facts: &mut InstanceFacts| {
+        showing("r", place("aaaa", 9_001, 50), None)(facts);
+        facts.report.as_mut().unwrap().role = ReportedRole::Master;
+    };
+    let older =
+        "master_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:61\nmaster_repl_offset:60\nkeys:4";
+    world.see(6380, by_hand);
+    world.see(6379, showing("m2", older.to_owned(), None));
+    let grace_ms = world.state.groups[&name()].options.data_grace_ms;
+    let is_recorded = |world: &mut World| {
+        let (_, servers) = recorded(world).unwrap_or_default();
+        servers
+            .iter()
+            .any(|(address, record)| *address == at(6379) && record.run_id == "m2")
+    };
+    pass(&mut world, grace_ms - 2_000);
+    assert!(!is_recorded(&mut world), "it is to be replaced");
+    pass(&mut world, 4_000);
+    assert!(is_recorded(&mut world));
+}
+
+#[test]
+fn a_switch_that_a_redis_sentinel_announces_is_judged_without_a_timer() {
+    let mut world = known();
+    world.pass(1_000);
+    recorded(&mut world).unwrap();
+    let fork = "\nmaster_replid2:aaaa\nsecond_repl_offset:101";
+    world.see(6380, showing("r", place("bbbb", 100, 5) + fork, None));
+    for (port, config_epoch, is_replaced) in [(6379, 0, false), (6381, 9, false), (6380, 9, true)] {
+        let hello = format!(
+            "10.0.0.7,26379,{},9,m,127.0.0.1,{port},{config_epoch}",
+            "7".repeat(40)
+        );
+        world.input(GroupsInput::Hello(name(), hello.parse().unwrap()));
+        let says_down = |effect: &GroupsEffect| match effect {
+            GroupsEffect::Broadcast(opinions) => opinions.iter().any(|opinion| opinion.down),
+            _ => false,
+        };
+        assert_eq!(world.effects.iter().any(says_down), is_replaced, "{hello}");
+    }
+}

@@ -1,0 +1,65 @@
+//! What operators are told about the opening of a failover: its evidence, or what holds it back.
+
+use sentinel_proto::event::{Event, EventName, InstanceRef};
+use sentinel_proto::types::{MasterName, NodeId, WallTime};
+
+use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
+use crate::commit::{EvidenceNote, Group, Step};
+use crate::time::MonoTime;
+
+/// What came before the plan, and when.
+pub(super) fn steps_before(soft: &GroupSoft) -> Vec<(Step, WallTime)> {
+    let steps = [
+        (Step::FirstDown, soft.first_down),
+        (Step::ObjectivelyDown, soft.odown_at),
+    ];
+    let known = steps.into_iter().filter_map(|(step, at)| Some((step, at?)));
+    known.collect()
+}
+
+/// Says what an operator should know of a hold, once for each ODOWN and reason.
+pub(super) fn announce(hold: &Hold, soft: &mut GroupSoft, group: &Group, effects: &mut Vec<GroupsEffect>) {
+    match hold {
+        Hold::NoGoodReplica | Hold::ReplicaRests(_) | Hold::Unproven(_) => {
+            announce_no_good_replica(soft, &group.name, group, effects)
+        }
+        Hold::Awaiting(servers) if soft.awaited_announced != *servers => {
+            soft.awaited_announced.clone_from(servers);
+            let master = InstanceRef::master(&group.name, &group.address);
+            let event = Event::data_awaited(&master, servers, group.options.data_grace_ms);
+            effects.push(GroupsEffect::Event(event));
+        }
+        _ => {}
+    }
+}
+
+/// Says once for each ODOWN that no replica can be promoted.
+fn announce_no_good_replica(
+    soft: &mut GroupSoft,
+    name: &MasterName,
+    group: &Group,
+    effects: &mut Vec<GroupsEffect>,
+) {
+    if !std::mem::replace(&mut soft.no_good_announced, true) {
+        let master = InstanceRef::master(name, &group.address);
+        let event = Event::about(EventName::FailoverAbortNoGoodSlave, &master);
+        effects.push(GroupsEffect::Event(event));
+    }
+}
+
+pub(super) fn evidence(
+    soft: &GroupSoft,
+    members: &std::collections::BTreeMap<NodeId, crate::commit::Member>,
+    now: MonoTime,
+) -> Vec<EvidenceNote> {
+    let note = |(node, (opinion, at)): (&NodeId, &(sentinel_proto::peer::Opinion, MonoTime))| {
+        let observer = members.get(node)?.myid.clone();
+        let age_ms = opinion.class_age_ms.saturating_add(now.ms_since(*at));
+        Some(EvidenceNote {
+            observer,
+            class: opinion.class,
+            age_ms,
+        })
+    };
+    soft.opinions.iter().filter_map(note).collect()
+}

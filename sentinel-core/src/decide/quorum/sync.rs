@@ -1,0 +1,308 @@
+//! Whether a `sync` group can fail over, and whether its guarantee holds.
+
+use sentinel_proto::event::{Event, InstanceRef};
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
+
+use crate::decide::data::{GroupView, sync};
+use crate::model::durability::{Blocker, Ledger};
+use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
+use crate::observe::preflight::Finding;
+use crate::observe::preflight::sync::{DEGRADED, NO_CONNECTION, SILENT_S, UNCONFIRMED, weakness};
+use crate::commit::Group;
+use crate::time::MonoTime;
+use crate::observe::delegation::{best_sighted, counts};
+
+use super::open::{Council, Decision, heed_witnesses, is_just_back};
+
+/// A master that cannot confirm is not replaced sooner than this after the previous plan, since the replacement may be cut off too.
+const UNCONFIRMED_BACKOFF_MS: u64 = 30_000;
+
+/// Whether the last survey found that the master's replicas are well, but none acknowledges its writes.
+pub(crate) fn cannot_confirm(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> bool {
+    let is_about_master =
+        |finding: &Finding| finding.code == UNCONFIRMED && finding.about == group.address.to_string();
+    group.ledger.is_some()
+        && soft.surveyed.1.iter().any(is_about_master)
+        && !is_replicating(group, soft, now)
+        && group
+            .history
+            .back()
+            .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
+}
+
+/// Whether no server is left to bring back.
+pub(crate) fn all_answer(group: &Group, view: &GroupView<'_>, blocker: &Blocker) -> bool {
+    !matches!(blocker, Blocker::Unreachable(_)) && group.servers().all(|server| view.shown(server).is_some())
+}
+
+pub(crate) fn remedy_when_all_answer(master: &MasterName) -> String {
+    format!(
+        "all servers answer, so waiting will not help. Continue from the server with the most data, which may lack confirmed writes: \
+         sentinel-node accept-loss {master}"
+    )
+}
+
+/// Whether a replica has received from the master too recently for its link to count as silent.
+pub(crate) fn is_replicating(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+    let reports = group
+        .replicas
+        .keys()
+        .filter_map(|replica| soft.instances.get(replica)?.report.as_ref());
+    reports
+        .filter(|report| report.follows.as_ref() == Some(&group.address))
+        .filter_map(|report| report.received_after)
+        .any(|after| now.ms_since(after) < (SILENT_S.unsigned_abs() - 1) * 1_000)
+}
+
+/// Publishes `+durability` when the state changes.
+pub(crate) fn announce(
+    state: &crate::commit::State,
+    group: &Group,
+    soft: &mut GroupSoft,
+    (now, wall): (MonoTime, WallTime),
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let guarantee = guarantee(state, group, soft, now, wall);
+    let level = guarantee
+        .as_ref()
+        .map_or("async", |guarantee| guarantee.level.name());
+    if soft.durability_announced.replace(level).unwrap_or("async") != level {
+        let findings = guarantee.iter().flat_map(|guarantee| &guarantee.findings);
+        let causes: String = findings
+            .map(|found| format!("; {}: {} ({})", found.about, found.what, found.remedy))
+            .collect();
+        let master = InstanceRef::master(&group.name, &group.address);
+        effects.push(GroupsEffect::Event(Event::durability(&master, level, &causes)));
+    }
+}
+
+/// A plan is opened only if it is likely to succeed: parking some replicas in vain could stop a live master's confirmations.
+pub(crate) fn decide(
+    group: &Group,
+    ledger: &Ledger,
+    soft: &GroupSoft,
+    council: &Council<'_>,
+    odown_since: MonoTime,
+    (now, wall): (MonoTime, WallTime),
+) -> Result<Decision, Hold> {
+    let view = soft.view(group, now, wall);
+    if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, soft, now, wall) {
+        heed_witnesses(group, soft, council, odown_since, now)?;
+        if is_just_back(group, soft, now) {
+            return Err(Hold::Reports);
+        }
+    }
+    let Err(blocker) = sync::forecast(&view, ledger) else {
+        return Ok((council.me, None));
+    };
+    // Another sentinel may reach more servers. What it said while the master was up does not count.
+    let is_eligible = |node| {
+        let is_informed = soft.opinions.get(&node).is_some_and(|(opinion, _)| opinion.down);
+        is_informed
+            && node != council.me
+            && council.connected.contains(&node)
+            && counts(council.state, council.me, node, &group.name)
+    };
+    let other = best_sighted(&soft.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
+    other.map(|(node, _)| (node, None)).ok_or(Hold::Unproven(blocker))
+}
+
+/// The state of `durability sync`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Level {
+    /// Configured, but the group has not been suitable yet.
+    Pending,
+    /// The group survives the failure of any one server unattended.
+    Healthy,
+    /// Another failure may stop the group.
+    Degraded,
+    /// The master is down, and no candidate is proven.
+    Held,
+    /// An assumption is broken.
+    Void,
+}
+
+impl Level {
+    /// For programs and metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Held => "held",
+            Self::Void => "void",
+        }
+    }
+
+    /// What it means for confirmed writes.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Pending => "the guarantee is NOT in force yet",
+            Self::Healthy => "the guarantee holds",
+            Self::Degraded => "the guarantee holds, but another failure may stop the group",
+            Self::Held => "the guarantee holds, and blocks the failover",
+            Self::Void => "confirmed writes may be lost",
+        }
+    }
+}
+
+/// The state of the guarantee, with its causes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Guarantee {
+    /// The state.
+    pub level: Level,
+    /// What keeps it from being healthy.
+    pub findings: Vec<Finding>,
+    /// The floor, once the guarantee is in force.
+    pub floor: Option<u64>,
+    /// The sync replicas.
+    pub replicas: Vec<HostPort>,
+}
+
+/// `None` for an `async` group.
+pub(crate) fn guarantee(
+    state: &crate::commit::State,
+    group: &Group,
+    soft: &GroupSoft,
+    now: MonoTime,
+    wall: WallTime,
+) -> Option<Guarantee> {
+    let (was_in_force, surveyed) = group.options.is_sync.then_some(&soft.surveyed)?;
+    let mut findings = if *was_in_force == group.ledger.is_some() {
+        surveyed.clone()
+    } else {
+        Vec::new()
+    };
+    let Some(ledger) = &group.ledger else {
+        return Some(Guarantee {
+            level: Level::Pending,
+            findings,
+            floor: None,
+            replicas: Vec::new(),
+        });
+    };
+    findings.extend(ledger.alarm.iter().map(|server| Finding::new("sync-void", server, "it did not start parked, or was attached by someone else", Level::Void.text(),
+        format!("start every server through boot-role and check your data, then clear this alarm with SENTINEL SET {} durability sync", group.name))));
+    let is_void = findings
+        .iter()
+        .any(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
+    let view = soft.view(group, now, wall);
+    // A server that the monitor has lost too is reported below.
+    let is_lost = |about: &str| {
+        group
+            .servers()
+            .any(|server| server.to_string() == about && view.shown(server).is_none())
+    };
+    findings.retain(|found| found.what != NO_CONNECTION || !is_lost(&found.about));
+    let is_down = soft.odown_since.is_some() && !group.is_replacing_master();
+    let blocker = is_down.then(|| sync::forecast(&view, ledger).err()).flatten();
+    findings.extend(without_master(&view, group, ledger, blocker.as_ref()));
+    if !group.is_replacing_master() {
+        findings.extend(weaknesses(&view, group, ledger));
+    }
+    findings.extend(state.recovery.unstored_sync.map(|_| {
+        Finding::new(
+            "sync-degraded",
+            &group.name,
+            "a sentinel has not stored durability sync yet",
+            "that sentinel could recover the cluster automatically, without the guarantee",
+            "start or remove the sentinel that 'sentinel-node members' shows as missing",
+        )
+    }));
+    let level = if is_void {
+        Level::Void
+    } else if blocker.is_some() {
+        Level::Held
+    } else if findings.is_empty() {
+        Level::Healthy
+    } else {
+        Level::Degraded
+    };
+    Some(Guarantee {
+        level,
+        findings,
+        floor: Some(ledger.floor_offset()),
+        replicas: ledger.replicas.keys().cloned().collect(),
+    })
+}
+
+fn without_master(
+    view: &GroupView<'_>,
+    group: &Group,
+    ledger: &Ledger,
+    blocker: Option<&Blocker>,
+) -> Option<Finding> {
+    let (name, master) = (&group.name, &group.address);
+    let (what, remedy) = match blocker {
+        // Without the offset, which would make each text a new time series.
+        Some(Blocker::BelowFloor(_)) => (
+            "no server that could replace it has every confirmed write".to_owned(),
+            None,
+        ),
+        Some(blocker) => (format!("it cannot be replaced: {blocker}"), None),
+        None if group.is_replacing_master() => (
+            "it is being replaced".to_owned(),
+            Some("wait for the failover to end"),
+        ),
+        None if sync::is_serving(view, ledger) => return None,
+        None => (
+            "it does not answer as the master".to_owned(),
+            Some("wait for the failover, or start it"),
+        ),
+    };
+    let remedy = match (remedy, blocker) {
+        (Some(remedy), _) => remedy.to_owned(),
+        (None, Some(blocker)) if all_answer(group, view, blocker) => remedy_when_all_answer(name),
+        (None, _) => format!(
+            "bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {name}"
+        ),
+    };
+    Some(weakness(master, what, remedy))
+}
+
+fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Finding> {
+    let (servers, name) = (sync::reported(view), &group.name);
+    let of_replica = |server: &HostPort| {
+        let (what, remedy) = match servers.get(server) {
+            None if !sync::is_serving(view, ledger) => (
+                "this sync replica is unreachable",
+                "make it reachable, without a restart if possible".to_owned(),
+            ),
+            None => (
+                "this sync replica is unreachable, which blocks an automatic failover",
+                format!(
+                    "start it, or drop it with a switchover: sentinel-node failover {name}. If it will never run again: sentinel-node declare-destroyed {name} {server}"
+                ),
+            ),
+            Some(receipt) if receipt.priority == 0 => (
+                "it has priority 0, but may be the only replica with a confirmed write",
+                "CONFIG SET replica-priority 100".to_owned(),
+            ),
+            Some(_) if sync::exclusion(view, &servers, server).is_some() => (
+                "it is in downtime, but may be the only replica with a confirmed write",
+                format!("sentinel-node downtime {server} 0"),
+            ),
+            Some(receipt) if sync::is_attached(view, ledger, server, receipt) => return None,
+            Some(_) => (
+                "this sync replica is not attached and caught up",
+                "if this lasts, check its log and its link to the master".to_owned(),
+            ),
+        };
+        Some(weakness(server, what, remedy))
+    };
+    let too_few = (ledger.replicas.len() < 2).then(|| {
+        weakness(
+            name,
+            "it has fewer than two sync replicas",
+            format!("start the missing server, or add one: sentinel-node add-replica {name} <host:port>"),
+        )
+    });
+    ledger
+        .replicas
+        .keys()
+        .filter_map(of_replica)
+        .chain(too_few)
+        .collect()
+}

@@ -1,0 +1,49 @@
+//! Publishing `+foreign-instance`, once for each appearance of an unrelated server.
+
+use sentinel_proto::event::{Event, InstanceRef};
+use sentinel_proto::{HostPort, WallTime};
+
+use crate::decide::data::unrelated::is_unrelated;
+use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::commit::Group;
+use crate::time::MonoTime;
+
+/// A sentinel that has just started may not have applied the entry that explains the server.
+const WARN_AFTER_MS: u64 = 1_000;
+
+pub(super) fn warn(
+    group: &Group,
+    soft: &mut GroupSoft,
+    (now, wall): (MonoTime, WallTime),
+    effects: &mut Vec<GroupsEffect>,
+) {
+    let view = soft.view(group, now, wall);
+    let unrelated: Vec<&HostPort> = group
+        .servers()
+        .filter(|server| is_unrelated(&view, server))
+        .collect();
+    if unrelated.len() != soft.unrelated.len()
+        || unrelated
+            .iter()
+            .any(|server| !soft.unrelated.contains_key(*server))
+    {
+        effects.push(GroupsEffect::Changed(group.name.clone()));
+    }
+    soft.unrelated.retain(|server, _| unrelated.contains(&server));
+    for server in unrelated {
+        let due = soft
+            .unrelated
+            .entry(server.clone())
+            .or_insert(Some(now.plus(WARN_AFTER_MS)));
+        if due.take_if(|due| *due <= now).is_some() {
+            let instance = match *server == group.address {
+                true => InstanceRef::master(&group.name, server),
+                false => InstanceRef::replica(server, &group.name, &group.address),
+            };
+            effects.push(GroupsEffect::Event(Event::foreign_instance(
+                &instance,
+                "nothing that it shows is of this group",
+            )));
+        }
+    }
+}

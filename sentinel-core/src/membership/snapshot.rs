@@ -1,0 +1,325 @@
+//! `SENTINEL RAFT MEMBERS`: the cluster as this node sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sentinel_proto::peer::LOG_VERSION;
+use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
+
+use super::HEARD_MS;
+use super::knowledge::Knowledge;
+use super::output::Reasons;
+use crate::observe::infrastructure::Measured;
+use crate::time::MonoTime;
+
+/// A sentinel's role in the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Counts for the majority.
+    Voter,
+    /// Gets the log, observes and counts toward `quorum`.
+    Learner,
+    /// Named by a file, not seen yet.
+    Expected,
+    /// Not joined.
+    Lone,
+}
+
+impl Role {
+    /// The name in `MEMBERS`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Voter => "voter",
+            Self::Learner => "learner",
+            Self::Expected => "expected",
+            Self::Lone => "lone",
+        }
+    }
+}
+
+/// One sentinel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberShown {
+    /// Its Raft ID, if it is a member.
+    pub node: Option<NodeId>,
+    /// Its `myid`, unless it is expected by address only.
+    pub myid: Option<SentinelId>,
+    /// Its address.
+    pub address: HostPort,
+    /// Its role.
+    pub role: Role,
+    /// It is this node.
+    pub is_self: bool,
+    /// It is the Raft leader.
+    pub leads: bool,
+    /// The masters that it monitors.
+    pub watches: Arc<BTreeSet<MasterName>>,
+    /// It is connected, or this node itself, and its disk works.
+    pub healthy: bool,
+    /// Milliseconds since it was last heard, if it was since this node started.
+    pub last_contact_ms: Option<u64>,
+    /// Its last log index. Only the Raft leader knows that of other members.
+    pub last_index: Option<u64>,
+    /// Milliseconds for which it has been connected without a break.
+    pub stable_ms: Option<u64>,
+    /// Its log version.
+    pub version: Option<u32>,
+    /// Its round trip and disk.
+    pub measured: Measured,
+}
+
+/// One master.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NameShown {
+    /// Its name.
+    pub name: MasterName,
+    /// Failover is enabled, unless it is suspended.
+    pub settled: bool,
+    /// The cluster that has precedence for it.
+    pub suspended_for: Option<u64>,
+    /// The number of Redis Sentinels that this node hears.
+    pub classic: u32,
+    /// Why failover is not enabled.
+    pub reason: Option<String>,
+}
+
+/// The whole cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MembersShown {
+    /// The cluster's ID, or 0.
+    pub gid: u64,
+    /// The members, then the expected and the unjoined sentinels.
+    pub members: Vec<MemberShown>,
+    /// The masters.
+    pub names: Vec<NameShown>,
+    /// How many more voters may fail.
+    pub failures_tolerated: u64,
+    /// A sentinel connected or joined within the last few seconds.
+    pub is_forming: bool,
+    /// This voter should finish a pending membership change before it stops.
+    pub is_needed: bool,
+    /// Limits of the way in which masters share sentinels. Each is about one master.
+    pub warnings: Vec<crate::observe::preflight::Finding>,
+    /// Why failover is not enabled for any master.
+    pub reason: Option<String>,
+}
+
+impl MembersShown {
+    /// Whether stalled disks leave too few voters to commit. Heartbeats do not show that.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        let voters = || self.members.iter().filter(|member| member.role == Role::Voter);
+        voters().any(|voter| voter.measured.is_stalled())
+            && voters().filter(|voter| voter.healthy).count() <= voters().count() / 2
+    }
+}
+
+pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now: MonoTime) -> MembersShown {
+    let raft = &known.raft;
+    let mut members: Vec<MemberShown> = match raft.gid {
+        0 => vec![this_node(known, Role::Lone, Arc::new(known.watched()))],
+        _ => raft
+            .config
+            .members()
+            .into_iter()
+            .filter_map(|node| member(known, node, watched_by(known, node), now))
+            .collect(),
+    };
+    members.extend(expected(known));
+    members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberShown {
+        myid: Some(peer.statement.myid.clone()),
+        watches: Arc::new(peer.statement.names.keys().cloned().collect()),
+        healthy: true,
+        last_contact_ms: Some(0),
+        stable_ms: Some(now.ms_since(peer.since)),
+        version: Some(peer.statement.version),
+        ..unseen(&peer.address, Role::Lone)
+    }));
+    let reason = reasons.get(&None).map(ToString::to_string);
+    MembersShown {
+        gid: raft.gid,
+        members,
+        names: masters(known, reasons, reason.as_deref()),
+        failures_tolerated: known.failures_tolerated(&BTreeSet::new()),
+        is_forming: known
+            .trusted(now)
+            .any(|(_, peer)| now.ms_since(peer.since) < HEARD_MS),
+        is_needed,
+        warnings: super::overlap::findings(known, now),
+        reason,
+    }
+}
+
+/// Updates the members, without looking at any master.
+pub(super) fn refreshed(known: &Knowledge, before: &MembersShown, now: MonoTime) -> MembersShown {
+    let refresh = |old: &MemberShown| {
+        let new = old
+            .node
+            .and_then(|node| member(known, node, Arc::clone(&old.watches), now));
+        new.unwrap_or_else(|| old.clone())
+    };
+    MembersShown {
+        members: before.members.iter().map(refresh).collect(),
+        ..before.clone()
+    }
+}
+
+/// The trusted sentinels of each master that are not members yet. An unjoined node lists all its peers.
+pub(super) fn newcomers(
+    known: &Knowledge,
+    now: MonoTime,
+) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
+    let raft = &known.raft;
+    let is_member = |myid: &SentinelId| raft.state.members.values().any(|member| member.myid == *myid);
+    let mut newcomers: BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> = BTreeMap::new();
+    for (key, peer) in known.peers.iter() {
+        let statement = &peer.statement;
+        let may_join = raft.gid == 0 || [0, raft.gid].contains(&statement.gid);
+        // Trust is checked last, because it may look at every master.
+        if may_join
+            && statement.myid != known.local.myid
+            && !is_member(&statement.myid)
+            && known.is_trusted(key, peer, now)
+        {
+            for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
+                newcomers
+                    .entry(name.clone())
+                    .or_default()
+                    .push((statement.myid.clone(), peer.address.clone()));
+            }
+        }
+    }
+    newcomers
+}
+
+fn watched_by(known: &Knowledge, node: NodeId) -> Arc<BTreeSet<MasterName>> {
+    let state = &known.raft.state;
+    Arc::new(match node == known.raft.raft_id {
+        true => known.watched(),
+        false => state
+            .groups
+            .keys()
+            .filter(|name| state.watches(node, name))
+            .cloned()
+            .collect(),
+    })
+}
+
+/// A sentinel of which only the address is known.
+fn unseen(address: &HostPort, role: Role) -> MemberShown {
+    MemberShown {
+        node: None,
+        myid: None,
+        address: address.clone(),
+        role,
+        is_self: false,
+        leads: false,
+        watches: Arc::default(),
+        healthy: false,
+        last_contact_ms: None,
+        last_index: None,
+        stable_ms: None,
+        version: None,
+        measured: Measured::default(),
+    }
+}
+
+fn this_node(known: &Knowledge, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberShown {
+    let (raft, measured) = (&known.raft, known.measured_of(known.raft.raft_id));
+    MemberShown {
+        node: Some(raft.raft_id),
+        myid: Some(known.local.myid.clone()),
+        is_self: true,
+        leads: raft.leads,
+        watches,
+        healthy: known.copy_at.is_none() && known.store_error.is_none() && !measured.is_stalled(),
+        measured,
+        last_contact_ms: Some(0),
+        last_index: Some(raft.last.1),
+        version: Some(LOG_VERSION),
+        ..unseen(&known.address, role)
+    }
+}
+
+fn member(
+    known: &Knowledge,
+    node: NodeId,
+    watches: Arc<BTreeSet<MasterName>>,
+    now: MonoTime,
+) -> Option<MemberShown> {
+    let raft = &known.raft;
+    let role = if raft.config.is_voter(node) {
+        Role::Voter
+    } else {
+        Role::Learner
+    };
+    if node == raft.raft_id {
+        return Some(this_node(known, role, watches));
+    }
+    let (member, measured) = (raft.state.members.get(&node)?, known.measured_of(node));
+    let peer = known.peers.get(&member.key);
+    let fellow = peer.filter(|peer| (peer.statement.gid, peer.statement.raft_id) == (raft.gid, node));
+    Some(MemberShown {
+        node: Some(node),
+        myid: Some(member.myid.clone()),
+        leads: raft.raft_leader == Some(node),
+        watches,
+        healthy: fellow.is_some() && !measured.is_stalled(),
+        measured,
+        last_contact_ms: known
+            .peers
+            .heard_at(member.key.fingerprint(), now)
+            .map(|at| now.ms_since(at)),
+        last_index: raft.matched.get(&node).copied(),
+        stable_ms: fellow.map(|peer| now.ms_since(peer.since)),
+        version: peer.map(|peer| peer.statement.version),
+        ..unseen(&member.address, role)
+    })
+}
+
+fn expected(known: &Knowledge) -> Vec<MemberShown> {
+    let mut rows: Vec<MemberShown> = Vec::new();
+    for expected in known
+        .raft
+        .state
+        .membership
+        .expected
+        .iter()
+        .filter(|expected| !known.has_arrived(expected))
+    {
+        match rows
+            .iter_mut()
+            .find(|row| row.address == expected.address && row.myid == expected.myid)
+        {
+            Some(row) => {
+                Arc::make_mut(&mut row.watches).insert(expected.master.clone());
+            }
+            None => rows.push(MemberShown {
+                myid: expected.myid.clone(),
+                watches: Arc::new(BTreeSet::from([expected.master.clone()])),
+                ..unseen(&expected.address, Role::Expected)
+            }),
+        }
+    }
+    rows
+}
+
+fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<NameShown> {
+    let raft = &known.raft;
+    let row = |name: &MasterName| {
+        let settled = known.is_settled(name);
+        let general = general.filter(|_| !settled || raft.raft_leader.is_none());
+        NameShown {
+            name: name.clone(),
+            settled,
+            suspended_for: raft.state.membership.suspended.get(name).copied(),
+            classic: u32::try_from(known.hellos.classics(name).len()).unwrap_or(u32::MAX),
+            reason: reasons
+                .get(&Some(name.clone()))
+                .map(ToString::to_string)
+                .or_else(|| general.map(str::to_owned)),
+        }
+    };
+    raft.state.groups.keys().map(row).collect()
+}

@@ -1,0 +1,135 @@
+//! Hellos about thousands of names.
+
+use super::*;
+
+/// Beside the one that every node has here.
+const NAMES: usize = crate::commit::limits::MAX_GROUPS - 1;
+
+fn numbered(number: usize) -> MasterName {
+    MasterName::new(format!("m{number:04}")).unwrap()
+}
+
+/// The raft_leader of a group that has settled none of them.
+fn crowded() -> Node {
+    let mut raft = Node::leading(&[6]).core.known.raft;
+    let state = Arc::make_mut(&mut raft.state);
+    for (index, number) in (10..).zip(0..NAMES) {
+        let monitor = Command::Monitor {
+            master: numbered(number),
+            address: at(6379),
+            options: GroupOptions::with_quorum(2),
+            at: WallTime(1),
+        };
+        apply(state, index, &monitor);
+        apply(
+            state,
+            index,
+            &Command::WatchByAll {
+                master: numbered(number),
+            },
+        );
+    }
+    Node::of(raft, false)
+}
+
+fn spoken_of(node: &mut Node) -> Vec<MasterName> {
+    let name = |effect| match effect {
+        Effect::Publish { hello, .. } => Some(hello.master_name),
+        _ => None,
+    };
+    node.effects.drain(..).filter_map(name).collect()
+}
+
+fn tick(node: &mut Node) -> Vec<MasterName> {
+    node.now = node.now.plus(TICK_MS);
+    node.tell(Input::Tick);
+    spoken_of(node)
+}
+
+#[test]
+fn each_name_has_its_turn_and_no_tick_has_all() {
+    let mut node = crowded();
+    spoken_of(&mut node);
+    for _round in 0..3 {
+        let mut names = BTreeSet::new();
+        for _ in 0..=4_000 / TICK_MS {
+            let said = tick(&mut node);
+            assert!(said.len() <= 100, "{}", said.len());
+            names.extend(said);
+        }
+        assert!((0..NAMES).all(|number| names.contains(&numbered(number))));
+    }
+}
+
+#[test]
+fn members_speak_of_a_name_at_the_same_time_and_once() {
+    let mut node = crowded();
+    spoken_of(&mut node);
+    let last = numbered(NAMES - 1);
+    for expected in [vec![last.clone()], Vec::new()] {
+        let hello = GroupHello {
+            master_name: last.clone(),
+            ..hello(6, 50)
+        };
+        node.tell(Input::Heard(last.clone(), hello));
+        assert_eq!(spoken_of(&mut node), expected);
+    }
+}
+
+#[test]
+fn however_many_names_wait_to_be_settled_their_quiet_adds_up() {
+    let mut node = crowded();
+    for took_ms in [0, 6, 60, 400] {
+        let period_ms = took_ms + node.core.rest(took_ms).quiet_ms;
+        assert!(period_ms < LOOKS_MS, "{period_ms} ms");
+    }
+}
+
+#[test]
+fn ticks_are_far_apart_until_something_happens_to_the_members() {
+    let mut node = crowded();
+    let state = Arc::make_mut(&mut node.core.known.raft.state);
+    for master in state.groups.keys().cloned().collect::<Vec<_>>() {
+        Arc::make_mut(&mut state.membership).settled.insert(master);
+    }
+    node.core.reasons.clear();
+    let rests = [(); 6].map(|()| {
+        node.core.rest(0);
+        node.core.is_resting()
+    });
+    assert_eq!(rests, [false, true, true, true, false, true]);
+    assert_eq!(node.core.rest_after_news_ms(), Some(10));
+    spoken_of(&mut node);
+    node.now = node.now.plus(HELLO_SETTLED_MS);
+    node.tell(Input::Hellos);
+    assert!(spoken_of(&mut node).len() > NAMES / 2);
+    let mut led_by_nobody = node.core.known.raft.clone();
+    led_by_nobody.raft_leader = None;
+    for (input, stirs) in [
+        (Input::Heard(name(), hello(6, 50)), false),
+        (Input::Published(name(), Published::Sent), false),
+        (Input::Raft(Box::new(node.core.known.raft.clone())), false),
+        (Input::Heard(name(), hello(7, 0)), true),
+        (Input::Lost(key(6)), true),
+        (Input::Raft(Box::new(led_by_nobody)), true),
+    ] {
+        node.core.reasons.clear();
+        node.core.rest(0);
+        node.tell(input);
+        assert_eq!(node.core.is_stirred(), stirs);
+        assert!(!stirs || node.core.rest_after_news_ms().is_none());
+        assert_eq!(node.core.rest(0).quiet_ms, if stirs { 1_000 } else { 2_500 });
+    }
+    assert_eq!(node.core.rest(0).quiet_ms, 1_000, "there is no raft_leader");
+}
+
+#[test]
+fn what_is_shown_after_a_resting_tick_is_what_a_look_at_all_names_shows() {
+    let mut node = crowded();
+    node.meet(6, true, said(6, 50));
+    let before = node.core.shown(node.now);
+    node.now = node.now.plus(HELLO_SETTLED_MS);
+    let again = node.core.shown_again(&before, node.now);
+    assert_ne!(again, before, "the members' times go on");
+    assert_eq!(again, node.core.shown(node.now));
+}

@@ -1,0 +1,457 @@
+//! The rules of `durability sync`.
+//!
+//! A write is confirmed once a replica has acknowledged it. The [`Ledger`] in the Raft log maintains one invariant: **every
+//! confirmed write is covered by the floor, or was acknowledged by a current sync replica.** A process is enrolled before it
+//! is attached, and is released only by raising the floor. So once all are released, any server at the floor has every
+//! confirmed write, and the old master has no replica left to confirm another.
+//!
+//! A parked master process has every confirmed write, so it can vouch for a sync replica that cannot be reached. That replica is
+//! then a **stray**: it still replicates from its master's address, and would acknowledge writes if a master appeared there. So
+//! it is enrolled again before a server at that address is promoted.
+//!
+//! Offsets are comparable only within one replication ID, so the floor holds one offset for each ID that can still satisfy it,
+//! oldest first. Raising it drops the older IDs. That is why a diverged server's higher offset never counts.
+
+use std::collections::BTreeMap;
+
+use sentinel_proto::info::InstanceReport;
+use sentinel_proto::types::HostPort;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use crate::model::fitness::Defects;
+use crate::model::history::Position;
+
+/// Whether replies need barriers. Later variants promise more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mode {
+    /// `durability async`.
+    Async,
+    /// `durability sync` is configured, but not yet in force.
+    Pending,
+    /// `durability sync` is in force.
+    Sync,
+}
+
+impl Mode {
+    /// The `durability` field of `SENTINEL MASTER`, which is absent for an `async` master.
+    #[must_use]
+    pub fn field(self) -> Option<&'static str> {
+        match self {
+            Self::Async => None,
+            Self::Pending => Some("pending"),
+            Self::Sync => Some("sync"),
+        }
+    }
+}
+
+/// Forgetting an old ID can block a failover, and forgetting an old process can raise the alarm. Neither can lose a write.
+const REMEMBERED: usize = 32;
+
+/// What the Raft log stores about a group under `durability sync`. The layout cannot change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    /// The index of the entry that wrote it. An update must name the version that it replaces.
+    pub version: u64,
+    /// The `run_id` of the committed master.
+    pub master: SmolStr,
+    /// A future master must have reached one of these. The last is in the master's own ID.
+    pub floor: Vec<Position>,
+    /// The processes that may acknowledge writes.
+    pub replicas: BTreeMap<HostPort, SyncReplica>,
+    /// The failover epoch, and the server that this failover may promote.
+    pub chosen: Option<(u64, HostPort)>,
+    /// A server that was found attached, or as a master, without the sentinels' doing. It voids the guarantee.
+    pub alarm: Option<HostPort>,
+    /// Processes that the sentinels gave a role earlier, and that may still have it.
+    former: Vec<SmolStr>,
+    /// Stored and sent beside the rest. `None` until every sentinel understands strays; until then none are made or remembered.
+    #[serde(skip)]
+    pub strays: Option<Strays>,
+}
+
+/// Replicas that were released without being parked, each with the address that it replicates from.
+pub type Strays = BTreeMap<HostPort, (HostPort, SyncReplica)>;
+
+/// An enrolled process.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncReplica {
+    /// Its `run_id`; `None` once an operator has declared it destroyed.
+    pub run_id: Option<SmolStr>,
+    /// If it is still there, it has acknowledged nothing.
+    enrolled_at: Position,
+}
+
+/// What a server reported about its data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Receipt {
+    pub(crate) run_id: SmolStr,
+    pub(crate) position: Position,
+    /// Where its ID forked from the previous one.
+    pub(crate) fork: Option<Position>,
+    pub(crate) priority: u32,
+    pub(crate) keys: u64,
+    pub(crate) defects: Defects,
+    /// It flushed its data for a full copy that it could not load, and still shows its old offset.
+    pub(crate) has_failed_load: bool,
+}
+
+/// Receipts by server.
+pub(crate) type Receipts = BTreeMap<HostPort, Receipt>;
+
+impl Receipt {
+    /// Reads a full `INFO`.
+    #[must_use]
+    pub fn of(info: &InstanceReport) -> Option<Self> {
+        Some(Self {
+            run_id: info.run_id.clone()?,
+            position: Position {
+                id: info.replid.clone()?,
+                offset: u64::try_from(info.master_repl_offset?).ok()?,
+            },
+            fork: Position::before(info),
+            priority: u32::try_from(info.priority()).ok()?,
+            keys: info.keys.unwrap_or(0),
+            defects: Defects::of(info),
+            has_failed_load: info.is_empty()
+                && info.slave_repl_offset == Some(1)
+                && info.master_repl_offset > Some(1),
+        })
+    }
+}
+
+/// Why no server can be proved to have every confirmed write.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Blocker {
+    /// A sync replica cannot be parked.
+    #[error("sync replica {0} is unreachable, and may have confirmed writes that no other replica has")]
+    Unreachable(HostPort),
+    /// A sync replica no longer knows what it acknowledged.
+    #[error("sync replica {0} has restarted or was destroyed, so it is unknown which writes it confirmed")]
+    Restarted(HostPort),
+    /// A sync replica's offset cannot be compared.
+    #[error("sync replica {0} has an unknown replication ID")]
+    Unexplained(HostPort),
+    /// No candidate is at the floor.
+    #[error("no promotable server has reached offset {0}, up to which writes may be confirmed")]
+    BelowFloor(u64),
+}
+
+impl Ledger {
+    /// Enables the guarantee for a master and the replicas that stream from it.
+    #[must_use]
+    pub fn new(master: &Receipt, replicas: &Receipts) -> Self {
+        let mut ledger = Self {
+            master: master.run_id.clone(),
+            floor: vec![master.position.clone()],
+            ..Self::default()
+        };
+        for (address, replica) in replicas {
+            ledger.enrol(
+                address,
+                &Receipt {
+                    position: master.position.clone(),
+                    ..replica.clone()
+                },
+            );
+        }
+        ledger
+    }
+
+    /// The floor in the master's replication ID.
+    #[must_use]
+    pub fn floor_offset(&self) -> u64 {
+        self.floor.last().map_or(0, |floor| floor.offset)
+    }
+
+    pub(crate) fn is_enrolled(&self, server: &HostPort, run_id: &str) -> bool {
+        self.replicas
+            .get(server)
+            .is_some_and(|replica| replica.run_id.as_deref() == Some(run_id))
+    }
+
+    /// The address under which a process is enrolled.
+    pub(crate) fn address_of(&self, run_id: &SmolStr) -> Option<&HostPort> {
+        self.replicas
+            .iter()
+            .find(|(_, replica)| replica.run_id.as_ref() == Some(run_id))
+            .map(|(server, _)| server)
+    }
+
+    /// Whether the sentinels ever gave this process a role. Any other must be parked.
+    pub(crate) fn knows(&self, run_id: &SmolStr) -> bool {
+        self.master == *run_id
+            || self.former.contains(run_id)
+            || self
+                .strays
+                .iter()
+                .flatten()
+                .map(|(_, (_, stray))| stray)
+                .chain(self.replicas.values())
+                .any(|replica| replica.run_id.as_ref() == Some(run_id))
+    }
+
+    /// The strays of an address.
+    pub(crate) fn strays_of<'a>(
+        &'a self,
+        address: &'a HostPort,
+    ) -> impl Iterator<Item = (&'a HostPort, &'a SyncReplica)> {
+        self.strays
+            .iter()
+            .flatten()
+            .filter(move |(_, (of, _))| of == address)
+            .map(|(server, (_, replica))| (server, replica))
+    }
+
+    /// After an operator has declared a replica destroyed. It stays enrolled, without a process, until the floor has been raised.
+    pub(crate) fn without(mut self, server: &HostPort) -> Self {
+        self.forget_stray(server);
+        self.replicas
+            .entry(server.clone())
+            .and_modify(|replica| replica.run_id = None);
+        self
+    }
+
+    fn forget_stray(&mut self, server: &HostPort) {
+        self.strays.as_mut().and_then(|strays| strays.remove(server));
+    }
+
+    /// How far a server is in the floor's IDs, whether or not it has reached the floor.
+    pub(crate) fn progress(&self, server: &Receipt) -> Option<(usize, u64)> {
+        self.places(server).max()
+    }
+
+    pub(crate) fn is_at_floor(&self, server: &Receipt) -> bool {
+        self.places(server)
+            .any(|(index, offset)| offset >= self.floor[index].offset)
+    }
+
+    fn places(&self, server: &Receipt) -> impl Iterator<Item = (usize, u64)> {
+        std::iter::once(&server.position)
+            .chain(&server.fork)
+            .filter_map(|place| Some((self.index_of(place)?, place.offset)))
+    }
+
+    fn index_of(&self, position: &Position) -> Option<usize> {
+        self.floor.iter().position(|floor| floor.id == position.id)
+    }
+
+    fn raise(&mut self, to: &Position) {
+        // Offset 0 marks an ID that began without a backlog. It can have writes that moved no offset.
+        let is_raised =
+            |index: &usize| to.offset > self.floor[*index].offset || self.floor[*index].offset == 0;
+        if let Some(index) = self.index_of(to).filter(is_raised) {
+            self.floor.splice(..=index, [to.clone()]);
+        }
+    }
+
+    fn begin_id(&mut self, position: Position) {
+        self.floor.retain(|floor| floor.id != position.id);
+        push_bounded(&mut self.floor, position);
+    }
+
+    /// Notes the master's ID. Redis draws a new one when it creates or frees its backlog; only a full copy can have that ID.
+    fn observe(&mut self, master: &Receipt) {
+        if self
+            .floor
+            .last()
+            .is_some_and(|floor| floor.id == master.position.id)
+        {
+            return;
+        }
+        match master.fork {
+            None => self.begin_id(Position {
+                offset: 0,
+                ..master.position.clone()
+            }),
+            Some(_) => self.floor = vec![master.position.clone()],
+        }
+    }
+
+    fn enrol(&mut self, server: &HostPort, parked: &Receipt) {
+        let replica = SyncReplica {
+            run_id: Some(parked.run_id.clone()),
+            enrolled_at: parked.position.clone(),
+        };
+        self.replicas.insert(server.clone(), replica);
+        self.forget_stray(server);
+    }
+
+    fn remember(&mut self, run_id: SmolStr) {
+        self.former.retain(|known| *known != run_id);
+        push_bounded(&mut self.former, run_id);
+    }
+
+    fn release(&mut self, server: &HostPort) {
+        if let Some(run_id) = self.replicas.remove(server).and_then(|replica| replica.run_id) {
+            self.remember(run_id);
+        }
+    }
+
+    /// Releases every sync replica. Those that are not parked become strays of `address`, unless they are strays already.
+    fn release_all(&mut self, parked: &Receipts, address: &HostPort) {
+        let running = self
+            .replicas
+            .iter()
+            .filter(|(_, replica)| replica.run_id.is_some());
+        if let Some(strays) = &mut self.strays {
+            for (server, replica) in running {
+                strays
+                    .entry(server.clone())
+                    .or_insert((address.clone(), replica.clone()));
+            }
+            strays.retain(|server, _| !parked.contains_key(server));
+        }
+        for server in self.replicas.keys().cloned().collect::<Vec<_>>() {
+            self.release(&server);
+        }
+    }
+
+    /// Between failovers: releases restarted and destroyed replicas, and enrols the `parked` servers.
+    /// `master` must have been read after those were.
+    pub(crate) fn maintained(&self, master: &Receipt, parked: &Receipts) -> Option<Self> {
+        let mut next = (master.run_id == self.master).then(|| self.clone())?;
+        next.observe(master);
+        for (server, replica) in &self.replicas {
+            // Earlier releases enrolled a process once for each of its addresses.
+            let is_second_address = self
+                .replicas
+                .range(..server)
+                .any(|(_, other)| other.run_id == replica.run_id);
+            if replica.run_id.is_none() || parked.contains_key(server) || is_second_address {
+                next.raise(&master.position);
+                next.release(server);
+            }
+        }
+        for (server, receipt) in parked {
+            // It may have acknowledged writes without being enrolled.
+            if self.alarm.is_some() {
+                next.raise(&master.position);
+            }
+            next.enrol(server, receipt);
+        }
+        Some(next)
+    }
+
+    /// Releases every sync replica. `keeps_all` also requires the unconfirmed writes of a parked master.
+    pub(crate) fn released(&self, parked: &Receipts, keeps_all: bool) -> Result<Self, Blocker> {
+        let voucher = parked.iter().find(|(_, server)| server.run_id == self.master);
+        let master = voucher.map(|(_, master)| master);
+        let mut next = self.clone();
+        master.into_iter().for_each(|master| next.observe(master));
+        let mut reached: Vec<&Receipt> = master.filter(|_| keeps_all).into_iter().collect();
+        for (server, replica) in &self.replicas {
+            let by_master = |blocker: fn(HostPort) -> Blocker| master.ok_or_else(|| blocker(server.clone()));
+            match (parked.get(server), &replica.run_id) {
+                (None, Some(_)) if self.strays.is_none() => return Err(Blocker::Unreachable(server.clone())),
+                (None, Some(_)) => reached.push(by_master(Blocker::Unreachable)?),
+                (Some(receipt), Some(run_id)) if receipt.run_id == *run_id => {
+                    match next.index_of(&receipt.position) {
+                        _ if receipt.position == replica.enrolled_at => {}
+                        Some(_) => reached.push(receipt),
+                        None => reached.push(by_master(Blocker::Unexplained)?),
+                    }
+                }
+                _ => reached.push(by_master(Blocker::Restarted)?),
+            }
+        }
+        // Without a voucher, every running replica is parked and none becomes a stray.
+        next.release_all(
+            parked,
+            voucher.map_or(&HostPort::nowhere(), |(address, _)| address),
+        );
+        reached
+            .into_iter()
+            .for_each(|receipt| next.raise(&receipt.position));
+        Ok(next)
+    }
+
+    /// Releases every sync replica for a planned failover, which also keeps the master's unconfirmed writes. If the master is known
+    /// to have sent only `PING`s beyond `last_write`, no candidate needs those.
+    pub(crate) fn handed_over(
+        &self,
+        parked: &Receipts,
+        last_write: Option<&Position>,
+    ) -> Result<Self, Blocker> {
+        let mut parked = parked.clone();
+        for position in parked.values_mut().map(|receipt| &mut receipt.position) {
+            if let Some(last) = last_write.filter(|last| last.id == position.id) {
+                position.offset = position.offset.min(last.offset);
+            }
+        }
+        self.released(&parked, true)
+    }
+
+    /// `ACCEPT-LOSS`: releases every sync replica unseen, and resets the floor to what one server has. `address` is the master's.
+    pub(crate) fn overridden(&self, kept: &Receipt, parked: &Receipts, address: &HostPort) -> Self {
+        let mut next = Self {
+            floor: vec![kept.position.clone()],
+            ..self.clone()
+        };
+        next.release_all(parked, address);
+        next
+    }
+
+    /// Records the server to promote. If it has strays, they can confirm its writes before the switch is committed, so it becomes
+    /// the ledger's master now.
+    pub(crate) fn choose(&mut self, failover_epoch: u64, server: &HostPort, parked: &Receipt) {
+        // An interrupted promotion gave it this ID, and the next one will erase the fork that explains it.
+        if self.index_of(&parked.position).is_none() {
+            self.floor
+                .drain(..self.floor.len().saturating_sub(REMEMBERED - 1));
+            self.floor.insert(0, parked.position.clone());
+        }
+        self.remember(parked.run_id.clone());
+        self.chosen = Some((failover_epoch, server.clone()));
+        self.replicas = self
+            .strays_of(server)
+            .map(|(stray, replica)| (stray.clone(), replica.clone()))
+            .collect();
+        if !self.replicas.is_empty() {
+            let old = std::mem::replace(&mut self.master, parked.run_id.clone());
+            self.remember(old);
+            self.floor = vec![parked.position.clone()];
+        }
+    }
+
+    /// Whether this process is chosen, and would still be at the floor afterwards. A promotion erases its previous ID, so after an
+    /// interrupted one it must be chosen again, which adds its present ID to the floor.
+    pub(crate) fn may_promote(&self, failover_epoch: u64, server: &HostPort, parked: &Receipt) -> bool {
+        self.is_chosen(failover_epoch, server, parked) && self.index_of(&parked.position).is_some()
+    }
+
+    /// Whether this failover has committed its choice of this process.
+    pub(crate) fn is_chosen(&self, failover_epoch: u64, server: &HostPort, receipt: &Receipt) -> bool {
+        self.chosen == Some((failover_epoch, server.clone()))
+            && (self.replicas.is_empty() || self.master == receipt.run_id)
+            && self.knows(&receipt.run_id)
+            && self.is_at_floor(receipt)
+    }
+
+    /// Makes the `promoted` process the master, and enrols the other `parked` servers.
+    pub(crate) fn switched(&self, promoted: &Receipt, parked: &Receipts) -> Self {
+        let mut next = Self {
+            master: promoted.run_id.clone(),
+            chosen: None,
+            ..self.clone()
+        };
+        next.remember(self.master.clone());
+        next.begin_id(promoted.position.clone());
+        for (server, receipt) in parked.iter().filter(|(_, other)| other.run_id != promoted.run_id) {
+            // A stray that was enrolled at the choice may have acknowledged writes before it was parked, so its record stays.
+            if !next.replicas.contains_key(server) && next.address_of(&receipt.run_id).is_none() {
+                next.enrol(server, receipt);
+            }
+        }
+        next
+    }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(REMEMBERED));
+}
+
+#[cfg(test)]
+#[path = "durability_tests.rs"]
+mod tests;

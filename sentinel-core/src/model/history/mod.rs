@@ -1,0 +1,87 @@
+//! What the Raft log stores about a replication group's data. [`crate::decide::data`] draws conclusions from it.
+//!
+//! These types are stored field by field, so their layout cannot change. New state needs its own part in the store.
+
+use std::collections::BTreeMap;
+
+use litemap::LiteMap;
+use sentinel_proto::HostPort;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+mod accepted_loss;
+mod id_chain;
+mod record;
+
+pub use accepted_loss::{GivenUp, Truth};
+pub use id_chain::{Branch, Excess, Fork, Line, Position};
+pub use record::Record;
+
+/// The replication history of one group, and the last known state of its servers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The group's replication IDs, and where each forked.
+    pub line: Line,
+    /// Each server as it was when last seen in sync.
+    #[serde(with = "crate::model::small_map")]
+    pub servers: LiteMap<HostPort, Record>,
+    /// What the last `ACCEPT-LOSS` discarded.
+    pub given_up: Option<GivenUp>,
+    /// Milliseconds of `data-grace` used since the master last served.
+    pub held_ms: u64,
+    /// The `run_id` of the master process that `data-park` keeps read-only.
+    pub parked: Option<SmolStr>,
+    /// Servers that must not be overwritten before `ACCEPT-LOSS`. Stored in a separate part.
+    #[serde(skip)]
+    pub protected: BTreeMap<HostPort, Protection>,
+}
+
+/// Why a server is protected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Protection {
+    /// It has writes that were made on a manually promoted server.
+    ManualWrites,
+    /// A failover went ahead without waiting for it.
+    NotAwaited,
+    /// The master restarted from an older snapshot.
+    MasterOlder,
+    /// The master restarted empty.
+    MasterEmpty,
+}
+
+impl Protection {
+    /// The text of `+data-held`.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::MasterEmpty => "the master is empty and it is not",
+            Self::ManualWrites | Self::NotAwaited | Self::MasterOlder => {
+                "it holds writes that the master does not have"
+            }
+        }
+    }
+}
+
+impl Lineage {
+    /// Whether a replication ID belongs to the group.
+    #[must_use]
+    pub fn knows(&self, id: &str) -> bool {
+        self.line.knows(id)
+    }
+
+    /// The master was replaced, so later failovers do not wait for it.
+    pub fn depose(&mut self, address: &HostPort) {
+        self.held_ms = 0;
+        self.parked = None;
+        if let Some(record) = self.servers.get_mut(address) {
+            record.in_sync = false;
+        }
+    }
+
+    /// A promotion went unanswered and may still take effect.
+    pub fn may_be_master(&mut self, address: &HostPort) {
+        if let Some(record) = self.servers.get_mut(address) {
+            record.was_master = true;
+        }
+    }
+}

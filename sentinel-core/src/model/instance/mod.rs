@@ -1,0 +1,417 @@
+//! What is known of one Redis instance at this node: facts, not judgements.
+
+use std::sync::Arc;
+
+use litemap::LiteMap;
+use sentinel_proto::EvidenceClass;
+pub use sentinel_proto::info::ReportedRole;
+use sentinel_proto::types::HostPort;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use crate::time::MonoTime;
+
+mod snapshot;
+
+pub use snapshot::{ChangeMark, Memory, Shown, Start};
+
+/// State of a replica's link to its master.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum ReplicationLink {
+    /// ROLE `connected`, INFO `master_link_status:up`.
+    Up,
+    /// In the middle of a synchronisation.
+    Syncing,
+    /// Anything else.
+    Down,
+}
+
+/// The last report of an instance about itself, from ROLE and INFO together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Report {
+    /// Role.
+    pub role: ReportedRole,
+    /// Since when this role has been reported without a break.
+    pub role_since: MonoTime,
+    /// Replica: the master it follows; `None` for a master.
+    pub follows: Option<HostPort>,
+    /// Replica: its link to that master; [`ReplicationLink::Down`] for a master.
+    pub link: ReplicationLink,
+    /// Replica: milliseconds its link has been down, as last reported by INFO; `None` = it never was up since the process
+    /// started, which says nothing about the age of the data.
+    pub link_down_ms: Option<u64>,
+    /// Replica: seconds since the last data from its master, as last reported by INFO; `None` = unknown.
+    pub last_io_s: Option<u64>,
+    /// When that INFO arrived.
+    pub last_io_at: MonoTime,
+    /// Offset: `slave_repl_offset` or `master_repl_offset`, in bytes.
+    pub offset: u64,
+    /// When that offset was reported; 0 = not since the link to the master went down. ROLE does not tell the offset of
+    /// a replica whose link is down (it says -1), INFO does.
+    pub offset_at: MonoTime,
+    /// Replica: it certainly received data after this time, at which a report was asked for: a later one has a higher offset, its link
+    /// up in both; or that came up since.
+    pub received_after: Option<MonoTime>,
+    /// When role and link were last reported.
+    pub at: MonoTime,
+}
+
+/// All that a probe changes of an instance that goes on as it did. That is told by itself: copying and comparing all facts once a
+/// second took longer than the probes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Progress {
+    round_trip_ms: u64,
+    last_ok: MonoTime,
+    offset: u64,
+    offset_at: MonoTime,
+    received_after: Option<MonoTime>,
+    reported_at: MonoTime,
+}
+
+impl Progress {
+    /// The last acceptable answer.
+    #[must_use]
+    pub fn last_ok(&self) -> MonoTime {
+        self.last_ok
+    }
+
+    /// How far its stream has come, in bytes.
+    #[must_use]
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// ROLE says what it said before, and this offset. `asked`: of a replica whose link is up, when the report before was asked for.
+    pub(crate) fn reported(&mut self, offset: u64, asked: Option<MonoTime>, now: MonoTime) {
+        if offset > self.offset {
+            self.received_after = asked.or(self.received_after);
+        }
+        (self.offset, self.offset_at, self.reported_at) = (offset, now, now);
+    }
+}
+
+/// Everything known of one instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InstanceFacts {
+    /// Address.
+    pub address: HostPort,
+    /// The probe link is up.
+    pub connected: bool,
+    /// Subjectively down since; `None` = up.
+    pub sdown_since: Option<MonoTime>,
+    /// Since when there is no acceptable answer; `None` = answering.
+    pub silent_since: Option<MonoTime>,
+    /// Last acceptable reply (creation or role change counts as one, as in Sentinel).
+    pub last_ok: MonoTime,
+    /// Last evidence.
+    pub class: EvidenceClass,
+    /// First of the present row of that class.
+    pub class_since: MonoTime,
+    /// Consecutive refused connects.
+    pub refused_count: u32,
+    /// A master has closed its connection, and accepted no other for `crash-down-after-milliseconds`.
+    pub has_vanished: bool,
+    /// Last report; `None` until the first.
+    pub report: Option<Report>,
+    /// `slave_priority` (default 100).
+    pub priority: u32,
+    /// `run_id`; empty until known.
+    pub run_id: SmolStr,
+    /// Master: restarted at this time and has not answered PONG since (flag `master_reboot`); only with
+    /// `master-reboot-down-after-period`.
+    pub rebooting_since: Option<MonoTime>,
+    /// Was told to kill its script, and has not answered properly since (flag `script_kill_sent`).
+    pub script_kill_sent: bool,
+    /// It refused to kill its script, and has not answered properly since.
+    pub is_unkillable: bool,
+    /// What it last showed of its data, maybe as an earlier process.
+    pub shown: Option<Arc<Shown>>,
+    /// ... and it did so on the present connection.
+    pub is_shown: bool,
+    /// The time that a probe takes; 0 on a local network.
+    pub round_trip_ms: u64,
+}
+
+impl InstanceFacts {
+    /// Whether a process that now reports `role` is a master that was seen as a replica.
+    #[must_use]
+    pub fn was_promoted(&self, role: ReportedRole) -> bool {
+        role == ReportedRole::Master
+            && self
+                .shown
+                .as_ref()
+                .is_some_and(|shown| shown.memory.followed.is_some())
+    }
+
+    /// An instance of which nothing is known.
+    #[must_use]
+    pub fn new(address: HostPort, now: MonoTime) -> Self {
+        Self {
+            address,
+            connected: false,
+            sdown_since: None,
+            silent_since: None,
+            last_ok: now,
+            class: EvidenceClass::Unknown,
+            class_since: now,
+            refused_count: 0,
+            has_vanished: false,
+            report: None,
+            priority: 100,
+            run_id: SmolStr::default(),
+            rebooting_since: None,
+            script_kill_sent: false,
+            is_unkillable: false,
+            shown: None,
+            is_shown: false,
+            round_trip_ms: 0,
+        }
+    }
+
+    /// The process on the present connection has loaded its data and reported it.
+    #[must_use]
+    pub fn is_identified(&self) -> bool {
+        self.is_shown && self.shown.as_ref().is_none_or(|shown| !shown.is_loading)
+    }
+
+    /// There is evidence that its process has ended, and not only silence.
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.class == EvidenceClass::Refused || self.has_vanished
+    }
+
+    /// It answers `-MISCONF`: it refuses writes, but accepts `INFO` and `REPLICAOF`.
+    pub(crate) fn cannot_persist(&self) -> bool {
+        self.connected && self.class == EvidenceClass::PersistFail
+    }
+
+    /// It says that it is a replica of itself: it takes no writes, and copies nobody.
+    #[must_use]
+    pub fn follows_itself(&self) -> bool {
+        let report = self.report.as_ref();
+        let replica = report.filter(|report| report.role == ReportedRole::Replica);
+        replica.is_some_and(|report| report.follows.as_ref() == Some(&self.address))
+    }
+
+    /// Whether this says what `before` said, but for when, and how far a stream and a count of keys have come.
+    #[must_use]
+    pub fn repeats(&self, before: &Self) -> bool {
+        fn evidence(f: &InstanceFacts) -> impl PartialEq + '_ {
+            let failing = (f.sdown_since, f.silent_since, f.class);
+            (f.connected, failing, &f.run_id)
+        }
+        fn report(f: &InstanceFacts) -> impl PartialEq + '_ {
+            let report = f.report.as_ref();
+            let report = report.map(|r| (r.role, &r.follows, r.link, r.link_down_ms.is_some()));
+            (report, f.priority, f.is_shown)
+        }
+        fn shown(f: &InstanceFacts) -> impl PartialEq + '_ {
+            let shown = f.shown.as_ref();
+            shown.map(|s| {
+                (
+                    &s.run_id,
+                    &s.id,
+                    s.role,
+                    s.is_loading,
+                    s.is_linked,
+                    s.is_empty,
+                    s.is_handing_over,
+                    s.memory.has_saved,
+                )
+            })
+        }
+        let same = evidence(self) == evidence(before) && report(self) == report(before);
+        let is_shared = match (&self.shown, &before.shown) {
+            (Some(now), Some(before)) => Arc::ptr_eq(now, before),
+            _ => false,
+        };
+        same && (is_shared || shown(self) == shown(before))
+    }
+
+    /// Whether an instance that is well goes on as `before`: nobody has to hear of each answer to a probe.
+    #[must_use]
+    pub fn goes_on(&self, before: &Self) -> bool {
+        fn rest(f: &InstanceFacts) -> impl PartialEq + '_ {
+            let since = (f.class_since, f.report.as_ref().map(|r| r.role_since));
+            (since, f.refused_count, f.rebooting_since, f.script_kill_sent)
+        }
+        self.is_well() && self.repeats(before) && rest(self) == rest(before)
+    }
+
+    /// How far it has come.
+    #[must_use]
+    pub fn progress(&self) -> Progress {
+        let report = self.report.as_ref();
+        Progress {
+            round_trip_ms: self.round_trip_ms,
+            last_ok: self.last_ok,
+            offset: report.map_or(0, |r| r.offset),
+            offset_at: report.map(|r| r.offset_at).unwrap_or_default(),
+            received_after: report.and_then(|r| r.received_after),
+            reported_at: report.map(|r| r.at).unwrap_or_default(),
+        }
+    }
+
+    /// It has come so far, and nothing else is new.
+    pub fn go_on(&mut self, progress: Progress) {
+        (self.last_ok, self.round_trip_ms) = (progress.last_ok, progress.round_trip_ms);
+        if let Some(report) = &mut self.report {
+            (report.offset, report.offset_at) = (progress.offset, progress.offset_at);
+            (report.received_after, report.at) = (progress.received_after, progress.reported_at);
+        }
+    }
+
+    /// It answers, and nothing is suspected.
+    #[must_use]
+    pub fn is_well(&self) -> bool {
+        let is_suspect = self.sdown_since.is_some() || self.silent_since.is_some();
+        self.connected && self.class == EvidenceClass::Alive && !is_suspect
+    }
+
+    /// All that an answer to PING, or its absence, changes, but for when the last one came.
+    pub(crate) fn evidence(&self) -> impl PartialEq + use<> {
+        let failing = (self.sdown_since, self.silent_since);
+        let class = (self.class, self.class_since, self.refused_count);
+        let restart = (self.rebooting_since, self.script_kill_sent);
+        (self.connected, failing, class, restart)
+    }
+
+    /// The reported role; `None` until the first report.
+    #[must_use]
+    pub fn role(&self) -> Option<ReportedRole> {
+        self.report.as_ref().map(|r| r.role)
+    }
+
+    /// Connected, not subjectively down, and nothing pending for longer than `patience_ms`.
+    #[must_use]
+    pub fn is_reachable(&self, now: MonoTime, patience_ms: u64) -> bool {
+        self.sdown_since.is_none() && self.answers(now, patience_ms)
+    }
+
+    /// Whether it answers, or may only be slow. Its probe connection may be gone: a role change closes it, and a stall replaces it.
+    #[must_use]
+    pub fn may_answer(&self, now: MonoTime, down_after_ms: u64) -> bool {
+        let is_recent = |since| now.ms_since(since) <= crate::deadlines::silence_ms(down_after_ms);
+        let is_connecting = matches!(self.class, EvidenceClass::Alive | EvidenceClass::Hung);
+        (self.connected || is_connecting) && self.silent_since.is_none_or(is_recent)
+    }
+
+    /// Whether it [may answer](Self::may_answer), and is not subjectively down.
+    #[must_use]
+    pub fn may_serve(&self, now: MonoTime, down_after_ms: u64) -> bool {
+        self.sdown_since.is_none() && self.may_answer(now, down_after_ms)
+    }
+
+    /// Connected, and nothing pending for longer than `patience_ms`. A master that says that it is a replica is subjectively down
+    /// for that, and can be read and told.
+    #[must_use]
+    pub fn answers(&self, now: MonoTime, patience_ms: u64) -> bool {
+        let pending = self.silent_since.map(|since| now.ms_since(since));
+        self.connected && pending.is_none_or(|ms| ms <= patience_ms)
+    }
+}
+
+/// The instances of one group, in the order of their addresses. Whoever imagines what would be shares the facts.
+#[derive(Debug, Clone, Default)]
+pub struct Instances(LiteMap<HostPort, Arc<InstanceFacts>>);
+
+impl Instances {
+    /// `None` = no monitor has told of it.
+    #[must_use]
+    pub fn get(&self, address: &HostPort) -> Option<&InstanceFacts> {
+        crate::model::small_map::find(&self.0, address).map(Arc::as_ref)
+    }
+
+    /// A copy of the holder's own from then on.
+    pub(crate) fn get_mut(&mut self, address: &HostPort) -> Option<&mut InstanceFacts> {
+        // They are few: comparing costs less than ordering.
+        let found = self.0.iter_mut().find(|(other, _)| *other == address);
+        found.map(|(_, facts)| Arc::make_mut(facts))
+    }
+
+    /// Takes the newest facts; returns those of before.
+    pub fn insert(&mut self, facts: Arc<InstanceFacts>) -> Option<Arc<InstanceFacts>> {
+        self.0.insert(facts.address.clone(), facts)
+    }
+
+    pub(crate) fn remove(&mut self, address: &HostPort) {
+        self.0.remove(address);
+    }
+
+    /// All, with their addresses.
+    pub fn iter(&self) -> impl Iterator<Item = (&HostPort, &InstanceFacts)> {
+        self.0.iter().map(|(address, facts)| (address, facts.as_ref()))
+    }
+
+    /// All.
+    pub fn values(&self) -> impl Iterator<Item = &InstanceFacts> + Clone {
+        self.0.iter().map(|(_, facts)| facts.as_ref())
+    }
+
+    /// Copies of this node's own, to imagine what would be.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&HostPort, &mut InstanceFacts)> {
+        self.0
+            .iter_mut()
+            .map(|(address, facts)| (address, Arc::make_mut(facts)))
+    }
+}
+
+impl FromIterator<InstanceFacts> for Instances {
+    fn from_iter<I: IntoIterator<Item = InstanceFacts>>(all: I) -> Self {
+        Self(
+            all.into_iter()
+                .map(|facts| (facts.address.clone(), Arc::new(facts)))
+                .collect(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{at, shown};
+
+    fn seen() -> InstanceFacts {
+        let lines = "run_id:a\nrole:slave\nmaster_replid:aaaa\nslave_repl_offset:5\nkeys:5";
+        InstanceFacts {
+            connected: true,
+            run_id: "a".into(),
+            shown: Some(Arc::new(shown(lines, Some(at(6379))))),
+            is_shown: true,
+            ..InstanceFacts::new(at(6380), MonoTime(1))
+        }
+    }
+
+    fn changed(change: impl FnOnce(&mut InstanceFacts)) -> InstanceFacts {
+        let mut facts = seen();
+        change(&mut facts);
+        facts
+    }
+
+    fn restarted(f: &mut InstanceFacts) {
+        Arc::make_mut(f.shown.as_mut().unwrap()).run_id = "b".into();
+    }
+
+    #[test]
+    fn only_what_may_change_an_opinion_is_news() {
+        let at = Some(MonoTime(2));
+        let news: [fn(&mut InstanceFacts); 7] = [
+            |f| f.connected = false,
+            |f| f.class = EvidenceClass::Refused,
+            |f| f.run_id = "b".into(),
+            |f| f.priority = 0,
+            |f| Arc::make_mut(f.shown.as_mut().unwrap()).is_empty = true,
+            |f| f.is_shown = false,
+            restarted,
+        ];
+        for (number, change) in news.into_iter().enumerate() {
+            assert!(!changed(change).repeats(&seen()), "{number}");
+        }
+        assert!(!changed(|f| f.silent_since = at).repeats(&seen()));
+        assert!(!changed(|f| f.sdown_since = at).repeats(&seen()));
+        let later = changed(|f| {
+            f.last_ok = MonoTime(9);
+            Arc::make_mut(f.shown.as_mut().unwrap()).offset = Some(99);
+        });
+        assert!(later.repeats(&seen()), "a PONG, and more of the same stream");
+    }
+}

@@ -1,0 +1,316 @@
+//! What `INFO` says about a server's data, and what earlier replies said that later ones no longer show.
+
+use sentinel_proto::HostPort;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use smol_str::SmolStr;
+
+use crate::model::history::{Branch, Line, Position};
+use crate::time::MonoTime;
+
+/// Redis counts uptime in whole seconds of a cached clock, so it can overstate it by this much.
+const UPTIME_ERROR_MS: u64 = 1_100;
+/// Writes come in bursts, so the mean rate is taken over this long.
+const MEAN_OVER_MS: u64 = 5_000;
+
+/// The write counter. Unlike the offset, it ignores PINGs, messages and expiry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChangeMark {
+    /// `rdb_changes_since_last_save`.
+    pub changes: u64,
+    /// `rdb_last_save_time`.
+    pub saved_at: i64,
+}
+
+impl ChangeMark {
+    pub(crate) fn of(info: &InstanceReport) -> Option<Self> {
+        let (changes, saved_at) = (info.rdb_changes_since_last_save?, info.rdb_last_save_time?);
+        Some(Self { changes, saved_at })
+    }
+}
+
+/// The observed state of one process. `None` means that the server does not report the field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Shown {
+    /// `run_id`.
+    pub run_id: SmolStr,
+    /// `role`.
+    pub role: ReportedRole,
+    /// Its master, spelled as in the Raft log.
+    pub follows: Option<HostPort>,
+    /// Its replication link is up and no sync is in progress.
+    pub is_linked: bool,
+    /// `master_replid`, or empty.
+    pub id: SmolStr,
+    /// `master_repl_offset`.
+    pub offset: Option<u64>,
+    /// `master_replid2` and the fork offset.
+    pub former: Option<Position>,
+    /// A replica with no usable history: it has just started, or a load was interrupted.
+    pub is_unsynced: bool,
+    /// `repl_backlog_active`.
+    pub has_backlog: Option<bool>,
+    /// A `FAILOVER` command is in progress on it.
+    pub is_handing_over: bool,
+    /// Keys in all databases.
+    pub keys: Option<u64>,
+    /// It has neither keys nor function libraries.
+    pub is_empty: bool,
+    /// What speaks against promoting it.
+    pub defects: crate::model::fitness::Defects,
+    /// The write counter.
+    pub change: Option<ChangeMark>,
+    /// It has no AOF and loaded keys from a snapshot. Only Redis 7.0 and later report this.
+    pub loaded_snapshot: bool,
+    /// `aof_enabled`.
+    pub has_aof: bool,
+    /// `config_file`. No rule reads it; sentinels of earlier releases do during an upgrade.
+    pub config_file: SmolStr,
+    /// `executable`, kept for the same reason.
+    pub executable: SmolStr,
+    /// `uptime_in_seconds`.
+    pub uptime_s: Option<u64>,
+    /// `loading`.
+    pub is_loading: bool,
+    /// When the replication section was last read.
+    pub at: MonoTime,
+    /// When all sections were last read.
+    pub all_at: MonoTime,
+    /// The offset at that time.
+    pub all_offset: Option<u64>,
+    /// Earlier observations.
+    pub memory: Memory,
+}
+
+/// What a process had when it started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// Nothing.
+    Empty,
+    /// Clients wrote to it before the first `INFO`, and nothing shows that it loaded anything.
+    PossiblyEmpty,
+    /// Data from its disk, or from a master since.
+    WithData,
+}
+
+/// Earlier observations of a process, and of its predecessor at the same address.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Memory {
+    /// `None` until it has finished loading.
+    pub(crate) start: Option<Start>,
+    /// Its ID as a master that restarted empty. Replicas may still have it after this process has synced.
+    pub(crate) emptied_id: Option<SmolStr>,
+    /// When it was first seen ready.
+    pub(crate) ready_at: MonoTime,
+    pub(crate) was_loading: bool,
+    pub(crate) had_data: bool,
+    pub(crate) has_saved: bool,
+    pub(crate) was_linked: bool,
+    /// The master that it last had, linked or not.
+    pub(crate) followed: Option<HostPort>,
+    /// The write counter when it was last seen as a replica or at its fork.
+    pub(crate) unwritten: Option<ChangeMark>,
+    /// Its last reply on an earlier connection.
+    pub(crate) answered_at: MonoTime,
+    pub(crate) predecessor_seen: Option<MonoTime>,
+    pub(crate) predecessor_had_backlog: Option<bool>,
+    /// It was already running while its predecessor answered.
+    pub(crate) overlapped: bool,
+    /// The recent peak growth of its offset, in bytes a second.
+    pub rate: u64,
+    /// The mean growth; 0 until it has been watched for long enough.
+    pub mean_rate: u64,
+    mean_since: Option<(u64, MonoTime)>,
+}
+
+impl Memory {
+    fn after(predecessor: &Shown, info: &InstanceReport, now: MonoTime) -> Self {
+        let seen = predecessor.at.max(predecessor.memory.answered_at);
+        let uptime_ms = info.uptime_s.unwrap_or(0).saturating_mul(1_000);
+        // An unrelated server must not become ours by restarting.
+        let is_doubtful =
+            predecessor.loaded_snapshot || predecessor.is_loading || predecessor.memory.overlapped;
+        Self {
+            predecessor_seen: Some(seen),
+            predecessor_had_backlog: match predecessor.has_backlog {
+                Some(false) if is_doubtful && !predecessor.memory.was_linked => {
+                    predecessor.memory.predecessor_had_backlog
+                }
+                has_backlog => has_backlog,
+            },
+            overlapped: uptime_ms > now.ms_since(seen).saturating_add(UPTIME_ERROR_MS),
+            ..Self::default()
+        }
+    }
+}
+
+impl Start {
+    fn of(info: &InstanceReport) -> Self {
+        let has_aof = info.aof_enabled == Some(true);
+        match info.rdb_last_load_keys_loaded {
+            _ if info.is_empty() => Self::Empty,
+            Some(1..) => Self::WithData,
+            Some(0) if !has_aof && info.libraries.unwrap_or(0) == 0 => Self::Empty,
+            _ if has_aof && info.aof_base_size == Some(0) => Self::PossiblyEmpty,
+            _ if !has_aof && info.keys > Some(0) && info.rdb_changes_since_last_save >= info.keys => {
+                Self::PossiblyEmpty
+            }
+            _ => Self::WithData,
+        }
+    }
+}
+
+impl Shown {
+    /// Reads a full `INFO`; `None` if it names no role. `before` is the last observation at this address.
+    #[must_use]
+    pub fn of(
+        info: &InstanceReport,
+        before: Option<&Self>,
+        follows: Option<HostPort>,
+        now: MonoTime,
+    ) -> Option<Self> {
+        let run_id = info.run_id.clone().unwrap_or_default();
+        let same = before.filter(|before| before.run_id == run_id);
+        let has_aof = info.aof_enabled == Some(true);
+        let mut shown = Self {
+            run_id,
+            role: info.role?,
+            follows: None,
+            is_linked: false,
+            id: same.map(|same| same.id.clone()).unwrap_or_default(),
+            offset: same.and_then(|same| same.offset),
+            former: None,
+            is_unsynced: false,
+            has_backlog: None,
+            is_handing_over: false,
+            keys: info.keys,
+            is_empty: info.is_empty(),
+            defects: crate::model::fitness::Defects::of(info),
+            change: ChangeMark::of(info),
+            loaded_snapshot: !has_aof && info.rdb_last_load_keys_loaded > Some(0),
+            has_aof,
+            config_file: info.config_file.clone().unwrap_or_default(),
+            executable: info.executable.clone().unwrap_or_default(),
+            uptime_s: info.uptime_s,
+            is_loading: info.loading == Some(true),
+            at: same.map_or(now, |same| same.at),
+            all_at: now,
+            all_offset: None,
+            memory: match (same, before) {
+                (Some(same), _) => same.memory.clone(),
+                (None, Some(predecessor)) => Memory::after(predecessor, info, now),
+                (None, None) => Memory::default(),
+            },
+        };
+        let memory = &mut shown.memory;
+        if memory.start.is_none() {
+            memory.start = (!shown.is_loading).then(|| Start::of(info));
+            memory.ready_at = now;
+            memory.was_loading |= shown.is_loading;
+            memory.has_saved = shown.loaded_snapshot && info.master_link_up != Some(true);
+        }
+        memory.had_data |= !shown.is_empty;
+        let marks = same.and_then(|same| same.change).zip(shown.change);
+        memory.has_saved |= marks.is_some_and(|(before, mark)| before.saved_at != mark.saved_at);
+        shown.update(info, follows, now);
+        shown.all_offset = shown.offset;
+        if shown.role == ReportedRole::Replica || shown.is_at_fork() {
+            shown.memory.unwritten = shown.change;
+        }
+        Some(shown)
+    }
+
+    /// Reads a later `INFO replication` of the same process.
+    pub fn update(&mut self, info: &InstanceReport, follows: Option<HostPort>, now: MonoTime) {
+        let Some(role) = info.role else { return };
+        let is_replica = role == ReportedRole::Replica;
+        let id = info.replid.clone().unwrap_or_default();
+        let offset = info
+            .master_repl_offset
+            .and_then(|offset| u64::try_from(offset).ok());
+        self.measure_rate(id == self.id, offset.unwrap_or(0), now);
+        (self.role, self.id, self.offset, self.at) = (role, id, offset, now);
+        self.follows = follows.filter(|_| is_replica);
+        self.is_linked =
+            is_replica && info.master_link_up == Some(true) && info.master_sync_in_progress != Some(true);
+        self.is_unsynced = is_replica && !self.is_linked && info.slave_repl_offset == Some(1);
+        self.former = Position::before(info);
+        self.has_backlog = info.repl_backlog_active;
+        self.is_handing_over = info.is_handing_over();
+        if self.follows.is_some() {
+            self.memory.followed.clone_from(&self.follows);
+        }
+        if !is_replica && self.memory.start == Some(Start::Empty) && self.memory.predecessor_seen.is_some() {
+            self.memory.emptied_id = Some(self.id.clone());
+        }
+        if self.is_linked {
+            (self.memory.was_linked, self.memory.start) = (true, Some(Start::WithData));
+        }
+    }
+
+    fn measure_rate(&mut self, is_same_id: bool, offset: u64, now: MonoTime) {
+        let rate_since = |(from, at): (u64, MonoTime)| {
+            offset
+                .saturating_sub(from)
+                .saturating_mul(1_000)
+                .checked_div(now.ms_since(at))
+        };
+        let memory = &mut self.memory;
+        let Some(since) = memory.mean_since.filter(|_| is_same_id) else {
+            (memory.rate, memory.mean_since) = (0, Some((offset, now)));
+            return;
+        };
+        if let Some(rate) = rate_since((self.offset.unwrap_or(offset), self.at)) {
+            memory.rate = rate.max(memory.rate.saturating_mul(7) / 10);
+        }
+        if now.ms_since(since.1) >= MEAN_OVER_MS {
+            (memory.mean_rate, memory.mean_since) = (rate_since(since).unwrap_or(0), Some((offset, now)));
+        }
+    }
+
+    /// Its replication ID and offset.
+    pub(crate) fn place(&self) -> Option<Position> {
+        let (id, offset) = (self.id.clone(), self.offset?);
+        (!id.is_empty()).then_some(Position { id, offset })
+    }
+
+    /// Its ID as a new branch of `line`, if it forked from there.
+    pub(crate) fn branch(&self, line: &Line) -> Option<Branch> {
+        let is_new = !self.id.is_empty() && !self.is_loading && !line.knows(&self.id);
+        let parent = self
+            .former
+            .as_ref()
+            .filter(|former| is_new && line.knows(&former.id))?;
+        Some(Branch::forked(&self.id, parent))
+    }
+
+    /// Without a backlog, the offset of a master stands still whatever clients write.
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.role == ReportedRole::Master && self.has_backlog == Some(false)
+    }
+
+    fn is_at_fork(&self) -> bool {
+        !self.is_frozen()
+            && self
+                .former
+                .as_ref()
+                .is_some_and(|fork| self.offset <= Some(fork.offset))
+    }
+
+    /// Whether clients have written to it since its promotion.
+    pub(crate) fn is_written(&self) -> bool {
+        !self.is_at_fork() && (self.change.is_none() || self.change != self.memory.unwritten)
+    }
+
+    /// Whether its offset has moved since its keys were counted.
+    pub(crate) fn has_grown(&self) -> bool {
+        self.offset != self.all_offset
+    }
+
+    /// The age of the process.
+    pub(crate) fn uptime_ms(&self, now: MonoTime) -> u64 {
+        self.uptime_s
+            .unwrap_or(0)
+            .saturating_mul(1_000)
+            .saturating_add(now.ms_since(self.all_at))
+    }
+}

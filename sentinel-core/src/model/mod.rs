@@ -1,0 +1,8 @@
+//! The types that all stages share: servers, their replication history, and the ledger of `durability sync`.
+
+pub mod durability;
+pub mod fitness;
+pub mod history;
+pub mod hostnames;
+pub mod instance;
+pub(crate) mod small_map;

@@ -1,0 +1,216 @@
+//! Who watches a name, and which of them does what the raft_leader does where it does not watch it itself.
+//!
+//! Only who watches a name probes its servers. So what rests on probes of one's own (discovery, repairs, the execution of a
+//! plan) is done by the raft_leader for the names that it watches, and by another watcher for the others. Two watchers that
+//! see different connections may both think that it is theirs: each of these works is one that may be done twice.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::types::{MasterName, NodeId};
+
+use crate::observe::odown::Opinions;
+use crate::commit::{Membership, State};
+
+/// Whether what `node` says about a name counts for `me`: a member that watches it; of a lone node, only itself.
+#[must_use]
+pub fn counts(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> bool {
+    if state.is_lone() {
+        // A lone node watches all that its settings name.
+        return node == me;
+    }
+    state.watches(node, master)
+}
+
+/// Whether this node watches a name.
+#[must_use]
+pub fn watches_here(state: &State, me: NodeId, master: &MasterName) -> bool {
+    state.groups.contains_key(master) && counts(state, me, me, master)
+}
+
+/// Whether two states may differ in who watches what.
+#[must_use]
+pub fn watchers_differ(one: &State, other: &State) -> bool {
+    let key = |m: &Membership| (m.gid, m.dissolved);
+    let (of_one, of_other) = (&one.membership, &other.membership);
+    let same = Arc::ptr_eq(of_one, of_other)
+        || key(of_one) == key(of_other) && of_one.watched_by_all == of_other.watched_by_all;
+    !same || one.members != other.members
+}
+
+/// The names about which two states may differ in who watches them, or in what may be done; `None` = all. At a start names are
+/// settled one by one: that concerns nobody but each of them.
+#[must_use]
+pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
+    if watchers_differ(one, other) {
+        return None;
+    }
+    if Arc::ptr_eq(&one.membership, &other.membership) {
+        return Some(BTreeSet::new());
+    }
+    // Every field is named: a new one is to be thought about.
+    let Membership {
+        gid: _,
+        dissolved: _,
+        watched_by_all: _,
+        expected,
+        settled,
+        suspended,
+        predecessors,
+        removed,
+        voters,
+    } = &*one.membership;
+    let of = &other.membership;
+    let same = (expected, suspended, predecessors) == (&of.expected, &of.suspended, &of.predecessors)
+        && (removed, voters) == (&of.removed, &of.voters);
+    same.then(|| {
+        settled
+            .difference(&of.settled)
+            .chain(of.settled.difference(settled))
+            .cloned()
+            .collect()
+    })
+}
+
+/// Who looks after a name between failovers: the raft_leader, or the first watcher that `me` can reach.
+#[must_use]
+pub fn caretaker(
+    state: &State,
+    me: NodeId,
+    raft_leader: Option<NodeId>,
+    connected: &BTreeSet<NodeId>,
+    master: &MasterName,
+) -> Option<NodeId> {
+    let raft_leader = raft_leader?;
+    if counts(state, me, raft_leader, master) {
+        return Some(raft_leader);
+    }
+    state
+        .watchers(master)
+        .find(|node| *node == me || connected.contains(node))
+}
+
+/// The sentinel that also does the caretaker's work while the caretaker cannot reach the master: the first one that can.
+#[must_use]
+pub fn stand_in(
+    opinions: &Opinions,
+    caretaker: NodeId,
+    me: NodeId,
+    connected: &BTreeSet<NodeId>,
+) -> Option<NodeId> {
+    let (blind, _) = opinions.get(&caretaker)?;
+    if !blind.down || blind.class == EvidenceClass::Foreign {
+        return None;
+    }
+    let mut sighted = opinions
+        .iter()
+        .filter(|(_, (opinion, _))| !opinion.down && opinion.config_epoch == blind.config_epoch);
+    sighted.find_map(|(node, _)| (*node == me || connected.contains(node)).then_some(*node))
+}
+
+/// Who takes a plan over from `executor` when the raft_leader `me` decides so: itself, or the next connected watcher. Each in
+/// turn: one that gets no further is not asked again before all others.
+#[must_use]
+pub fn successor(
+    state: &State,
+    me: NodeId,
+    executor: NodeId,
+    connected: &BTreeSet<NodeId>,
+    master: &MasterName,
+) -> Option<NodeId> {
+    if counts(state, me, me, master) {
+        return Some(me);
+    }
+    let reached = |node: &NodeId| connected.contains(node) && *node != executor;
+    let later = state
+        .watchers(master)
+        .find(|node| reached(node) && *node > executor);
+    later.or_else(|| state.watchers(master).find(reached))
+}
+
+/// The observer among the eligible that sees most replicas that could be promoted, and how many; `None` = none sees any.
+#[must_use]
+pub fn best_sighted(opinions: &Opinions, is_eligible: impl Fn(NodeId) -> bool) -> Option<(NodeId, u32)> {
+    let seen = opinions
+        .iter()
+        .map(|(node, (opinion, _))| (*node, opinion.promotable_replicas));
+    let useful = seen.filter(|(node, seen)| *seen > 0 && is_eligible(*node));
+    useful.max_by_key(|(node, seen)| (*seen, std::cmp::Reverse(*node)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{name, options, three_nodes, watched_by};
+
+    fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    #[test]
+    fn a_lone_node_watches_what_its_settings_name_and_hears_nobody() {
+        let mut state = three_nodes(options());
+        state.membership = Arc::new(Membership::default());
+        let me = NodeId(77);
+        assert!(watches_here(&state, me, &name()));
+        assert!(!counts(&state, me, NodeId(1), &name()));
+        assert_eq!(caretaker(&state, me, Some(me), &nodes(&[]), &name()), Some(me));
+        state.groups = Default::default();
+        assert!(!watches_here(&state, me, &name()));
+    }
+
+    #[test]
+    fn what_is_settled_concerns_one_name_and_who_watches_all() {
+        let state = three_nodes(options());
+        let changed = |change: fn(&mut State)| {
+            let mut other = state.clone();
+            change(&mut other);
+            (concerned(&state, &other), watchers_differ(&state, &other))
+        };
+        assert_eq!(changed(|_| {}), (Some(BTreeSet::new()), false));
+        let settled = changed(|s| {
+            let settled = &mut Arc::make_mut(&mut s.membership).settled;
+            if !settled.insert(name()) {
+                *settled = Default::default();
+            }
+        });
+        assert_eq!(settled, (Some(BTreeSet::from([name()])), false));
+        let voters = changed(|s| Arc::make_mut(&mut s.membership).voters.clear());
+        let gid = changed(|s| Arc::make_mut(&mut s.membership).gid = 99);
+        let members = changed(|s| s.members.clear());
+        assert_eq!((gid, members), ((None, true), (None, true)));
+        assert!(!voters.1);
+    }
+
+    #[test]
+    fn the_raft_leader_goes_first_and_then_the_first_watcher_in_reach() {
+        let mut state = three_nodes(options());
+        let (me, all) = (NodeId(3), nodes(&[1, 2]));
+        let of = |state: &State, raft_leader: u64, connected: &BTreeSet<NodeId>| {
+            caretaker(state, me, Some(NodeId(raft_leader)), connected, &name())
+        };
+        assert_eq!(
+            of(&state, 1, &nodes(&[])),
+            Some(NodeId(1)),
+            "a leader needs no link"
+        );
+        watched_by(&mut state, &[2, 3]);
+        assert_eq!(of(&state, 1, &all), Some(NodeId(2)));
+        assert_eq!(of(&state, 1, &nodes(&[1])), Some(me));
+        assert_eq!(caretaker(&state, me, None, &all, &name()), None);
+        watched_by(&mut state, &[]);
+        assert_eq!(of(&state, 1, &all), None);
+    }
+
+    #[test]
+    fn successors_of_an_executor_take_turns() {
+        let mut state = three_nodes(options());
+        let (me, all) = (NodeId(1), nodes(&[2, 3]));
+        assert_eq!(successor(&state, me, NodeId(2), &all, &name()), Some(me));
+        watched_by(&mut state, &[2, 3]);
+        assert_eq!(successor(&state, me, NodeId(2), &all, &name()), Some(NodeId(3)));
+        assert_eq!(successor(&state, me, NodeId(3), &all, &name()), Some(NodeId(2)));
+        assert_eq!(successor(&state, me, NodeId(2), &nodes(&[2]), &name()), None);
+    }
+}

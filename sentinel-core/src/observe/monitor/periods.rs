@@ -1,0 +1,274 @@
+//! How often an instance is asked.
+
+use sentinel_proto::info::ReportedRole;
+
+use super::core::MonitorCore;
+use super::types::{Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
+use crate::model::instance::Shown;
+use crate::model::instance::{ReplicationLink, Report};
+use crate::time::MonoTime;
+
+/// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
+const INFO_WATCH_PERIOD_MS: u64 = 1_000;
+
+/// Probes are sent at multiples of an eighth of their period, but of no less ...
+const MIN_GRID_MS: u64 = 5;
+/// ... and no more.
+const MAX_GRID_MS: u64 = 50;
+
+/// More groups than this are a crowd.
+pub const CROWD: usize = 32;
+
+/// So many groups that follow each other have the same slot. What is kept of them lies side by side, here and in the kernel, and finding it
+/// in memory is most of what a probe costs. They take some 5 ms; with 16 a node needed a sixth more.
+const TOGETHER: u32 = 128;
+
+/// A sparing node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
+const SPARING_INFO_PERIODS: u64 = 5;
+
+/// A healthy instance is asked for its role, and the others are told of it, this often at most: it is no news that nothing changed,
+/// and they reckon with reports that are two seconds old. Somewhat less than the second between two probes of a replica, which would
+/// else wait for the one after.
+const REPEAT_MS: u64 = 900;
+
+/// For how many milliseconds the monitors of a group keep still when its clients are about to wait for a planned failover. Each of its
+/// steps is news, and what three sentinels then ask of three servers, and tell each other, took longer than the steps. The executor asks
+/// by itself. Too short to count as a stall, or to move a verdict.
+#[must_use]
+pub fn hush_ms(down_after_ms: u64) -> u64 {
+    (down_after_ms / 20).min(25)
+}
+
+/// Longest gaps in milliseconds, as SENTINEL DEBUG sets them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Periods {
+    /// Between two INFOs of a healthy instance.
+    pub info_ms: u64,
+    /// Between two probes; shorter ones follow from `down-after-milliseconds`.
+    pub probe_ms: u64,
+}
+
+impl Default for Periods {
+    /// Sentinel's.
+    fn default() -> Self {
+        Self {
+            info_ms: 10_000,
+            probe_ms: MAX_PROBE_PERIOD_MS,
+        }
+    }
+}
+
+/// How this node is, whatever the instance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Conditions {
+    /// How often to ask.
+    pub periods: Periods,
+    /// In TILT nothing becomes, or ceases to be, subjectively down.
+    pub in_tilt: bool,
+    /// This node has too much to do ([`crate::observe::overload`]), or starts with hundreds of masters: those that are well are probed half as often,
+    /// but once a second, and at half as many moments; INFO is asked for half as often, and all of it only once a minute.
+    pub is_sparing: bool,
+    /// It watches so many groups ([`CROWD`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
+    /// goes with a probe.
+    pub is_crowded: bool,
+    /// Dozens of servers take no connection: those of groups that are not looked at closely are tried once a second, as Sentinel does,
+    /// and replicas that wait for one of them are asked for INFO no more often than others.
+    pub many_are_away: bool,
+}
+
+impl Conditions {
+    /// Whether a hello that is meant for all replicas is said on all, and not on one in turn. At a start with thousands of names hellos cost
+    /// more than probes, and whoever listens does so on all servers.
+    #[must_use]
+    pub fn says_hellos_everywhere(&self) -> bool {
+        !self.is_sparing
+    }
+}
+
+/// The times at which an instance may be probed. A process that is woken for many instances at once has much less to do than one that is
+/// woken for each: so they are times that many have in common.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Slots {
+    pub(super) period_ms: u64,
+    apart_ms: u64,
+    phase_ms: u64,
+}
+
+impl Slots {
+    /// When to probe after a probe at `now`: never later than the period says.
+    pub(super) fn next_probe(self, now: MonoTime) -> MonoTime {
+        self.until(now.plus(self.period_ms)).max(now.plus(1))
+    }
+
+    /// The last one within so many milliseconds; their end, if there is none.
+    pub(super) fn with_a_probe(self, within_ms: u64, now: MonoTime) -> MonoTime {
+        let at = now.plus(within_ms);
+        Some(self.until(at)).filter(|slot| *slot > now).unwrap_or(at)
+    }
+
+    /// The last one up to `at`.
+    fn until(self, at: MonoTime) -> MonoTime {
+        let beyond = at.0.saturating_sub(self.phase_ms).checked_rem(self.apart_ms);
+        MonoTime(at.0.saturating_sub(beyond.unwrap_or(0)))
+    }
+}
+
+impl MonitorCore {
+    pub(super) fn conditions(&self) -> &Conditions {
+        &self.assignment.conditions
+    }
+
+    pub(super) fn is_attentive(&self) -> bool {
+        self.assignment.attention > Attention::Calm
+    }
+
+    pub(super) fn period_ms(&self) -> u64 {
+        let down_after_ms = self.assignment.down_after_ms;
+        let period = match self.assignment.role {
+            ReportedRole::Master => probe_period_ms(down_after_ms),
+            // As in Sentinel. Nobody waits for the verdict on a replica: once its master is suspect it is asked often.
+            ReportedRole::Replica => down_after_ms.clamp(1, MAX_PROBE_PERIOD_MS),
+        };
+        let period = period.min(self.conditions().periods.probe_ms);
+        match self.is_attentive() {
+            true => period.min(SUSPECT_PROBE_PERIOD_MS),
+            // What is said of replicas rests on reports of the last second or two.
+            false if self.conditions().is_sparing => {
+                period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period))
+            }
+            false => period,
+        }
+    }
+
+    /// The master answers as a process that the log does not have: whether that may stay is judged by what it shows, which has to
+    /// be as new as what the others show.
+    pub(super) fn is_new_master(&self) -> bool {
+        let recorded = self.assignment.lineage.servers.get(&self.facts.address);
+        let is_other = recorded.is_some_and(|r| !r.run_id.is_empty() && r.run_id != self.facts.run_id);
+        self.assignment.role == ReportedRole::Master && is_other
+    }
+
+    /// The first replica of a master without a backlog begins a new replication id, which the log has to know before the master is
+    /// lost: else nobody can tell that it was of this group.
+    fn is_about_to_change_its_id(&self) -> bool {
+        let shown = self.facts.shown.as_ref();
+        let has_none = shown.is_some_and(|shown| shown.has_backlog == Some(false));
+        self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
+    }
+
+    /// When to ask for INFO after it was asked for at `now`.
+    pub(super) fn next_info(&self, now: MonoTime) -> MonoTime {
+        self.info_within(self.info_period_ms(), now)
+    }
+
+    /// When to ask for it at the latest after the periods have changed. That happens to all at once, and would have them asked at once
+    /// from then on.
+    pub(super) fn retimed_info(&self, now: MonoTime) -> MonoTime {
+        let period_ms = self.info_period_ms();
+        let tenths = u64::from((self.assignment.number / TOGETHER).wrapping_mul(3) % 8);
+        let sooner_ms = (period_ms / 10).saturating_mul(tenths);
+        let sooner_ms = if self.has_a_slot() { sooner_ms } else { 0 };
+        self.info_within(period_ms.saturating_sub(sooner_ms), now)
+    }
+
+    fn info_within(&self, ms: u64, now: MonoTime) -> MonoTime {
+        match self.has_a_slot() {
+            true => self.slots().with_a_probe(ms, now),
+            false => now.plus(ms),
+        }
+    }
+
+    pub(super) fn has_a_slot(&self) -> bool {
+        self.conditions().is_crowded && !self.is_attentive()
+    }
+
+    pub(super) fn slots(&self) -> Slots {
+        let period_ms = self.period_ms();
+        let grid = match self.conditions().is_sparing {
+            true => (period_ms / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
+            false => (period_ms / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
+        };
+        let count = period_ms.checked_div(grid).filter(|_| self.has_a_slot());
+        let count = count.unwrap_or(1).max(1);
+        let slot = u64::from(self.assignment.number / TOGETHER).checked_rem(count);
+        Slots {
+            period_ms,
+            apart_ms: if self.has_a_slot() { period_ms } else { grid },
+            phase_ms: slot.unwrap_or(0).saturating_mul(grid),
+        }
+    }
+
+    /// Whether time alone asks for all sections of INFO.
+    pub(super) fn is_all_due(&self, now: MonoTime) -> bool {
+        let usual_ms = self.conditions().periods.info_ms;
+        // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
+        let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
+        let can_wait = self.conditions().is_sparing && self.facts.shown.as_deref().is_some_and(is_filled);
+        // Candidates may be compared by their keys.
+        let uncounted = self
+            .facts
+            .shown
+            .as_deref()
+            .filter(|shown| self.is_attentive() && shown.has_grown());
+        let period_ms = match (self.is_attentive() || self.role_refused, can_wait) {
+            _ if uncounted.is_some_and(|shown| !shown.is_linked) => return true,
+            _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
+            (true, _) => usual_ms,
+            (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
+            (false, false) => return true,
+        };
+        self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
+    }
+
+    /// How long nobody needs to hear again that all goes on as it was. A slot comes early after a probe that was late.
+    pub(super) fn repeat_ms(&self) -> u64 {
+        match self.has_a_slot() && self.period_ms() >= REPEAT_MS {
+            true => REPEAT_MS / 2,
+            false => REPEAT_MS,
+        }
+    }
+
+    /// Whether a probe is to ask for the role.
+    pub(super) fn wants_role(&self, now: MonoTime) -> bool {
+        let is_recent = |report: &&Report| now.ms_since(report.at) < self.repeat_ms();
+        let recent = self.facts.report.as_ref().filter(is_recent);
+        let is_settled = recent.is_some_and(|report| {
+            let as_given = report.role == self.assignment.role;
+            as_given && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
+        });
+        let is_calm = !self.is_attentive() && self.silence_start().is_none() && is_settled;
+        !self.role_refused && !is_calm
+    }
+
+    pub(super) fn info_period_ms(&self) -> u64 {
+        let replica = self.assignment.role == ReportedRole::Replica;
+        let link_down = replica
+            && self
+                .facts
+                .report
+                .as_ref()
+                .is_none_or(|r| r.link != ReplicationLink::Up);
+        // Where it stands does not change without a master, and ROLE tells when it has one again.
+        let has_said_where = self.facts.is_shown
+            && self
+                .facts
+                .shown
+                .as_ref()
+                .is_some_and(|s| !s.is_linked && !s.is_loading);
+        let link_down = link_down && !(self.conditions().many_are_away && has_said_where);
+        if self.is_attentive() && replica || self.assignment.attention == Attention::Coordinated {
+            SUSPECT_PROBE_PERIOD_MS
+        } else if link_down
+            || self.role_refused
+            || !self.facts.is_identified()
+            || self.is_new_master()
+            || self.is_about_to_change_its_id()
+        {
+            INFO_WATCH_PERIOD_MS
+        } else if self.conditions().is_sparing {
+            self.conditions().periods.info_ms.saturating_mul(2)
+        } else {
+            self.conditions().periods.info_ms
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The verdict on one instance.
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::info::ReportedRole;
+
+use super::links::refusal_period_ms;
+use super::types::{Assignment, Attention, probe_period_ms};
+use crate::model::instance::{InstanceFacts, Report};
+use crate::time::MonoTime;
+
+/// `-BUSY` means that the server works: it gets at least this long (three times Redis's default busy threshold) ...
+const BUSY_PATIENCE_MS: u64 = 15_000;
+/// Refused connects needed for an early SDOWN.
+pub(super) const CRASH_REFUSED_COUNT: u32 = 3;
+
+/// Why an instance is subjectively down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// No acceptable answer for down-after.
+    Silence,
+    /// It has refused connections for crash-down-after, or closed them and accepted none.
+    Crash,
+    /// A master that reports to be a replica for down-after.
+    WrongRole,
+    /// A master that restarted and is not ready after `master-reboot-down-after-period`.
+    Reboot,
+}
+
+/// A verdict, and when it could change by the passing of time alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Judgement {
+    /// `Some` = subjectively down.
+    pub down: Option<Cause>,
+    /// The next deadline; `None` = only an input can change the verdict.
+    pub next: Option<MonoTime>,
+}
+
+/// Judges by the facts. Total; changes nothing. Silence counts `own_delay_ms` later: so long an answer may take within this
+/// process.
+#[must_use]
+pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, now: MonoTime) -> Judgement {
+    if facts.class == EvidenceClass::OurFault && facts.sdown_since.is_none() {
+        return Judgement {
+            down: None,
+            next: None,
+        };
+    }
+    // When it began is known to within the time between two looks. Verdicts do not change back when the others fall silent.
+    let agreed = assignment.attention == Attention::Agreed && assignment.role == ReportedRole::Master;
+    let joins = agreed || facts.sdown_since.is_some();
+    let unsure = |period_ms: u64| if joins { period_ms } else { 0 };
+    let [mut silence, mut crash, mut reboot, mut wrong_role] = [None; 4];
+    if let Some(since) = facts.silent_since.filter(|_| facts.class != EvidenceClass::Auth) {
+        let patience = match facts.class {
+            EvidenceClass::Busy if !facts.is_unkillable => assignment.down_after_ms.max(BUSY_PATIENCE_MS),
+            _ if assignment.role == ReportedRole::Master => {
+                let down_after_ms = assignment.down_after_ms;
+                let half = probe_period_ms(down_after_ms) / 2;
+                down_after_ms.saturating_sub(half).saturating_sub(unsure(half))
+            }
+            _ => assignment.down_after_ms,
+        };
+        silence = Some((since.plus(patience).plus(own_delay_ms), Cause::Silence));
+        let crashed = facts.class == EvidenceClass::Refused && facts.refused_count >= CRASH_REFUSED_COUNT;
+        if facts.has_vanished && assignment.crash_down_after_ms > 0 {
+            crash = Some((since, Cause::Crash));
+        } else if crashed && assignment.crash_down_after_ms > 0 {
+            let patience = assignment.crash_down_after_ms;
+            let patience = patience.saturating_sub(unsure(refusal_period_ms(patience)));
+            crash = Some((facts.class_since.plus(patience), Cause::Crash));
+        }
+    }
+    if assignment.role == ReportedRole::Master {
+        if let Some(since) = facts
+            .rebooting_since
+            .filter(|_| assignment.reboot_down_after_ms > 0)
+        {
+            reboot = Some((since.plus(assignment.reboot_down_after_ms), Cause::Reboot));
+        }
+        // Who follows itself is parked (`data-park`), nobody else's replica.
+        let is_replica =
+            |r: &&Report| r.role == ReportedRole::Replica && r.follows.as_ref() != Some(&facts.address);
+        if let Some(report) = facts.report.as_ref().filter(is_replica) {
+            // Sentinel's two INFO periods leave time to import data from an outside server.
+            let is_inside = report
+                .follows
+                .as_ref()
+                .is_some_and(|master| assignment.group.contains(master));
+            let import_ms = if is_inside {
+                0
+            } else {
+                assignment.conditions.periods.info_ms.saturating_mul(2)
+            };
+            wrong_role = Some((
+                report.role_since.plus(assignment.down_after_ms).plus(import_ms),
+                Cause::WrongRole,
+            ));
+        }
+    }
+    let deadlines = [silence, crash, reboot, wrong_role].into_iter().flatten();
+    match deadlines.clone().find(|(deadline, _)| *deadline <= now) {
+        Some((_, cause)) => Judgement {
+            down: Some(cause),
+            next: None,
+        },
+        None => Judgement {
+            down: None,
+            next: deadlines.map(|(deadline, _)| deadline).min(),
+        },
+    }
+}

@@ -1,0 +1,93 @@
+//! Objectively down: counting the sentinels' opinions of one master.
+//!
+//! Counting never votes (unlike sentinel.c `sentinelGetLeader`). An opinion counts when it is about the committed
+//! address and config epoch, is fresh, and says down. One that says down *before* down-after (because connects are
+//! refused, `crash-down-after-milliseconds`) counts only while no reachable replica contradicts it. One that says
+//! the master was replaced does not rest on refusals, so it always counts. A sentinel that has lost its connection and
+//! cannot make another, such as for lack of descriptors, agrees with the others once the replicas have lost their links too.
+
+use litemap::LiteMap;
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::peer::Opinion;
+use sentinel_proto::types::{HostPort, NodeId};
+
+use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
+use crate::time::MonoTime;
+
+/// Opinions are refreshed each second, or each other one where nothing is suspected, and expire after three.
+pub const OPINION_TTL_MS: u64 = 3_000;
+/// Refresh period of opinions.
+pub const OPINION_REFRESH_MS: u64 = 1_000;
+
+/// Opinions by observer, with the time they arrived (for one's own: the present).
+pub type Opinions = LiteMap<NodeId, (Opinion, MonoTime)>;
+
+/// What the opinions are counted against.
+#[derive(Debug, Clone, Copy)]
+pub struct Subject<'a> {
+    /// Committed master address.
+    pub address: &'a HostPort,
+    /// Its config epoch.
+    pub config_epoch: u64,
+    /// `quorum` argument.
+    pub odown_quorum: u32,
+    /// `down-after-milliseconds`.
+    pub down_after_ms: u64,
+}
+
+/// Result of a count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tally {
+    /// Sentinels that agree.
+    pub agreeing: u32,
+    /// At least `odown_quorum`.
+    pub reached: bool,
+}
+
+/// Counts the opinions.
+#[must_use]
+pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool, now: MonoTime) -> Tally {
+    let current = opinions.values().filter(|(opinion, at)| {
+        let about_it = opinion.address == *subject.address && opinion.config_epoch == subject.config_epoch;
+        about_it && now.ms_since(*at) <= OPINION_TTL_MS
+    });
+    let says_down = |(opinion, at): &&(Opinion, MonoTime)| {
+        let silent_ms = opinion.silent_ms.unwrap_or(0).saturating_add(now.ms_since(*at));
+        let late = silent_ms >= subject.down_after_ms || opinion.refused_count == 0;
+        let is_replaced = opinion.class == EvidenceClass::Foreign;
+        opinion.down && (late || is_replaced || crash_is_plausible)
+    };
+    let mut agreeing = current.clone().filter(says_down).count();
+    if agreeing > 0 && crash_is_plausible {
+        let is_blind = |opinion: &Opinion| !opinion.down && opinion.class == EvidenceClass::OurFault;
+        agreeing += current.filter(|(opinion, _)| is_blind(opinion)).count();
+    }
+    let agreeing = u32::try_from(agreeing).unwrap_or(u32::MAX);
+    Tally {
+        agreeing,
+        reached: agreeing >= subject.odown_quorum.max(1),
+    }
+}
+
+/// Every reachable replica reports its link to the master down: a refused connect means what it seems to mean.
+///
+/// `reports_since`: reports before this do not count. With no reachable replica at all there is no witness, and
+/// nothing to promote either.
+#[must_use]
+pub fn crash_is_plausible(replicas: &[&InstanceFacts], reports_since: MonoTime) -> bool {
+    let reachable = replicas.iter().filter(|r| r.connected && r.sdown_since.is_none());
+    let mut has_witness = false;
+    for (replica, report) in reachable.filter_map(|r| Some((r, r.report.as_ref()?))) {
+        let is_fresh = report.at.plus(replica.round_trip_ms) >= reports_since;
+        // A replica that answers will report again in a moment.
+        if report.link == ReplicationLink::Up && (is_fresh || replica.silent_since.is_none()) {
+            return false;
+        }
+        has_witness |= is_fresh && report.role == ReportedRole::Replica;
+    }
+    has_witness
+}
+
+#[cfg(test)]
+#[path = "odown_tests.rs"]
+mod tests;

@@ -1,0 +1,280 @@
+//! Faults of one server.
+
+use super::{Access, Finding, Surveyed};
+use crate::commit::Group;
+
+/// A replica that restarts is back within this time; what was written meanwhile has to be in the backlog.
+const RESTART_S: u64 = 60;
+/// Ages of evidence and the two minutes that tell servers apart (`crate::decide::data`) stand this.
+pub(super) const CLOCK_OFF_MS: u64 = 10_000;
+
+/// Looks for one fault, among all servers.
+type Check = fn(&Group, &Surveyed, &[Surveyed]) -> Option<Finding>;
+
+pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Vec<Finding> {
+    match &server.access {
+        Access::Denied(error) => {
+            return vec![Finding::new(
+                "credentials",
+                &server.address,
+                format!("it rejects the sentinels' credentials: {error}"),
+                "it cannot be monitored, promoted or reconfigured",
+                format!(
+                    "SENTINEL SET {0} auth-pass <password>, and auth-user if it uses ACLs",
+                    group.name
+                ),
+            )];
+        }
+        Access::Failed(error) => {
+            return vec![Finding::new(
+                "unreachable",
+                &server.address,
+                format!("this sentinel cannot reach it: {error}"),
+                "this sentinel cannot monitor or repair it",
+                format!(
+                    "start it, or check its 'bind', 'protected-mode' and the network. If it is gone for good, run {}",
+                    match group.options.is_sync {
+                        true => format!(
+                            "'sentinel-node declare-destroyed {} {}'",
+                            group.name, server.address
+                        ),
+                        false => "SENTINEL RESET".to_owned(),
+                    }
+                ),
+            )];
+        }
+        Access::Open => {}
+    }
+    let checks: [Check; 11] = [
+        exits_during_a_copy,
+        is_not_looked_at,
+        forgets_its_role,
+        comes_back_empty,
+        has_a_small_backlog,
+        cannot_follow,
+        stops_writes,
+        takes_writes,
+        times_out_when_idle,
+        has_another_clock,
+        has_less_memory,
+    ];
+    let refused = server
+        .refused
+        .iter()
+        .map(|(command, error)| refused(group, server, command, error));
+    let checked = checks.iter().filter_map(|check| check(group, server, all));
+    refused.chain(checked).collect()
+}
+
+fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Finding {
+    let what = format!("it refuses {command}: {error}");
+    if error.starts_with("NOPERM") {
+        return Finding::new(
+            "no-right",
+            &server.address,
+            what,
+            "a failover needs this command",
+            format!(
+                "ACL SETUSER <auth-user> +{}",
+                command.to_lowercase().replace(' ', "|")
+            ),
+        );
+    }
+    let remedy = match error.split(' ').next().unwrap_or_default() {
+        "MISCONF" => Some(
+            "it cannot save its data: free or repair the disk of its 'dir', then run BGSAVE. Its log has the cause",
+        ),
+        "LOADING" => Some("wait until it has loaded its data, and check again"),
+        "BUSY" => Some("wait for its script to end, or run SCRIPT KILL or FUNCTION KILL"),
+        "MASTERDOWN" => Some("restore its link to the master, and check again"),
+        "OOM" => Some("raise its maxmemory, or delete keys"),
+        _ if error.to_lowercase().contains("unknown") => None,
+        _ => Some("see its log. Sentinels must reach the server itself, not a proxy"),
+    };
+    if let Some(remedy) = remedy {
+        return Finding::new(
+            "server-error",
+            &server.address,
+            what,
+            "a failover may fail while this lasts",
+            remedy,
+        );
+    }
+    let first = command.split(' ').next().unwrap_or(command);
+    Finding::new(
+        "renamed-command",
+        &server.address,
+        what,
+        "a failover needs this command",
+        format!(
+            "if it was renamed: SENTINEL SET {} rename-command {first} <its name>",
+            group.name
+        ),
+    )
+}
+
+/// Silence must not pass for "all is well".
+fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let rights = server.withheld.join(" +");
+    (!rights.is_empty()).then(|| {
+        Finding::new(
+            "not-looked-at",
+            &server.address,
+            format!("some checks were skipped: the sentinels' user lacks +{rights}"),
+            "failover still works, but problems with persistence, backlog, passwords and clocks go unnoticed",
+            format!("ACL SETUSER <auth-user> +{rights}, at least during the check"),
+        )
+    })
+}
+
+fn exits_during_a_copy(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    (group.options.is_sync && server.is("dual-channel-replication-enabled", "yes")).then(|| {
+        Finding::new(
+            "dual-channel",
+            &server.address,
+            "it has dual-channel-replication-enabled yes",
+            "Valkey 9.1 exits if its master dies while it loads a full copy, and durability sync may then hold the failover for an operator",
+            "set 'dual-channel-replication-enabled no' in its file and with CONFIG SET",
+        )
+    })
+}
+
+fn forgets_its_role(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    (!server.has_config_file).then(|| {
+        Finding::new(
+            "no-config-file",
+            &server.address,
+            "it runs without a configuration file",
+            "after a restart it returns to its original role until the sentinels correct it",
+            "start it with a writable file, or use 'sentinel-node boot-role' at each start",
+        )
+    })
+}
+
+fn comes_back_empty(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let is_master = server.address == group.address && !group.replicas.is_empty();
+    let keeps_nothing = server.is("save", "") && server.is("appendonly", "no");
+    (is_master && keeps_nothing).then(|| {
+        Finding::new(
+            "keeps-nothing",
+            &server.address,
+            "the master has no persistence",
+            "after a quick restart it is empty, and its replicas may copy the empty data set",
+            "CONFIG SET save \"3600 1\" or appendonly yes on all servers, or start them through \
+             'sentinel-node boot-role'",
+        )
+    })
+}
+
+fn has_a_small_backlog(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
+    let backlog = server.number("repl-backlog-size")?;
+    // Whoever is promoted gets the same writes.
+    let master = all.iter().find(|other| other.address == group.address)?;
+    let needed = master.received_per_s.saturating_mul(RESTART_S);
+    (backlog < needed).then(|| {
+        Finding::new(
+            "small-backlog",
+            &server.address,
+            format!(
+                "its replication backlog of {backlog} bytes is full after {} s of writes",
+                backlog.checked_div(master.received_per_s).unwrap_or(0)
+            ),
+            "a replica that is disconnected for longer needs a full resynchronisation",
+            format!("CONFIG SET repl-backlog-size {needed} on all servers"),
+        )
+    })
+}
+
+fn cannot_follow(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
+    let mut others = all.iter().filter(|other| other.address != server.address);
+    let asks = others.find(|other| other.config.get("requirepass").is_some_and(|own| !own.is_empty()))?;
+    server.is("masterauth", "").then(|| {
+        Finding::new(
+            "no-masterauth",
+            &server.address,
+            format!("it has no password for {}, which requires one", asks.address),
+            "it cannot replicate from that server after a failover",
+            "CONFIG SET masterauth <password> (and masteruser), then CONFIG REWRITE, on all servers",
+        )
+    })
+}
+
+fn stops_writes(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let needed = server.number("min-replicas-to-write")?;
+    // The former master is away, one replica has taken its place.
+    let left = u64::try_from(group.replicas.len().saturating_sub(1)).unwrap_or(u64::MAX);
+    let is_on = !server.is("min-replicas-max-lag", "0");
+    (is_on && needed > left && needed > 0).then(|| {
+        Finding::new(
+            "min-replicas",
+            &server.address,
+            format!(
+                "it requires {needed} replicas to accept writes, and {left} would be left after a failover"
+            ),
+            "the new master refuses all writes until the old one is back",
+            format!("CONFIG SET min-replicas-to-write {left} on all servers, or add a replica"),
+        )
+    })
+}
+
+fn takes_writes(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    server.is("replica-read-only", "no").then(|| {
+        Finding::new(
+            "writable-replica",
+            &server.address,
+            "it accepts writes as a replica",
+            "those writes are not replicated, and are lost at the next full resynchronisation",
+            "CONFIG SET replica-read-only yes",
+        )
+    })
+}
+
+fn times_out_when_idle(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
+    let seconds = |server: &Surveyed, option: &str| server.config.get(option)?.parse::<u64>().ok();
+    let timeout = seconds(server, "repl-timeout")?;
+    let period = all
+        .iter()
+        .filter_map(|other| seconds(other, "repl-ping-replica-period"))
+        .max()?;
+    (timeout <= period).then(|| {
+        Finding::new(
+            "repl-timeout",
+            &server.address,
+            format!("its repl-timeout of {timeout} s does not exceed repl-ping-replica-period, {period} s"),
+            "its replication link drops whenever the master is idle",
+            format!("CONFIG SET repl-timeout {}", period.saturating_mul(3)),
+        )
+    })
+}
+
+fn has_another_clock(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let off = server.clock_off_ms;
+    (off.unsigned_abs() > CLOCK_OFF_MS).then(|| {
+        let way = if off > 0 { "ahead of" } else { "behind" };
+        Finding::new(
+            "clock",
+            &server.address,
+            format!(
+                "its clock is {} s {way} this sentinel's",
+                off.unsigned_abs() / 1_000
+            ),
+            "keys would expire early or late if it became the master",
+            "synchronise all clocks with NTP",
+        )
+    })
+}
+
+fn has_less_memory(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
+    let own = server.number("maxmemory").filter(|own| *own > 0)?;
+    let master = all.iter().find(|other| other.address == group.address)?;
+    let most = master.number("maxmemory")?;
+    (most == 0 || most > own).then(|| {
+        Finding::new(
+            "less-memory",
+            &server.address,
+            "its maxmemory is smaller than the master's",
+            "as the master it would evict keys or refuse writes",
+            "CONFIG SET maxmemory to the same value on all servers",
+        )
+    })
+}

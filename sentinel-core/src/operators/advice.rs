@@ -1,0 +1,286 @@
+//! What an operator reads of an [`Explanation`]: what is, and what to do about it.
+
+use sentinel_proto::types::{HostPort, MasterName};
+
+use crate::decide::quorum::sync::Level;
+use super::why::{Explanation, Obstacle, Stage};
+use crate::model::durability::Blocker;
+use crate::decide::groups::Hold;
+use crate::commit::RefusalReason;
+use crate::commit::disabled::Standstill;
+
+impl Stage {
+    /// For programs.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Parked => "parked",
+            Self::Suspect => "suspect",
+            Self::Down => "down",
+            Self::FailingOver => "failing-over",
+        }
+    }
+}
+
+impl Obstacle {
+    /// Every [`Self::name`] of a hold.
+    pub const HOLD_NAMES: [&str; 16] = [
+        "replica-witness",
+        "no-good-replica",
+        "reports",
+        "backoff",
+        "sync-unproven",
+        "no-majority",
+        "lone",
+        "dissolved",
+        "not-settled",
+        "suspended",
+        "paused",
+        "awaiting-data",
+        "another-master",
+        "serves-again",
+        "auto-failover-off",
+        "downtime",
+    ];
+
+    /// For programs.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::NoRaftLeader => "no-raft-leader",
+            Self::Infrastructure(_) => "infrastructure",
+            Self::TooFewSentinels { .. } => "too-few-sentinels",
+            Self::NoReplica | Self::MisnamedReplicas(_) => "no-replica",
+            Self::NoneProven(_) => "sync-unproven",
+            Self::Held(hold) => match hold {
+                Hold::Witness(_) => "replica-witness",
+                Hold::NoGoodReplica => "no-good-replica",
+                Hold::Reports => "reports",
+                Hold::Backoff => "backoff",
+                Hold::Unproven(_) => "sync-unproven",
+                Hold::NoMajority => "no-majority",
+                Hold::NotSettled(Standstill::Lone) => "lone",
+                Hold::NotSettled(Standstill::Dissolved(_) | Standstill::Merging) => "dissolved",
+                Hold::NotSettled(Standstill::NotSettled) => "not-settled",
+                Hold::NotSettled(Standstill::Suspended(_)) => "suspended",
+                Hold::NotSettled(Standstill::Paused) => "paused",
+                Hold::Awaiting(_) | Hold::AwaitingElsewhere => "awaiting-data",
+                Hold::Unsettled(_) => "another-master",
+                Hold::ServesAgain => "serves-again",
+                Hold::ByHand => "auto-failover-off",
+                Hold::MasterRests | Hold::ReplicaRests(_) => "downtime",
+            },
+        }
+    }
+
+    /// What is the case.
+    #[must_use]
+    pub fn text(&self) -> String {
+        match self {
+            Self::NoRaftLeader => "the sentinels have no Raft leader at the moment".to_owned(),
+            Self::Infrastructure(trouble) => trouble.to_string(),
+            Self::TooFewSentinels {
+                present,
+                odown_quorum,
+            } => format!("only {present} of its sentinels are reachable, and the quorum is {odown_quorum}"),
+            Self::NoReplica => "it has no replica".to_owned(),
+            Self::MisnamedReplicas(address) => {
+                format!("it lists its replicas as {address}, which is not their address")
+            }
+            Self::NoneProven(blocker) => Hold::Unproven(blocker.clone()).to_string(),
+            Self::Held(hold) => hold.to_string(),
+        }
+    }
+
+    /// What to do.
+    #[must_use]
+    pub fn remedy(&self, master: &MasterName) -> String {
+        let fixed = match self {
+            Self::NoRaftLeader => {
+                "wait a second for the election; if this lasts, check SENTINEL RAFT MEMBERS"
+            }
+            Self::Infrastructure(trouble) => trouble.remedy(),
+            Self::TooFewSentinels { .. } => {
+                return format!(
+                    "start the missing sentinels (SENTINEL RAFT MEMBERS shows them), or run SENTINEL SET {master} quorum N"
+                );
+            }
+            Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
+            Self::MisnamedReplicas(_) => "set replica-announce-ip on each replica to its own address",
+            Self::NoneProven(_) => return crate::decide::quorum::sync::remedy_when_all_answer(master),
+            Self::Held(hold) => return remedy_of_hold(hold, master),
+        };
+        fixed.to_owned()
+    }
+}
+
+fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
+    match hold {
+        Hold::Witness(_) => format!(
+            "repair the network between the sentinels and the master. To replace it anyway, run SENTINEL \
+             FAILOVER {master}"
+        ),
+        Hold::NoGoodReplica => {
+            format!(
+                "fix the problem listed for a replica, or choose one with SENTINEL FAILOVER {master} TO host port"
+            )
+        }
+        Hold::Reports | Hold::ServesAgain => "wait a moment".to_owned(),
+        Hold::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
+        Hold::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
+        Hold::NotSettled(why) => remedy_of_standstill(*why, master),
+        Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
+            "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
+             waiting with SENTINEL SET {master} data-grace 0"
+        ),
+        Hold::Unproven(Blocker::Unreachable(server)) => format!(
+            "make {server} reachable. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
+        ),
+        Hold::Unproven(_) => format!(
+            "bring back the missing server. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
+        ),
+        Hold::ByHand => {
+            format!(
+                "run SENTINEL FAILOVER {master} when you are ready, or SENTINEL SET {master} auto-failover yes"
+            )
+        }
+        Hold::MasterRests => {
+            format!("wait for the maintenance to end, or replace it now with SENTINEL FAILOVER {master}")
+        }
+        Hold::ReplicaRests(HostPort { host, port }) => format!(
+            "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
+             FAILOVER {master} TO {host} {port}"
+        ),
+        Hold::Unsettled(_) => "start the missing sentinels: their files may name another master".to_owned(),
+    }
+}
+
+fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
+    match why {
+        Standstill::Lone => {
+            "start the other sentinels, or run SENTINEL RAFT FOUND if there are none. If they are running, \
+         'sentinel-node members' shows why this one has not joined"
+                .to_owned()
+        }
+        Standstill::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
+        Standstill::Merging => "wait a moment".to_owned(),
+        Standstill::NotSettled => "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned(),
+        Standstill::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
+        Standstill::Suspended(_) => format!(
+            "stop one of the two clusters. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME {master}"
+        ),
+    }
+}
+
+/// Why a replica would not be promoted, and what changes that.
+#[must_use]
+pub fn refusal_text(reason: RefusalReason) -> &'static str {
+    match reason {
+        RefusalReason::Down => "it is down: start it",
+        RefusalReason::Disconnected => {
+            "this sentinel has no connection to it: check its network and password"
+        }
+        RefusalReason::StalePing => "it does not answer: check whether it hangs",
+        RefusalReason::PriorityZero => "its replica-priority is 0",
+        RefusalReason::StaleReport => "it has not reported its offset recently",
+        RefusalReason::LinkDownTooLong => {
+            "its replication link has been down for too long: check its masterauth and its log"
+        }
+        RefusalReason::Syncing => "it is synchronising with the master",
+        RefusalReason::NotAReplica => "it reports that it is a master: attach it with REPLICAOF",
+        RefusalReason::ForeignMaster => "it receives data from a server other than the master",
+        RefusalReason::RankedLower => "another replica ranks higher",
+        RefusalReason::PromotionFailed => "its promotion already failed in this failover",
+        RefusalReason::Blank => "it is empty, and another server has data",
+        RefusalReason::ForeignLineage => "it holds unrelated data",
+        RefusalReason::Awaiting => "an unreachable server may have more data",
+        RefusalReason::Downtime => "it is in downtime",
+        RefusalReason::NotAwaited => "it is unreachable, and the wait for it has expired",
+    }
+}
+
+impl Explanation {
+    /// One or two sentences: how it is, and what would happen.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Self { master, address, .. } = self;
+        let state = match self.stage {
+            Stage::Healthy => format!("{master} ({address}) is healthy."),
+            Stage::Parked => format!("{master} ({address}) is parked: it is read-only."),
+            Stage::Suspect => format!(
+                "{master} ({address}) is down according to {} of the {} sentinels that must agree.",
+                self.agreeing.max(1),
+                self.odown_quorum
+            ),
+            Stage::Down => format!("{master} ({address}) is down."),
+            Stage::FailingOver => format!("{master} ({address}) is being replaced."),
+        };
+        let durability = self
+            .guarantee
+            .as_ref()
+            .map(|g| format!(" Durability sync is {}: {}.", g.level.name(), g.level.text()));
+        format!("{state} {}{}", self.outlook(), durability.unwrap_or_default())
+    }
+
+    /// What a failover to `target` that somebody asks for now would lose at most, in bytes; `None` = nobody can say. A master that
+    /// answers holds its writes back until the replica has them all.
+    #[must_use]
+    pub fn loss_if_asked(&self, target: Option<&HostPort>, accepts_loss: bool) -> Option<u64> {
+        match self.stage {
+            _ if accepts_loss => None,
+            Stage::Healthy => self.master_answers.then_some(0),
+            Stage::Down if target == self.forecast.target.as_ref() => self.forecast.loss_bytes,
+            Stage::Down | Stage::Parked | Stage::Suspect | Stage::FailingOver => None,
+        }
+    }
+
+    fn outlook(&self) -> String {
+        let is_down = matches!(self.stage, Stage::Down | Stage::FailingOver);
+        let end = self.until_ms.map_or_else(String::new, |ms| match ms {
+            0..1_000 => format!(" (for at most {ms} ms)"),
+            _ => format!(" (for at most {} s)", ms.div_ceil(1_000)),
+        });
+        match (&self.obstacle, is_down) {
+            (Some(obstacle), true) => format!("No failover is possible: {}{end}.", obstacle.text()),
+            (Some(obstacle), false) => format!(
+                "If it died now, it would not be replaced: {}{end}.",
+                obstacle.text()
+            ),
+            (None, true) => match &self.forecast.target {
+                Some(target) => format!("{target} takes its place."),
+                None => "Another sentinel is choosing the new master.".to_owned(),
+            },
+            (None, false) => format!("If it died now, {}.", self.successor()),
+        }
+    }
+
+    fn successor(&self) -> String {
+        let Some(target) = &self.forecast.target else {
+            return "another sentinel would choose the new master".to_owned();
+        };
+        if self
+            .guarantee
+            .as_ref()
+            .is_some_and(|guarantee| matches!(guarantee.level, Level::Healthy | Level::Degraded))
+        {
+            return format!("{target} would take its place, with every confirmed write");
+        }
+        format!(
+            "{target} would take its place, {}",
+            loss_text(self.forecast.loss_bytes)
+        )
+    }
+}
+
+/// Ends a sentence about a failover.
+#[must_use]
+pub fn loss_text(bytes: Option<u64>) -> String {
+    match bytes {
+        Some(0) => "and nothing would be lost".to_owned(),
+        Some(bytes) => {
+            format!("with an estimated loss of {bytes} bytes (its lag, plus an allowance for unseen writes)")
+        }
+        None => "with an unknown loss".to_owned(),
+    }
+}

@@ -1,0 +1,283 @@
+//! Whether a data server may be stopped without an outage, and what has to happen before.
+//!
+//! ```text
+//! master, a good replica is there ----> hand over ---> replica ---> another one follows the master ---> may be stopped
+//! ```
+//!
+//! The caller asks until the answer is "may be stopped". Each request marks its server in the log for a minute, so that a
+//! master does not hand over to a server that is about to stop.
+
+use std::fmt;
+
+use sentinel_proto::types::{HostPort, WallTime};
+
+use smol_str::SmolStr;
+
+use crate::commit::{Command, Drain, DrainMark, Group};
+
+/// What stands between a server and its stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Drained {
+    /// It may be stopped.
+    Yes,
+    /// It may be stopped; as long as it is away no other server could take the master's place.
+    Alone,
+    /// It is the master, and another one can be.
+    HandOver,
+    /// A failover is under way.
+    FailingOver,
+    /// It is the master, and no replica follows it that could take over.
+    NoSuccessor,
+    /// It is the only server.
+    OnlyServer,
+    /// It is a replica, and the master does not answer: it may be needed.
+    MasterAway,
+    /// It is a replica, and none of the others could take over yet.
+    NoOther,
+}
+
+impl Drained {
+    /// Nothing more has to happen.
+    #[must_use]
+    pub fn may_stop(self) -> bool {
+        matches!(self, Self::Yes | Self::Alone)
+    }
+
+    /// For programs.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Yes => "safe",
+            Self::Alone => "safe-but-alone",
+            Self::HandOver => "hands-over",
+            Self::FailingOver => "failing-over",
+            Self::NoSuccessor => "no-successor",
+            Self::OnlyServer => "only-server",
+            Self::MasterAway => "master-away",
+            Self::NoOther => "no-other-replica",
+        }
+    }
+}
+
+impl fmt::Display for Drained {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Yes => "it may be stopped",
+            Self::Alone => "it may be stopped, but no failover is possible until it returns",
+            Self::HandOver => "it is the master; a switchover is starting",
+            Self::FailingOver => "a failover is under way",
+            Self::NoSuccessor => {
+                "it is the master and no replica can take over, or all are draining: start one, or run 'sentinel-node why'"
+            }
+            Self::OnlyServer => "it is the only server, so stopping it causes an outage: add a replica first",
+            Self::MasterAway => {
+                "the master does not answer, so this replica may be needed: see 'sentinel-node why'"
+            }
+            Self::NoOther => {
+                "no other replica could take over: start another one, or wait until one has caught up and \
+                 is not in downtime"
+            }
+        })
+    }
+}
+
+/// A replica has caught up if it lacks no more than this ...
+const LEAST_LAG_BYTES: u64 = 1024 * 1024;
+/// ... or what is written in so many seconds: it and its master are not asked at the same moment.
+const LAG_S: u64 = 2;
+/// A mark lasts at least this long after the last request.
+const MARK_MS: u64 = 60_000;
+/// It is written for this much longer, so that a caller who polls does not fill the log.
+const RENEW_MS: u64 = 5_000;
+
+/// What is seen of the group's servers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Seen {
+    /// The master answers.
+    pub master: bool,
+    /// Bytes a second that it was written to with lately.
+    pub rate: u64,
+    /// Replicas that answer, follow the master with a link that is up, and have a priority above 0; with the bytes that each lacks.
+    pub followers: Vec<(HostPort, u64)>,
+    /// The process at each address.
+    pub run_ids: std::collections::BTreeMap<HostPort, SmolStr>,
+}
+
+impl Seen {
+    fn run_id(&self, server: &HostPort) -> SmolStr {
+        self.run_ids.get(server).cloned().unwrap_or_default()
+    }
+
+    fn mark<'a>(&self, group: &'a Group, server: &HostPort, now: WallTime) -> Option<&'a DrainMark> {
+        group.draining.as_ref()?.mark(server, &self.run_id(server), now)
+    }
+}
+
+/// The replicas that could do a server's work, the most complete first.
+#[must_use]
+pub fn successors<'a>(group: &Group, server: &HostPort, seen: &'a Seen, now: WallTime) -> Vec<&'a HostPort> {
+    let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
+    let stays = |replica: &HostPort| {
+        // A replica in downtime is not promoted, and may be stopped at any moment.
+        group.downtime(replica, now).is_none()
+            && (*server != group.address || seen.mark(group, replica, now).is_none())
+    };
+    let mut found: Vec<&(HostPort, u64)> = seen.followers.iter().collect();
+    found.retain(|(replica, lacks)| replica != server && *lacks <= tolerated && stays(replica));
+    found.sort_by_key(|(_, lacks)| *lacks);
+    found.into_iter().map(|(replica, _)| replica).collect()
+}
+
+/// The entry that marks a server and names its successor; `None` if the log has that already.
+#[must_use]
+pub fn marking(
+    group: &Group,
+    server: &HostPort,
+    successor: Option<&HostPort>,
+    seen: &Seen,
+    now: WallTime,
+) -> Option<Command> {
+    let lasts = seen
+        .mark(group, server, now)
+        .is_some_and(|mark| mark.until.ms_since(now) >= MARK_MS);
+    let is_named = *server != group.address || chosen(group, seen, now) == successor;
+    let drain = Drain {
+        server: server.clone(),
+        run_id: seen.run_id(server),
+        successor: successor.map(|successor| (successor.clone(), seen.run_id(successor))),
+        at: now,
+        until: WallTime(now.0.saturating_add(MARK_MS + RENEW_MS)),
+    };
+    (!lasts || !is_named).then(|| Command::Drain(group.name.clone(), Box::new(drain)))
+}
+
+/// The replica to which the master is about to hand over.
+fn chosen<'a>(group: &'a Group, seen: &Seen, now: WallTime) -> Option<&'a HostPort> {
+    let (master, successor) = group.draining.as_ref()?.hand_over.as_ref()?;
+    (*master == group.address && seen.mark(group, master, now).is_some()).then_some(successor)
+}
+
+/// Judges the stop of one server of the group. Total.
+#[must_use]
+pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> Drained {
+    let others = group.replicas.keys().any(|replica| replica != server);
+    let successor = !successors(group, server, seen, now).is_empty();
+    match *server == group.address {
+        _ if group.plan.is_some() || chosen(group, seen, now) == Some(server) => Drained::FailingOver,
+        true if successor => Drained::HandOver,
+        true if others => Drained::NoSuccessor,
+        true => Drained::OnlyServer,
+        false if !seen.master => Drained::MasterAway,
+        // A stopped sync replica blocks failovers, and without any replica nothing is confirmed.
+        false if successor && group.ledger.is_some() => Drained::Alone,
+        false if successor => Drained::Yes,
+        false if others || group.ledger.is_some() => Drained::NoOther,
+        false => Drained::Alone,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{at, name, options, three_nodes};
+
+    #[test]
+    fn a_server_may_stop_when_others_do_its_work() {
+        let state = three_nodes(options());
+        let three = (**state.groups.get(&name()).unwrap()).clone();
+        let mut two = three.clone();
+        two.replicas.remove(&at(6381));
+        let mut one = two.clone();
+        one.replicas.clear();
+        let seen = |master, ports: &[u16]| Seen {
+            master,
+            rate: 0,
+            followers: ports.iter().map(|port| (at(*port), 0)).collect(),
+            ..Seen::default()
+        };
+        for (group, server, seen, expected) in [
+            (&three, 6379, seen(true, &[6381]), Drained::HandOver),
+            (&three, 6379, seen(false, &[6381]), Drained::HandOver),
+            (&three, 6379, seen(true, &[]), Drained::NoSuccessor),
+            (&three, 6380, seen(true, &[6380, 6381]), Drained::Yes),
+            (&three, 6380, seen(true, &[6380]), Drained::NoOther),
+            (&three, 6380, seen(false, &[6380, 6381]), Drained::MasterAway),
+            (&two, 6380, seen(true, &[6380]), Drained::Alone),
+            (&two, 6379, seen(true, &[6380]), Drained::HandOver),
+            (&one, 6379, seen(true, &[]), Drained::OnlyServer),
+        ] {
+            let drained = drained(group, &at(server), &seen, WallTime(1));
+            assert_eq!(drained, expected, "{server} {seen:?}");
+            assert!(!drained.may_stop() || at(server) != group.address);
+        }
+    }
+
+    #[test]
+    fn a_master_does_not_hand_over_to_a_server_that_drains() {
+        use crate::commit::{Outcome, State, apply};
+        let mut seen = Seen {
+            master: true,
+            followers: vec![(at(6380), 0), (at(6381), 0)],
+            ..Seen::default()
+        };
+        let mark = |state: &mut State, server, successor: Option<u16>| {
+            let group = state.groups.get(&name()).unwrap();
+            let command = marking(group, &at(server), successor.map(at).as_ref(), &seen, WallTime(1));
+            apply(state, state.last_applied + 1, &command.unwrap()).0
+        };
+        let judged = |state: &State, seen: &Seen, now| {
+            [6379, 6380, 6381].map(|server| {
+                drained(
+                    state.groups.get(&name()).unwrap(),
+                    &at(server),
+                    seen,
+                    WallTime(now),
+                )
+            })
+        };
+
+        let mut state = State::clone(&three_nodes(options()));
+        mark(&mut state, 6379, Some(6380));
+        mark(&mut state, 6380, None);
+        assert_eq!(
+            judged(&state, &seen, 1)[1],
+            Drained::FailingOver,
+            "it was chosen first"
+        );
+
+        let mut state = State::clone(&three_nodes(options()));
+        mark(&mut state, 6381, None);
+        mark(&mut state, 6380, None);
+        assert!(matches!(mark(&mut state, 6379, Some(6380)), Outcome::Rejected(_)));
+        let marked = [Drained::NoSuccessor, Drained::Yes, Drained::Yes];
+        assert_eq!(judged(&state, &seen, MARK_MS), marked);
+        assert_eq!(judged(&state, &seen, 2 * MARK_MS)[0], Drained::HandOver);
+        seen.run_ids.insert(at(6381), "restarted".into());
+        assert_eq!(judged(&state, &seen, 1)[0], Drained::HandOver);
+    }
+
+    #[test]
+    fn who_is_far_behind_or_worked_on_does_nobodys_work() {
+        let mut group = (**three_nodes(options()).groups.get(&name()).unwrap()).clone();
+        let judged = |group: &Group, rate, lacks, now| {
+            let seen = Seen {
+                master: true,
+                rate,
+                followers: vec![(at(6380), 0), (at(6381), lacks)],
+                ..Seen::default()
+            };
+            drained(group, &at(6380), &seen, WallTime(now))
+        };
+        assert_eq!(judged(&group, 0, 1_000_000, 1), Drained::Yes);
+        assert_eq!(judged(&group, 0, 9_000_000, 1), Drained::NoOther);
+        assert_eq!(judged(&group, 5_000_000, 9_000_000, 1), Drained::Yes);
+        let downtime = crate::commit::Downtime {
+            until: WallTime(5),
+            reason: String::new(),
+            by: String::new(),
+        };
+        group.downtimes.insert(at(6381), downtime);
+        assert_eq!(judged(&group, 0, 0, 1), Drained::NoOther);
+        assert_eq!(judged(&group, 0, 0, 5), Drained::Yes);
+    }
+}

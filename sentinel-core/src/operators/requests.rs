@@ -1,0 +1,265 @@
+//! From an operator's request to the log entry that fulfils it, or to the reason why not. Failovers are in [`crate::reconcile::request`].
+
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::reply::members::gid_text;
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
+
+use crate::model::history::Truth;
+use crate::model::hostnames::Names;
+use crate::observe::preflight::{Finding, Surveyed, sync};
+use crate::commit::{Command, Downtime, Group, LedgerChange, OptionChange, Rejection, Signature, State};
+use crate::commit::disabled::BY_OPERATOR;
+
+/// Why `durability` is refused during an upgrade.
+pub const DURABILITY_NEEDS_UPGRADE: &str =
+    "durability needs this version on every sentinel: finish the upgrade first";
+
+/// Why a request is not proposed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Denial {
+    /// The log would reject it.
+    Rejected(Rejection),
+    /// The cause and the remedy.
+    Refused(String),
+}
+
+fn refuse<T>(text: impl Into<String>) -> Result<T, Denial> {
+    Err(Denial::Refused(text.into()))
+}
+
+/// No group has this server.
+#[must_use]
+pub fn unknown_server(server: &HostPort) -> Denial {
+    Denial::Refused(format!(
+        "no master has a server at {server}: SENTINEL REPLICAS <name> shows the known addresses"
+    ))
+}
+
+/// Whether an operator has paused the master.
+///
+/// # Errors
+/// It is suspended for another cluster, which `PAUSE` and `RESUME` must not change.
+pub fn is_paused(state: &State, master: &MasterName) -> Result<bool, Denial> {
+    match state.membership.suspended.get(master) {
+        None | Some(&crate::commit::FOR_MERGE) => Ok(false),
+        Some(&BY_OPERATOR) => Ok(true),
+        Some(other) => refuse(format!(
+            "{master} is suspended because sentinel cluster {} manages it: run SENTINEL RAFT RESUME {master} \
+             to continue",
+            gid_text(*other)
+        )),
+    }
+}
+
+/// The entry that pauses a master; `None` if it is paused already.
+///
+/// # Errors
+/// The master is unknown, is failing over, or is suspended.
+pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Denial> {
+    match state.groups.get(master) {
+        None => Err(Denial::Rejected(Rejection::NoSuchMaster)),
+        Some(group) if group.plan.is_some() => Err(Denial::Rejected(Rejection::PlanOpen)),
+        Some(_) => Ok((!is_paused(state, master)?).then(|| Command::Suspend {
+            master: master.clone(),
+            other: BY_OPERATOR,
+        })),
+    }
+}
+
+/// The entry that announces maintenance on a server for so many seconds, or ends it with 0.
+///
+/// # Errors
+/// The reason is not plain text, a sentinel is too old, or the server is unknown.
+pub fn downtime(
+    state: &State,
+    server: Result<(&Group, HostPort), Denial>,
+    by: &Signature,
+    seconds: u64,
+    reason: String,
+) -> Result<Command, Denial> {
+    if reason.contains(char::is_control) {
+        return refuse("the reason contains a control character: give one line of plain text");
+    }
+    if !state.takes_signatures() {
+        return refuse(
+            "a sentinel is unreachable or runs an earlier build without downtimes: upgrade and start all sentinels",
+        );
+    }
+    let (group, server) = server?;
+    let until = match seconds {
+        0 => WallTime(0),
+        _ => WallTime(by.at.0.saturating_add(seconds.saturating_mul(1_000))),
+    };
+    Ok(Command::SetDowntime {
+        master: group.name.clone(),
+        server,
+        downtime: Downtime {
+            until,
+            reason,
+            by: by.author.name.clone(),
+        },
+        at: by.at,
+    })
+}
+
+/// The replicas that `SENTINEL RESET` may forget: those that a master's `INFO`, requested afterwards, omits. No master lists a
+/// protected server, so it would never be found again.
+#[must_use]
+pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Names) -> Vec<HostPort> {
+    if master.role != Some(ReportedRole::Master) || group.ledger.is_some() {
+        return Vec::new();
+    }
+    let is_listed = |replica: &HostPort| {
+        master
+            .replicas
+            .iter()
+            .any(|listed| is_same(names, listed, replica))
+    };
+    let unlisted = group.replicas.keys().filter(|replica| !is_listed(replica));
+    unlisted
+        .filter(|replica| !group.lineage.protected.contains_key(*replica))
+        .cloned()
+        .collect()
+}
+
+/// Whether an unlisted replica stays known, because it is parked or replicates from a server of the group.
+#[must_use]
+pub fn still_belongs(group: &Group, replica: &InstanceReport, names: &Names) -> bool {
+    replica.master().is_some_and(|followed| {
+        followed == HostPort::nowhere() || group.servers().any(|server| is_same(names, server, &followed))
+    })
+}
+
+fn is_same(names: &Names, one: &HostPort, other: &HostPort) -> bool {
+    one == other || names.same(one, other) == Some(true)
+}
+
+/// `ACCEPT-LOSS` for the master itself. `report` gives the INFO of a server that answers.
+///
+/// # Errors
+/// The master does not answer as a master.
+pub fn keep_masters_data(
+    group: &Group,
+    report: impl Fn(&HostPort) -> Option<InstanceReport>,
+) -> Result<Command, Denial> {
+    let (master, address) = (group.name.clone(), group.address.clone());
+    let others: Vec<_> = group
+        .replicas
+        .keys()
+        .filter_map(|replica| Some((replica, report(replica)?)))
+        .collect();
+    let others = others.iter().map(|(address, report)| (*address, report));
+    let own = report(&address).filter(|report| report.role == Some(ReportedRole::Master));
+    match own.and_then(|own| Truth::of(&own, others)) {
+        Some(truth) => Ok(Command::AcceptLoss {
+            master,
+            address,
+            truth,
+        }),
+        None => refuse(format!(
+            "{address} does not answer as a master: choose the server to keep with SENTINEL ACCEPT-LOSS \
+             {master} <host> <port>"
+        )),
+    }
+}
+
+/// If the servers must be surveyed before this command, their group as the command would leave it. [`after_survey`] continues.
+///
+/// # Errors
+/// The command concerns `durability`, and the cluster is not ready for it.
+pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>, Denial> {
+    let is_durability = |change: &OptionChange| matches!(change, OptionChange::Durability(_));
+    let master = match command {
+        Command::SetOptions { master, changes } if changes.iter().any(is_durability) => master,
+        Command::Monitor { master, options, .. } if options.is_sync => master,
+        Command::Ledger(master, _) => master,
+        _ => return Ok(None),
+    };
+    if !state.takes_durability() {
+        return refuse(DURABILITY_NEEDS_UPGRADE);
+    }
+    let Some(mut group) = state.groups.get(master).map(|group| Group::clone(group)) else {
+        return Ok(None);
+    };
+    let is_needed = match command {
+        Command::SetOptions { changes, .. } => {
+            changes.iter().for_each(|change| change.make(&mut group.options));
+            if group.options.is_sync && !state.may_act(master) {
+                return refuse(
+                    "cannot enable durability sync until failover is enabled: see 'sentinel-node why'",
+                );
+            }
+            group.options.is_sync
+        }
+        Command::Ledger(_, change) => matches!(**change, LedgerChange::Destroy(_)),
+        _ => false,
+    };
+    Ok(is_needed.then_some(group))
+}
+
+/// The entry that then puts the guarantee in force, if the command asks for `sync` or removes what kept it pending.
+///
+/// # Errors
+/// The servers are unsuitable, or a replica that is declared destroyed still runs.
+pub fn after_survey(
+    group: &Group,
+    command: &Command,
+    servers: &[Surveyed],
+) -> Result<Option<Command>, Denial> {
+    let Command::Ledger(_, change) = command else {
+        return enable_sync(group, servers, 2).map(Some).or_else(|found| {
+            let reasons: Vec<String> = found
+                .iter()
+                .map(|f| format!("{}: {} ({})", f.about, f.what, f.remedy))
+                .collect();
+            refuse(format!("cannot enable durability sync. {}", reasons.join("; ")))
+        });
+    };
+    let is_running = |server: &HostPort| {
+        servers.iter().any(|other| {
+            other.address == *server && other.report.run_id.is_some()
+                || other.report.replicas.contains(server)
+        })
+    };
+    match &**change {
+        LedgerChange::Destroy(server) if is_running(server) => refuse(format!(
+            "{server} still answers, or the master still lists it: stop it for good first"
+        )),
+        // The operator has said which servers remain, so one replica is enough. The state is then `degraded`.
+        LedgerChange::Destroy(server) if group.options.is_sync && group.ledger.is_none() => {
+            let (mut rest, mut servers) = (group.clone(), servers.to_vec());
+            rest.replicas.remove(server);
+            servers.retain(|other| other.address != *server);
+            Ok(enable_sync(&rest, &servers, 1).ok())
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The findings of a regular survey of a `sync` group, and the entry that puts a pending guarantee in force.
+#[must_use]
+pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<Finding>, Option<Command>) {
+    let name = &group.name;
+    let is_pending = state.may_act(name) && state.groups.get(name).is_some_and(|now| now.ledger.is_none());
+    match enable_sync(group, servers, 2) {
+        _ if group.ledger.is_some() => (
+            [sync::faults(group, servers), sync::weaknesses(group, servers)].concat(),
+            None,
+        ),
+        Err(found) => (found, None),
+        Ok(_) if !state.takes_durability() => (
+            vec![sync::finding(
+                name,
+                "a sentinel runs an earlier version",
+                "upgrade it",
+            )],
+            None,
+        ),
+        Ok(command) => (Vec::new(), is_pending.then_some(command)),
+    }
+}
+
+fn enable_sync(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Result<Command, Vec<Finding>> {
+    let change = LedgerChange::Enable(group.config_epoch, sync::enable(group, servers, least_replicas)?);
+    Ok(Command::Ledger(group.name.clone(), Box::new(change)))
+}

@@ -1,0 +1,423 @@
+//! Why a master is not failed over, and what would happen if it died now.
+//!
+//! The answer is not guessed: the rules of [`crate::decide::quorum::open`] are asked, with the facts as they are where the master is down, else
+//! with a copy of them in which it has just died.
+//!
+//! | Asked on | Knows |
+//! |---|---|
+//! | any sentinel that watches the master | who could be promoted, as it sees it |
+//! | the raft_leader | besides: what holds it back right now |
+//! | one that does not watch it | what the others say |
+
+use std::sync::Arc;
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
+
+use crate::decide::quorum::open::{self, Council, REPORT_PATIENCE_MS};
+use super::server_notes::{Remark, remarks};
+use crate::model::durability::Blocker;
+use crate::decide::groups::GroupSoft;
+use crate::decide::groups::GroupsCore;
+use crate::decide::groups::Hold;
+use crate::decide::groups::candidates::Occasion;
+use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
+use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
+use crate::commit::disabled::standstill;
+use crate::time::MonoTime;
+use crate::observe::delegation::{counts, watches_here};
+
+/// How a master is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// Nobody complains.
+    Healthy,
+    /// It answers, and takes no writes (`data-park`).
+    Parked,
+    /// Some sentinels find it down, but too few.
+    Suspect,
+    /// Objectively down.
+    Down,
+    /// A failover is under way.
+    FailingOver,
+}
+
+/// What stands, or would stand, in the way of a failover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// This node does not know who leads the sentinels.
+    NoRaftLeader,
+    /// Enough sentinels are connected, but the network or their disks keep them from committing.
+    Infrastructure(crate::observe::infrastructure::Trouble),
+    /// Fewer sentinels that watch the master can be reached than have to agree.
+    TooFewSentinels {
+        /// With this one, if it watches the master.
+        present: u32,
+        /// `quorum`.
+        odown_quorum: u32,
+    },
+    /// The log knows no replica.
+    NoReplica,
+    /// The log knows no replica, because the master lists them under this address.
+    MisnamedReplicas(HostPort),
+    /// Under `durability sync`, all servers answer and none is proven to have every confirmed write.
+    NoneProven(Blocker),
+    /// A rule.
+    Held(Hold),
+}
+
+/// What would happen if the master died now, or what is about to happen if it is down.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Forecast {
+    /// Who would be promoted; `None` = nobody, or another sentinel would choose.
+    pub target: Option<HostPort>,
+    /// Bytes of the replication stream that would be lost at most; `None` = not known.
+    pub loss_bytes: Option<u64>,
+    /// Why the others would not be.
+    pub refused: Vec<Refusal>,
+    /// After how many milliseconds the sentinels notice a master that hangs or is cut off.
+    pub notice_ms: u64,
+    /// The same for a master whose process ends.
+    pub crash_notice_ms: u64,
+    /// Milliseconds from there to the new address, as in this master's last failover; `None` = it has had none.
+    pub switch_ms: Option<u64>,
+}
+
+/// See the module's description.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Explanation {
+    /// Name.
+    pub master: MasterName,
+    /// Committed address.
+    pub address: HostPort,
+    /// How it is.
+    pub stage: Stage,
+    /// It could be told to hold its writes back. One that hangs is healthy until down-after is over, and could not.
+    pub master_answers: bool,
+    /// Sentinels that find it down.
+    pub agreeing: u32,
+    /// Sentinels that have to agree.
+    pub odown_quorum: u32,
+    /// What is in the way of a failover, the most general first; empty = nothing.
+    pub obstacle: Option<Obstacle>,
+    /// For how many milliseconds more, at most; `None` = as long as that is so.
+    pub until_ms: Option<u64>,
+    /// What would happen.
+    pub forecast: Forecast,
+    /// What else waits for an operator.
+    pub remarks: Vec<Remark>,
+    /// The state of `durability sync`; `None` for an `async` master.
+    pub guarantee: Option<crate::decide::quorum::sync::Guarantee>,
+}
+
+impl Obstacle {
+    /// What the committed state alone puts in the way of a failover.
+    #[must_use]
+    pub fn committed(state: &crate::commit::State, group: &Group, wall: WallTime) -> Option<Self> {
+        standstill(state, &group.name)
+            .map(Hold::NotSettled)
+            .or((!group.options.auto_failover).then_some(Hold::ByHand))
+            .or(group.downtime(&group.address, wall).map(|_| Hold::MasterRests))
+            .map(Self::Held)
+    }
+}
+
+impl Explanation {
+    /// Whether the group would get a new master if this one died now, without anybody's help.
+    #[must_use]
+    pub fn can_fail_over(&self) -> bool {
+        self.obstacle.is_none()
+    }
+}
+
+impl GroupsCore {
+    /// Explains one master; `None` = unknown name.
+    #[must_use]
+    pub fn explain(&self, name: &MasterName, now: MonoTime, wall: WallTime) -> Option<Explanation> {
+        let group = self.state.groups.get(name)?;
+        let soft = self.groups.get(name)?;
+        let stage = match (&group.plan, soft.odown_since) {
+            (Some(plan), _) if !matches!(plan.phase, Phase::Switched { .. }) => Stage::FailingOver,
+            (_, Some(_)) => Stage::Down,
+            _ if soft.opinions.values().any(|(o, _)| o.down) => Stage::Suspect,
+            _ if group.lineage.parked.is_some() => Stage::Parked,
+            _ => Stage::Healthy,
+        };
+        let subject = match stage {
+            Stage::Healthy | Stage::Parked | Stage::Suspect => &died(group, soft, now),
+            Stage::Down | Stage::FailingOver => soft,
+        };
+        let rules = match stage {
+            Stage::FailingOver => self.cannot_commit(),
+            _ => self.held(group, soft, subject, now, wall),
+        };
+        let until_ms = rules
+            .as_ref()
+            .and_then(|o| self.until(o, group, subject, (now, wall)));
+        let mut forecast = forecast(group, subject, now, wall);
+        if matches!(rules, Some(Obstacle::NoneProven(_))) {
+            forecast
+                .refused
+                .retain(|refusal| refusal.reason != RefusalReason::Awaiting);
+        }
+        let master = soft.instances.get(&group.address);
+        Some(Explanation {
+            master: name.clone(),
+            address: group.address.clone(),
+            stage,
+            master_answers: master
+                .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
+            agreeing: soft.agreeing,
+            odown_quorum: group.options.odown_quorum,
+            forecast,
+            obstacle: rules,
+            until_ms,
+            guarantee: crate::decide::quorum::sync::guarantee(&self.state, group, soft, now, wall)
+                .filter(|_| watches_here(&self.state, self.me, name)),
+            remarks: remarks(group, soft, now, wall),
+        })
+    }
+
+    /// Raft knows of no majority during an election, either. That nobody has to be started shows in the connections.
+    fn cannot_commit(&self) -> Option<Obstacle> {
+        let members = &self.state.members;
+        let present = members
+            .keys()
+            .filter(|node| **node == self.me || self.connected.contains(node));
+        let is_majority = |count: usize| count > members.len() / 2;
+        let working = present
+            .clone()
+            .filter(|node| !self.infrastructure.stalled.contains(node))
+            .count();
+        let is_connected = is_majority(present.count());
+        if is_connected
+            && !(self.has_majority && is_majority(working))
+            && let Some(trouble) = self.infrastructure.trouble(&self.state)
+        {
+            return Some(Obstacle::Infrastructure(trouble));
+        }
+        let is_election = self.raft_leader.is_none() && is_connected;
+        match is_election {
+            true => Some(Obstacle::NoRaftLeader),
+            false => (!self.has_majority).then_some(Obstacle::Held(Hold::NoMajority)),
+        }
+    }
+
+    /// The first thing in the way, in the order in which the rules are asked.
+    fn held(
+        &self,
+        group: &Group,
+        soft: &GroupSoft,
+        subject: &GroupSoft,
+        now: MonoTime,
+        wall: WallTime,
+    ) -> Option<Obstacle> {
+        let name = &group.name;
+        // The infrastructure may be why failover was never enabled.
+        let (trouble, uncommitted) = match self.cannot_commit() {
+            trouble @ Some(Obstacle::Infrastructure(_)) => (trouble, None),
+            other => (None, other),
+        };
+        if let Some(obstacle) = trouble
+            .or_else(|| Obstacle::committed(&self.state, group, wall))
+            .or(uncommitted)
+        {
+            return Some(obstacle);
+        }
+        let odown_quorum = group.options.odown_quorum;
+        let is_there = |node| node == self.me || self.connected.contains(&node);
+        let watchers = self.state.members.keys().copied();
+        let watchers = watchers.filter(|node| counts(&self.state, self.me, *node, name) && is_there(*node));
+        let present = u32::try_from(watchers.count()).unwrap_or(u32::MAX);
+        if present < odown_quorum && soft.odown_since.is_none() {
+            return Some(Obstacle::TooFewSentinels {
+                present,
+                odown_quorum,
+            });
+        }
+        if group.replicas.is_empty() {
+            let misnamed = soft
+                .listed
+                .as_ref()
+                .and_then(|(_, listing)| listing.misnamed.clone());
+            return Some(misnamed.map_or(Obstacle::NoReplica, Obstacle::MisnamedReplicas));
+        }
+        let council = Council {
+            state: &self.state,
+            me: self.me,
+            watches: watches_here(&self.state, self.me, name),
+            connected: &self.connected,
+            presence: self.presence,
+            round_trip_ms: self.infrastructure.round_trip_ms,
+        };
+        // What the raft_leader waits for at this moment is said as it said it; others ask the same rules.
+        let said = soft.hold.clone().filter(|_| soft.odown_since.is_some());
+        let odown_since = subject.odown_since.unwrap_or(now);
+        let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
+        Some(match said.or_else(asked)? {
+            Hold::Unproven(blocker)
+                if crate::decide::quorum::sync::all_answer(group, &subject.view(group, now, wall), &blocker) =>
+            {
+                Obstacle::NoneProven(blocker)
+            }
+            hold => Obstacle::Held(hold),
+        })
+    }
+
+    /// When a rule that ends by itself does so.
+    fn until(
+        &self,
+        obstacle: &Obstacle,
+        group: &Group,
+        soft: &GroupSoft,
+        (now, wall): (MonoTime, WallTime),
+    ) -> Option<u64> {
+        let rests = |server: &HostPort| {
+            let downtime = group.downtime(server, wall)?;
+            Some(downtime.until.0.saturating_sub(wall.0))
+        };
+        let Obstacle::Held(hold) = obstacle else {
+            return None;
+        };
+        match hold {
+            Hold::MasterRests => rests(&group.address),
+            Hold::ReplicaRests(replica) => rests(replica),
+            Hold::Backoff => soft.not_before.map(|at| at.ms_since(now)),
+            Hold::Reports => Some(REPORT_PATIENCE_MS),
+            Hold::Awaiting(_) | Hold::AwaitingElsewhere => {
+                Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
+            }
+            Hold::Unsettled(_) => {
+                let at = crate::observe::repair_delay::settled_at(group, soft.config_since, self.presence, true);
+                at.map(|at| at.ms_since(now))
+            }
+            Hold::Witness(_)
+            | Hold::Unproven(_)
+            | Hold::NoGoodReplica
+            | Hold::NoMajority
+            | Hold::ByHand
+            | Hold::NotSettled(_)
+            | Hold::ServesAgain => None,
+        }
+    }
+}
+
+/// The facts as they would be if the master had died a moment ago, and the replicas had said so.
+fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
+    let mut soft = soft.clone();
+    // Reports have been waited for, and what the replicas hold since.
+    let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&soft);
+    soft.odown_since = Some(MonoTime(now.0.saturating_sub(patience)));
+    // ... and every sentinel has noticed.
+    for (_, (opinion, at)) in &mut soft.opinions {
+        (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);
+        *at = now;
+        // Under `durability sync`, the others counted on the master to vouch for restarted replicas.
+        if group.ledger.is_some() && soft.instances.get(&group.address).is_some() {
+            opinion.promotable_replicas = 0;
+        }
+    }
+    let stream = Stream::of(&soft, now);
+    for (address, facts) in soft.instances.iter_mut() {
+        if *address == group.address {
+            facts.connected = false;
+            facts.class = EvidenceClass::Refused;
+            (facts.class_since, facts.refused_count) = (now, 1);
+            facts.silent_since = facts.silent_since.or(Some(now));
+            facts.sdown_since = facts.sdown_since.or(Some(now));
+        } else {
+            look_again(facts, &group.address, &stream, now);
+        }
+    }
+    soft
+}
+
+/// How far servers had come in the master's stream.
+struct Stream {
+    /// When they said so.
+    told: Vec<(MonoTime, u64)>,
+    /// The furthest of the replicas. What only the master is known to have may be lost with it.
+    received: u64,
+}
+
+impl Stream {
+    fn of(soft: &GroupSoft, now: MonoTime) -> Self {
+        let reports = || soft.instances.values().filter_map(|facts| facts.report.as_ref());
+        let is_recent = |r: &&Report| now.ms_since(r.offset_at) <= open::RECENT_REPORT_MS;
+        let receives = |r: &&Report| r.link == ReplicationLink::Up;
+        let is_in_it = |r: &&Report| r.role == ReportedRole::Master || receives(r);
+        let told = reports().filter(is_recent).filter(is_in_it);
+        Self {
+            told: told.map(|r| (r.offset_at, r.offset)).collect(),
+            received: reports().filter(receives).map(|r| r.offset).max().unwrap_or(0),
+        }
+    }
+
+    /// Servers are asked one after the other, while clients write: what a linked one lacks is only what another one had said before
+    /// it. The rest it has received since.
+    fn reached(&self, report: &Report) -> u64 {
+        let before = self.told.iter().filter(|(at, _)| *at <= report.offset_at);
+        let known = before.map(|(_, offset)| *offset).max().unwrap_or(0);
+        let lacks = known.saturating_sub(report.offset);
+        self.received.saturating_sub(lacks).max(report.offset)
+    }
+}
+
+/// Two periods of INFO.
+const TOLD_MS: u64 = 20_000;
+
+/// Who answers now would answer then: replicas of a suspect master are asked ten times a second.
+fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now: MonoTime) {
+    let is_there = facts.is_reachable(now, open::RECENT_REPORT_MS);
+    let Some(report) = facts.report.as_mut().filter(|_| is_there) else {
+        return;
+    };
+    if report.link == ReplicationLink::Up {
+        report.offset = stream.reached(report);
+        if report.follows.as_ref() == Some(master) {
+            report.link = ReplicationLink::Down;
+            report.link_down_ms = Some(0);
+        }
+    }
+    // Of a replica whose master is well that is told every 10 s; who never tells it would not then, either.
+    if now.ms_since(report.offset_at) <= TOLD_MS {
+        (report.at, report.offset_at) = (now, now);
+    }
+    // Probes ask for the offset more often than for the rest.
+    let offset = report.offset;
+    if let Some(shown) = facts.shown.as_mut().filter(|shown| shown.offset.is_some()) {
+        let shown = Arc::make_mut(shown);
+        shown.offset = shown.offset.max(Some(offset));
+    }
+}
+
+fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Forecast {
+    let mut selection = soft.choose(group, Occasion::now(now), (now, wall));
+    // What is committed is not guessed again.
+    if let Some(Plan {
+        phase: Phase::Chosen { replica },
+        refused,
+        ..
+    }) = group.plan.as_deref()
+    {
+        (selection.chosen, selection.refused) = (Some(replica.clone()), refused.clone());
+    }
+    let view = soft.view(group, now, wall);
+    let lost = |target: &HostPort| view.estimate_loss(&group.address, target);
+    Forecast {
+        loss_bytes: selection.chosen.as_ref().and_then(lost),
+        target: selection.chosen,
+        refused: selection.refused,
+        notice_ms: group.options.down_after_ms,
+        crash_notice_ms: match group.options.crash_down_after_ms {
+            0 => group.options.down_after_ms,
+            ms => ms
+                .saturating_add(soft.round_trip_ms().saturating_mul(2))
+                .min(group.options.down_after_ms),
+        },
+        switch_ms: view
+            .switches()
+            .next()
+            .and_then(|plan| Some(plan.at(Step::Switched)?.ms_since(plan.at(Step::Opened)?))),
+    }
+}

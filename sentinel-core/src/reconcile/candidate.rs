@@ -1,0 +1,64 @@
+//! The chosen replica as it looked at the choice. Only that process is promoted, not whichever later answers at its address.
+
+use std::sync::Arc;
+
+use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
+
+use crate::decide::groups::candidates::Candidate;
+use crate::model::instance::{InstanceFacts, Instances, Shown};
+use crate::commit::{Plan, PlanCause};
+
+/// Every sentinel keeps this, because any of them may take the plan over.
+#[derive(Debug, Default)]
+pub(super) struct Candidates {
+    committed: Option<Box<Candidate>>,
+    /// This node's last proposal, with its failover epoch. The replica may copy another master before that is committed.
+    pub(super) proposed: Option<(u64, Box<Candidate>)>,
+}
+
+impl Candidates {
+    /// Takes the committed plan.
+    pub(super) fn follow(&mut self, plan: Option<&Plan>, instances: &Instances) {
+        let Some((plan, replica)) = plan.zip(plan.and_then(|plan| plan.phase.replica())) else {
+            self.committed = None;
+            return;
+        };
+        if self.at(replica).is_none() {
+            let proposed = self.proposed.take();
+            let proposed =
+                proposed.filter(|(of, proposed)| *of == plan.failover_epoch && proposed.replica == *replica);
+            self.committed =
+                Some(proposed.map_or_else(|| Candidate::of(replica, instances), |(_, proposed)| proposed));
+        }
+    }
+
+    fn at(&self, replica: &HostPort) -> Option<&Candidate> {
+        self.committed
+            .as_deref()
+            .filter(|chosen| chosen.replica == *replica)
+    }
+
+    /// The `run_id` of the chosen process, if this node knows it.
+    pub(super) fn run_id(&self, replica: &HostPort) -> Option<&SmolStr> {
+        self.at(replica)?.run_id.as_ref()
+    }
+
+    /// What that process reported at the choice.
+    pub(super) fn shown(&self, replica: &HostPort) -> Option<&Arc<Shown>> {
+        let run_id = self.run_id(replica)?;
+        self.at(replica)?
+            .shown
+            .as_ref()
+            .filter(|shown| shown.run_id == *run_id)
+    }
+
+    /// Whether another process than the chosen one may have given these facts.
+    pub(super) fn may_be_other(&self, plan: &Plan, facts: &InstanceFacts) -> bool {
+        let is_other = |run_id: &SmolStr| *run_id != facts.run_id;
+        !matches!(plan.cause, PlanCause::Named { .. })
+            && self
+                .at(&facts.address)
+                .is_some_and(|chosen| !facts.is_shown || chosen.run_id.as_ref().is_some_and(is_other))
+    }
+}

@@ -1,0 +1,524 @@
+//! A coordinated failover: the master hands over to the chosen replica by itself, with `FAILOVER TO`.
+//!
+//! The outer states are those of a forced failover. Within `HandingOver`, the [`Stage`] follows what the master reports:
+//!
+//! ```text
+//! Ready --FAILOVER TO--> Waiting --the master is a replica--> Demoted --the replica is a master--> propose Switch
+//!  ^  \                   |    \                                 \
+//!  |   v no reply         |     v the master is gone              v the replica stays a replica
+//! Unknown (successors     |    Fallback: promote it as in an automatic failover
+//!          start here)    v refused, timed out or aborted
+//!                      Resuming --CLIENT UNPAUSE--> Resumed --> Close
+//! ```
+//!
+//! Invariants:
+//! * Once `FAILOVER TO` may have reached the master, the plan is closed only after the master reports that it is not handing over.
+//!   Otherwise it could promote a replica that no plan knows of.
+//! * Writes are resumed on the old master only then, or after it has become a replica (see [`Operation::Release`]).
+//! * Every transition follows a server's report, so a repeated command or a successor does no harm.
+//!
+//! Unlike Valkey 9's `sentinelFailoverSendFailover`, this does not wait until `failover-timeout` for a replica that is down.
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::role::RoleReport;
+use sentinel_proto::types::HostPort;
+use smol_str::SmolStr;
+
+use super::context::{Context, Flow, Input, Reply, Stop, WAIT, aborted};
+use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned};
+use super::steps::promote::{Promotion, announce};
+use super::steps::reconfigure::{Reconfiguration, Releases};
+use super::steps::revoke::Revocation;
+use super::steps::{hold, rollback, select, switch};
+use crate::decide::data::Loss;
+use crate::decide::data::unrelated::is_unrelated;
+use crate::model::instance::InstanceFacts;
+use crate::operation::{Crash, Operation, OperationResult};
+use crate::decide::quorum::witness;
+use crate::commit::{Phase, Plan, PlanOutcome};
+use crate::time::MonoTime;
+
+/// No hand-over starts with less than this left of `failover-timeout`.
+const LEAST_MS: u64 = 1_000;
+const MASTER_POLL_MS: u64 = 100;
+/// A hand-over usually takes milliseconds, so the replica is polled quickly for this long, and slowly afterwards.
+const EAGER_MS: u64 = 1_000;
+const SLOW_POLL_MS: u64 = 25;
+
+#[derive(Debug, Default)]
+pub(super) struct Coordinated(State);
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Selecting,
+    HandingOver(Box<HandOver>),
+    RollingBack(Box<HandOver>, PlanOutcome),
+    Reconfiguring(Reconfiguration),
+}
+
+#[derive(Debug)]
+struct HandOver {
+    stage: Stage,
+    promotion: Promotion,
+    /// For a master that returns after the fallback has promoted the replica.
+    revocation: Revocation,
+    releases: Releases,
+    /// The ID of the replication stream that the master hands over.
+    replid: Option<SmolStr>,
+    /// The server that the old master replicated from when it was last asked.
+    master_follows: Option<HostPort>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Ready,
+    /// `FAILOVER TO` may have been sent: ask the master.
+    Unknown {
+        was_refused: bool,
+    },
+    Waiting(Waiting),
+    Demoted {
+        since: MonoTime,
+    },
+    Resuming,
+    Resumed,
+    Fallback,
+}
+
+/// The master has paused writes and waits for the replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Waiting {
+    since: MonoTime,
+    /// The master's final offset, and whether the replica has reached it.
+    offset: Option<u64>,
+    is_reached: bool,
+    ask_master_at: MonoTime,
+    claim: Claim,
+}
+
+/// A master at the replica's address may be another process, so its replication history is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    None,
+    Unchecked,
+    False,
+}
+
+impl Coordinated {
+    pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
+        self.0 = match (std::mem::take(&mut self.0), input) {
+            (state, Input::Look) => state.follow(cx, plan).act(cx, plan),
+            (State::Selecting, Input::Reply(_)) => State::Selecting,
+            (State::HandingOver(hand_over), Input::Reply(reply)) => hand_over.take(cx, reply, None),
+            (State::RollingBack(hand_over, outcome), Input::Reply(reply)) => {
+                hand_over.take(cx, reply, Some(outcome))
+            }
+            (State::Reconfiguring(mut reconfiguration), Input::Reply(reply)) => {
+                reconfiguration.take(cx, plan, reply);
+                State::Reconfiguring(reconfiguration)
+            }
+        };
+    }
+}
+
+impl State {
+    fn of(hand_over: Box<HandOver>, rollback: Option<PlanOutcome>) -> Self {
+        match rollback {
+            Some(outcome) => Self::RollingBack(hand_over, outcome),
+            None => Self::HandingOver(hand_over),
+        }
+    }
+
+    /// The transitions that the log makes.
+    fn follow(self, cx: &Context<'_>, plan: &Plan) -> Self {
+        match (self, &plan.phase) {
+            (Self::Selecting, Phase::Chosen { replica } | Phase::Switched { replica }) => {
+                let hand_over = HandOver {
+                    stage: if cx.work.tenure.may_have_begun {
+                        Stage::Unknown { was_refused: false }
+                    } else {
+                        Stage::Ready
+                    },
+                    promotion: Promotion::first(cx, replica),
+                    revocation: Revocation::new(cx),
+                    releases: Releases::default(),
+                    replid: None,
+                    master_follows: None,
+                };
+                Self::HandingOver(Box::new(hand_over)).follow(cx, plan)
+            }
+            (
+                Self::HandingOver(mut hand_over) | Self::RollingBack(mut hand_over, _),
+                Phase::Chosen { replica },
+            ) if hand_over.promotion.replica != *replica => {
+                hand_over.promotion = Promotion::new(cx, replica);
+                Self::HandingOver(hand_over)
+            }
+            (Self::HandingOver(done) | Self::RollingBack(done, _), Phase::Switched { .. }) => {
+                let releases = (done.stage != Stage::Fallback).then_some(done.releases);
+                Self::Reconfiguring(Reconfiguration::new(cx, done.promotion.loss, releases))
+            }
+            (same, _) => same,
+        }
+    }
+
+    fn act(self, cx: &mut Context<'_>, plan: &Plan) -> Self {
+        let (mut hand_over, rollback) = match self {
+            Self::Selecting => {
+                select::step(cx, plan);
+                return self;
+            }
+            Self::HandingOver(hand_over) => (hand_over, None),
+            Self::RollingBack(hand_over, outcome) => (hand_over, Some(outcome)),
+            Self::Reconfiguring(mut reconfiguration) => {
+                reconfiguration.step(cx, plan);
+                return Self::Reconfiguring(reconfiguration);
+            }
+        };
+        // While the old master is still a master, a replica that reports that role was promoted manually.
+        let expects_promotion = matches!(hand_over.stage, Stage::Demoted { .. } | Stage::Fallback);
+        hand_over
+            .revocation
+            .observe(cx, plan, &hand_over.promotion.replica);
+        hand_over.promotion.observe(cx, plan, expects_promotion);
+        let abort = rollback.or_else(|| aborted(hand_over.promote(cx, plan)));
+        let HandOver {
+            promotion,
+            revocation,
+            ..
+        } = &mut *hand_over;
+        let rollback =
+            abort.and_then(|outcome| rollback::step(cx, plan, promotion, Some(revocation), outcome));
+        Self::of(hand_over, rollback)
+    }
+}
+
+impl HandOver {
+    fn promote(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        select::confirm(cx, plan, &mut self.promotion)?;
+        let old_role = cx.facts(&plan.old_address).and_then(InstanceFacts::role);
+        if !self.promotion.is_promoted() {
+            self.hand_over(cx, plan)?;
+        } else if self.stage != Stage::Fallback {
+            self.releases.before_switch(cx, &self.promotion.replica)?;
+        } else if old_role == Some(ReportedRole::Master) || self.revocation.has_begun() {
+            self.revocation.step(cx, plan, &mut self.promotion)?;
+        }
+        if self.promotion.is_promoted() {
+            self.promotion.estimate_loss(cx, plan);
+            return switch::step(cx, plan, &mut self.promotion, self.revocation.revoked_at);
+        }
+        self.promotion.check(cx, plan)?;
+        let comparison = self.revocation.comparison(cx, &self.promotion.replica);
+        self.promotion.send(cx, plan, comparison)
+    }
+
+    /// Complete when the replica counts as promoted, or this node must promote it.
+    fn hand_over(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        let (master, replica) = (&plan.old_address, &self.promotion.replica.clone());
+        let spent_ms = cx.now.ms_since(cx.work.tenure.started);
+        let left_ms = cx.group.options.failover_timeout_ms.saturating_sub(spent_ms);
+        let next = self.next(cx, plan, left_ms);
+        if next == Next::FallBack {
+            if std::mem::replace(&mut self.stage, Stage::Fallback) != Stage::Fallback {
+                self.promotion.restart_clock(cx);
+            }
+            return Ok(());
+        }
+        cx.wake_in(MASTER_POLL_MS);
+        cx.not_before(self.promotion.backoff.not_before)?;
+        let operation = match next {
+            Next::Poll => return self.poll(cx, master),
+            // The reply to a command in flight decides first.
+            _ if cx.work.in_flight.contains_key(master) => return WAIT,
+            Next::Wait | Next::FallBack => return WAIT,
+            Next::Send(operation) => operation,
+            Next::Close(outcome) => {
+                if matches!(self.stage, Stage::Demoted { .. }) {
+                    (self.stage, self.revocation.may_be_demoted) = (Stage::Fallback, true);
+                }
+                if self.revocation.may_be_demoted || cx.work.tenure.unanswered.contains(replica) {
+                    return Err(Stop::Abort(outcome));
+                }
+                cx.close(plan, outcome);
+                return WAIT;
+            }
+            Next::AskAgain => {
+                self.stage = Stage::Unknown { was_refused: true };
+                return self.hand_over(cx, plan);
+            }
+            Next::AssumePromoted => {
+                self.promotion.handed_over(cx);
+                self.releases.skip(replica);
+                return Ok(());
+            }
+        };
+        cx.cancel_late_commands(plan, master)?;
+        let begins = matches!(operation, Operation::HandOver { .. });
+        if begins {
+            hold::step(cx)?;
+        }
+        if cx.send(master, operation) && begins {
+            announce(cx, replica);
+        }
+        WAIT
+    }
+
+    fn next(&self, cx: &Context<'_>, plan: &Plan, left_ms: u64) -> Next {
+        let (address, replica, view) = (&plan.old_address, &self.promotion.replica, cx.view());
+        let (master, master_answers) = (cx.facts(address), cx.may_answer(address));
+        let master_is_down = !master_answers && master.is_some_and(|f| f.sdown_since.is_some());
+        // A silent master will answer or become SDOWN, and its writes are not given up before. These two classes can last forever.
+        let is_undecided = master.is_some_and(|f| {
+            f.sdown_since.is_none() && !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault)
+        });
+        // If a replica still receives from the master, only this node has lost it.
+        let master_is_lost = master_is_down && witness(cx.group, cx.soft, cx.now).is_none()
+            || !master_answers && left_ms == 0 && !is_undecided;
+        let replica_is_down = cx.facts(replica).is_some_and(|f| f.sdown_since.is_some());
+        let timeout = Next::Close(PlanOutcome::ReplicaTimeout);
+        match self.stage {
+            Stage::Ready if master_is_down || is_unrelated(&view, address) || left_ms < LEAST_MS => {
+                Next::Close(PlanOutcome::RevokeTimeout)
+            }
+            Stage::Ready if replica_is_down => timeout,
+            Stage::Ready if master_answers => Next::Send(Operation::HandOver {
+                to: replica.clone(),
+                ms: left_ms.min(LONGEST_PAUSE_MS),
+            }),
+            Stage::Unknown { .. } if master_is_lost => Next::FallBack,
+            Stage::Unknown { .. } if master_answers => Next::Send(Operation::ReadReplication),
+            Stage::Waiting(waiting) => match master_answers {
+                false if master_is_lost || waiting.is_reached => Next::FallBack,
+                true if left_ms == 0 || replica_is_down || waiting.claim == Claim::False => {
+                    Next::Send(Operation::CallOff)
+                }
+                _ => Next::Poll,
+            },
+            // The master steps down only after the replica has taken over. If that hangs since, the next failover replaces it.
+            Stage::Demoted { .. } if replica_is_down && master_answers => match self.was_redirected(cx, plan)
+            {
+                true => timeout,
+                false => Next::AssumePromoted,
+            },
+            // The replica has restarted since it took over, and replicates from the master in its file.
+            Stage::Demoted { since } if self.stays_a_replica(cx, since) => {
+                let master_has_more =
+                    master_answers && !view.is_classic() && view.loss(replica, address) != Loss::None;
+                if master_has_more { timeout } else { Next::FallBack }
+            }
+            Stage::Demoted { .. } if left_ms == 0 => Next::FallBack,
+            Stage::Demoted { .. } => Next::Poll,
+            // The pause expires by itself, and a lost master is a matter for the next plan.
+            Stage::Resuming if master_is_lost => timeout,
+            Stage::Resuming if master_answers => Next::Send(Operation::ResumeWrites),
+            Stage::Ready | Stage::Unknown { .. } | Stage::Resuming => Next::Wait,
+            Stage::Resumed => timeout,
+            Stage::Fallback => {
+                let serves =
+                    master_answers && master.and_then(InstanceFacts::role) == Some(ReportedRole::Master);
+                if serves && rollback::may_stay_master(cx, plan) {
+                    Next::AskAgain
+                } else {
+                    Next::FallBack
+                }
+            }
+        }
+    }
+
+    /// Whether the old master replicates from another replica than the chosen one. That was an operator's command, not the hand-over.
+    fn was_redirected(&self, cx: &Context<'_>, plan: &Plan) -> bool {
+        let record = cx.group.lineage.servers.get(&plan.old_address);
+        let is_same_process = cx
+            .facts(&plan.old_address)
+            .zip(record)
+            .is_some_and(|(facts, record)| record.run_id == facts.run_id);
+        is_same_process
+            && self.master_follows.as_ref().is_some_and(|other| {
+                *other != self.promotion.replica && cx.group.replicas.contains_key(other)
+            })
+    }
+
+    /// Uses the monitor's report, because the connection for commands may still be waiting for a reply.
+    fn stays_a_replica(&self, cx: &Context<'_>, since: MonoTime) -> bool {
+        cx.facts(&self.promotion.replica).is_some_and(|facts| {
+            facts
+                .report
+                .as_ref()
+                .is_some_and(|report| report.role == ReportedRole::Replica && report.at > since)
+                && facts.answers(cx.now, EAGER_MS)
+                && cx.now.ms_since(since) > cx.allow(EAGER_MS)
+        })
+    }
+
+    /// Asks the replica whether it is a master, and from time to time the master whether it is still trying.
+    fn poll(&mut self, cx: &mut Context<'_>, master: &HostPort) -> Flow {
+        let replica = &self.promotion.replica;
+        announce(cx, replica);
+        let (since, claim) = match self.stage {
+            Stage::Waiting(waiting) => (waiting.since, waiting.claim),
+            Stage::Demoted { since } => (since, Claim::None),
+            _ => return WAIT,
+        };
+        cx.send(
+            replica,
+            if claim == Claim::Unchecked {
+                Operation::ReadReplication
+            } else {
+                Operation::ReadRole
+            },
+        );
+        if let Stage::Waiting(waiting) = &mut self.stage
+            && waiting.ask_master_at <= cx.now
+        {
+            waiting.ask_master_at = cx.now.plus(MASTER_POLL_MS);
+            cx.send(master, Operation::ReadReplication);
+        }
+        let pause_ms = if cx.now.ms_since(since) < EAGER_MS {
+            OFFSET_POLL_MS
+        } else {
+            SLOW_POLL_MS
+        };
+        self.promotion.backoff.not_before = Some(cx.now.plus(pause_ms));
+        cx.wait(pause_ms)
+    }
+
+    fn take(
+        mut self: Box<Self>,
+        cx: &mut Context<'_>,
+        reply: &Reply<'_>,
+        mut rollback: Option<PlanOutcome>,
+    ) -> State {
+        let (from_replica, backoff) = (
+            *reply.server == self.promotion.replica,
+            &mut self.promotion.backoff,
+        );
+        match (reply.parts(), self.stage) {
+            ((Operation::Release { .. }, _), _) => self.releases.take(cx, reply),
+            ((_, OperationResult::Denied(_)), _) => {
+                rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback)
+            }
+            ((Operation::HandOver { .. }, OperationResult::Done { .. }), _) => {
+                self.revocation.revoked_at.get_or_insert(cx.wall);
+                self.begin_waiting(cx, reply.report());
+            }
+            ((Operation::HandOver { .. }, OperationResult::Refused(_)), _) => {
+                self.stage = Stage::Unknown { was_refused: true }
+            }
+            ((Operation::HandOver { .. }, _), _) => {
+                backoff.retry(cx.now);
+                self.stage = Stage::Unknown { was_refused: false };
+            }
+            ((Operation::ReadReplication, _), Stage::Waiting(waiting)) if from_replica => {
+                self.check_claim(cx, waiting, reply)
+            }
+            ((Operation::ReadReplication | Operation::CallOff, _), _) if !from_replica => {
+                self.take_master_report(cx, reply)
+            }
+            ((Operation::ResumeWrites, _), Stage::Resuming) if reply.is_lost() => backoff.retry(cx.now),
+            ((Operation::ResumeWrites, _), Stage::Resuming) => self.stage = Stage::Resumed,
+            ((Operation::ReadRole, _), Stage::Waiting(_) | Stage::Demoted { .. }) => {
+                self.take_replica_role(cx, reply)
+            }
+            _ => rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback),
+        }
+        State::of(self, rollback)
+    }
+
+    fn begin_waiting(&mut self, cx: &Context<'_>, report: Option<&InstanceReport>) {
+        self.replid = report.and_then(|report| report.replid.clone());
+        self.stage = Stage::Waiting(Waiting {
+            since: cx.now,
+            offset: unsigned(report.and_then(|report| report.master_repl_offset)),
+            is_reached: false,
+            ask_master_at: cx.now.plus(MASTER_POLL_MS),
+            claim: Claim::None,
+        });
+    }
+
+    fn take_master_report(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
+        let Some((report, role)) = reply.report().and_then(|report| Some((report, report.role?))) else {
+            return self.promotion.backoff.retry(cx.now);
+        };
+        self.master_follows = report.master();
+        let is_trying = report.is_handing_over();
+        match (self.stage, role) {
+            (Stage::Unknown { .. }, _) if is_trying => self.begin_waiting(cx, Some(report)),
+            _ if is_trying => {}
+            (Stage::Unknown { was_refused: false }, ReportedRole::Master) => self.stage = Stage::Ready,
+            (Stage::Unknown { .. } | Stage::Waiting(_), ReportedRole::Master) => self.stage = Stage::Resuming,
+            (Stage::Unknown { .. } | Stage::Waiting(_), ReportedRole::Replica) => {
+                self.stage = Stage::Demoted { since: cx.now }
+            }
+            _ => {}
+        }
+        if is_trying && reply.command.operation == Operation::CallOff {
+            self.promotion.backoff.retry(cx.now);
+        }
+    }
+
+    fn take_replica_role(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+        match (
+            &mut self.stage,
+            matches!(reply.role(), Some(RoleReport::Master { .. })),
+        ) {
+            (Stage::Waiting(waiting), true) if self.replid.is_some() => {
+                waiting.claim = Claim::Unchecked;
+                self.promotion.backoff.not_before = None;
+            }
+            (_, true) => self.confirm(cx),
+            (Stage::Waiting(waiting), false) => {
+                waiting.is_reached |=
+                    waiting.offset.is_some() && offset_of(reply.role(), reply.report()) >= waiting.offset
+            }
+            (_, false) => {}
+        }
+    }
+
+    /// The master at the replica's address is that replica if its history branched off where the old master's ended.
+    fn check_claim(&mut self, cx: &mut Context<'_>, waiting: Waiting, reply: &Reply<'_>) {
+        let Some(report) = reply.report() else {
+            // Without INFO, nothing can be compared.
+            if matches!(reply.result, OperationResult::Refused(_)) {
+                self.confirm(cx);
+            }
+            return;
+        };
+        let has_all = waiting.offset.is_none() || unsigned(report.second_repl_offset) > waiting.offset;
+        if report.role != Some(ReportedRole::Master) {
+            self.stage = Stage::Waiting(Waiting {
+                claim: Claim::None,
+                ..waiting
+            });
+        } else if report.replid2 != self.replid || !has_all {
+            self.stage = Stage::Waiting(Waiting {
+                claim: Claim::False,
+                ..waiting
+            });
+        } else {
+            self.promotion.report = Some(Box::new(report.clone()));
+            self.confirm(cx);
+        }
+    }
+
+    fn confirm(&mut self, cx: &mut Context<'_>) {
+        self.promotion.handed_over(cx);
+        cx.crash_if_armed(Crash::AfterPromotion);
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Next {
+    Wait,
+    Poll,
+    /// To the master.
+    Send(Operation),
+    Close(PlanOutcome),
+    /// The replica has taken over, although it does not say so.
+    AssumePromoted,
+    /// The master is back before the fallback has promoted anything.
+    AskAgain,
+    FallBack,
+}

@@ -1,0 +1,168 @@
+//! Plans that were committed when the master was well again.
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::peer::Opinion;
+
+use super::*;
+use crate::commit::EvidenceNote;
+
+fn opened_with(class: EvidenceClass) -> World {
+    opened_by(World::new(), ME, class)
+}
+
+/// A plan that rests on what `observer` saw, and what becomes of it.
+fn opened_by(mut world: World, observer: NodeId, class: EvidenceClass) -> World {
+    commit_of(&mut world, ME, observer, class);
+    world.run(2_000);
+    world
+}
+
+fn commit_of(world: &mut World, executor: NodeId, observer: NodeId, class: EvidenceClass) {
+    let observer = world.state.members[&observer].myid.clone();
+    let command = Command::OpenFailover {
+        master: name(),
+        config_epoch: world.group().config_epoch,
+        failover_epoch: world.state.current_epoch + 1,
+        executor,
+        cause: PlanCause::ObjectivelyDown {
+            agreeing: 2,
+            odown_quorum: 2,
+        },
+        evidence: vec![EvidenceNote {
+            observer,
+            class,
+            age_ms: 1_000,
+        }],
+        before: vec![],
+        choice: Some((at(6380), vec![])),
+        at: WallTime(1),
+    };
+    assert!(world.commit(&command));
+}
+
+#[test]
+fn a_master_that_is_well_again_stays_the_master() {
+    let world = opened_with(EvidenceClass::Silent);
+    assert!(!world.transcript.contains("NO ONE"), "{}", world.transcript);
+    assert_eq!(world.group().address, at(6379));
+    assert_eq!(world.group().history[0].outcome, PlanOutcome::MasterReturned);
+}
+
+/// So it is started after an outage, until it has been compared with the others.
+#[test]
+fn a_master_that_follows_itself_is_as_well_as_another() {
+    let mut world = World::new();
+    world.servers.get_mut(&at(6379)).unwrap().follows = Some(at(6379));
+    let world = opened_by(world, ME, EvidenceClass::Silent);
+    assert!(!world.transcript.contains("NO ONE"), "{}", world.transcript);
+    assert_eq!(world.group().address, at(6379));
+    assert_eq!(world.group().history[0].outcome, PlanOutcome::MasterReturned);
+}
+
+#[test]
+fn who_heard_it_all_the_time_was_outvoted() {
+    let world = opened_with(EvidenceClass::Alive);
+    assert_eq!(world.group().address, at(6380), "{}", world.transcript);
+}
+
+#[test]
+fn who_has_no_opinion_of_the_others_heeds_the_replicas_too() {
+    let world = opened_by(World::new(), OTHER, EvidenceClass::Silent);
+    assert_eq!(world.group().address, at(6379), "{}", world.transcript);
+}
+
+/// Unless the replicas are heeded, which are linked to it: then the others are cut off.
+#[test]
+fn who_heard_it_all_the_time_goes_by_the_word_of_those_that_did_not() {
+    for (down, is_heeded) in [(true, false), (false, false), (true, true), (false, true)] {
+        let mut world = World::new();
+        let group = world.state.groups.get_mut(&name()).unwrap();
+        Arc::make_mut(group).options.replica_witness = is_heeded;
+        let opinion = Opinion {
+            master: name(),
+            address: at(6379),
+            config_epoch: world.group().config_epoch,
+            down,
+            class: EvidenceClass::Alive,
+            class_age_ms: 500,
+            refused_count: 0,
+            silent_ms: None,
+            promotable_replicas: 2,
+            holds_candidate: false,
+        };
+        world.step(GroupsInput::Opinions(OTHER, vec![opinion]));
+        let world = opened_by(world, OTHER, EvidenceClass::Silent);
+        let master = if down && !is_heeded { at(6380) } else { at(6379) };
+        assert_eq!(world.group().address, master, "{}", world.transcript);
+    }
+}
+
+/// Who opened the plan may not have reached the replica that still receives from the master.
+#[test]
+fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
+    for receives in [true, false] {
+        let mut world = World::new();
+        let silent_since = world.now;
+        world.now = world.now.plus(1_000);
+        let now = world.now;
+        let report = |follows: Option<u16>| Report {
+            role: if follows.is_some() {
+                ReportedRole::Replica
+            } else {
+                ReportedRole::Master
+            },
+            role_since: silent_since,
+            link: ReplicationLink::Up,
+            follows: follows.map(at),
+            link_down_ms: None,
+            received_after: (follows.is_some() && receives).then_some(now),
+            last_io_s: None,
+            last_io_at: now,
+            offset: 100,
+            offset_at: now,
+            at: now,
+        };
+        for (port, follows) in [(6379, None), (6380, Some(6379)), (6381, Some(6379))] {
+            let mut facts = InstanceFacts::new(at(port), world.now);
+            facts.connected = true;
+            facts.class = if port == 6379 {
+                EvidenceClass::Silent
+            } else {
+                EvidenceClass::Alive
+            };
+            facts.silent_since = (port == 6379).then_some(silent_since);
+            facts.report = Some(report(follows));
+            world.input(GroupsInput::Instance(name(), Arc::new(facts)));
+        }
+        commit_of(&mut world, ME, OTHER, EvidenceClass::Silent);
+        for _ in 0..4 {
+            world.now = world.now.plus(30);
+            world.input(GroupsInput::Timer);
+        }
+        let orders = world.transcript.contains("NO ONE");
+        assert_eq!(orders, !receives, "{}", world.transcript);
+    }
+}
+
+/// Its executor died before the switch was committed. Only the master was written to since.
+#[test]
+fn a_promotion_that_nobody_was_told_of_is_undone_when_the_master_serves_again() {
+    for is_back in [true, false] {
+        let mut world = World::new();
+        world.servers.get_mut(&at(6379)).unwrap().up = is_back;
+        world.probe();
+        commit_of(&mut world, OTHER, ME, EvidenceClass::Silent);
+        world.servers.get_mut(&at(6380)).unwrap().follows = None;
+        world.probe();
+        world.input(GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
+        world.run(2_000);
+        let (master, told) = (world.group().address.clone(), &world.transcript);
+        assert_eq!(master, at(if is_back { 6379 } else { 6380 }), "{told}");
+        assert_eq!(
+            told.contains("6380 SLAVEOF 127.0.0.1 6379 again"),
+            is_back,
+            "{told}"
+        );
+        assert!(world.group().plan.is_none(), "{told}");
+    }
+}

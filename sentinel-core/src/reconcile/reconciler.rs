@@ -1,0 +1,347 @@
+//! Decides for each group whether this node runs a procedure, watches another sentinel's plan, or repairs. Routes the replies.
+
+use std::collections::BTreeMap;
+
+use sentinel_proto::types::{HostPort, MasterName, WallTime};
+
+use super::automatic::Automatic;
+use super::context::{Context, Input, Reply};
+use super::coordinated::Coordinated;
+use super::forced::Forced;
+use super::steps::{hold, select};
+use super::sync::SyncFailover;
+use super::work::{Tenure, Work};
+use super::{repair, request, take_over};
+use crate::decide::groups::proposal::Proposing;
+use crate::decide::groups::{Executing, GroupSoft, GroupsCore, GroupsEffect};
+use crate::operation::{Crash, Guard, Operation, OperationResult, Wish};
+use crate::commit::{Group, Phase, Plan, PlanCause};
+use crate::time::MonoTime;
+use crate::observe::delegation::watches_here;
+
+/// Longer than the node takes for any command, including its time in the queue.
+const REPLY_PATIENCE_MS: u64 = 15_000;
+
+/// One per node, for all groups.
+#[derive(Debug, Default)]
+pub(crate) struct Executor {
+    groups: BTreeMap<MasterName, Box<GroupExecutor>>,
+    last_command: u64,
+}
+
+/// The executor's state for one group.
+#[derive(Debug, Default)]
+pub(crate) struct GroupExecutor {
+    pub(super) work: Work,
+    pub(super) procedure: Option<Box<Procedure>>,
+}
+
+#[derive(Debug)]
+pub(super) enum Procedure {
+    Automatic(Automatic),
+    Forced(Forced),
+    Coordinated(Coordinated),
+    Sync(SyncFailover),
+}
+
+impl Procedure {
+    fn new(group: &Group, plan: &Plan) -> Self {
+        match plan.cause {
+            _ if group.ledger.is_some() => Self::Sync(SyncFailover::default()),
+            PlanCause::ObjectivelyDown { .. } => Self::Automatic(Automatic::default()),
+            PlanCause::Forced | PlanCause::Named { .. } => Self::Forced(Forced::default()),
+            PlanCause::Coordinated => Self::Coordinated(Coordinated::default()),
+        }
+    }
+
+    fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
+        match self {
+            Self::Automatic(procedure) => procedure.step(cx, plan, input),
+            Self::Forced(procedure) => procedure.step(cx, plan, input),
+            Self::Coordinated(procedure) => procedure.step(cx, plan, input),
+            Self::Sync(procedure) => procedure.step(cx, plan, input),
+        }
+    }
+}
+
+impl Executor {
+    pub(crate) fn group(&mut self, name: &MasterName) -> &mut GroupExecutor {
+        self.groups.entry(name.clone()).or_default()
+    }
+
+    pub(crate) fn get(&mut self, name: &MasterName) -> Option<&mut GroupExecutor> {
+        self.groups.get_mut(name).map(Box::as_mut)
+    }
+
+    pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut GroupExecutor> {
+        self.groups.values_mut().map(Box::as_mut)
+    }
+
+    pub(crate) fn retain(&mut self, keep: impl Fn(&MasterName) -> bool) {
+        self.groups.retain(|name, _| keep(name));
+    }
+
+    /// No plan is open, and nothing is in flight, to be repaired or to be answered.
+    pub(crate) fn is_at_rest(&self, name: &MasterName) -> bool {
+        self.groups.get(name).is_none_or(|group| {
+            let work = &group.work;
+            group.procedure.is_none()
+                && work.seen.is_none()
+                && work.hold.is_none()
+                && work.in_flight.is_empty()
+                && work.questions.is_empty()
+                && work.repairs.is_at_rest()
+        })
+    }
+
+    /// Does what is due for a group. Returns when to look again.
+    pub(crate) fn look(
+        &mut self,
+        node: &mut GroupsCore,
+        name: &MasterName,
+        time: (MonoTime, WallTime),
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Option<MonoTime> {
+        let opened_with = node.groups.get_mut(name)?.opened_with.take();
+        let (mut cx, procedure) = self.context(node, name, time, effects)?;
+        if opened_with.is_some() {
+            cx.work.candidates.proposed = opened_with;
+        }
+        (cx.work.wake, cx.work.repairs.is_needed) = (None, false);
+        // In TILT this node's reports are out of date. Other sentinels may take its plans over.
+        if node.tilt.is_on() {
+            return None;
+        }
+        expire_commands(&mut cx, procedure);
+        request::answer_questions(&mut cx);
+        act(&mut cx, procedure);
+        hold::release(&mut cx, procedure.is_some());
+        let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
+        let executing = plan.map(|plan| executing(plan, &cx.work.tenure));
+        if executing != cx.soft.executing {
+            cx.effects.push(GroupsEffect::Changed(name.clone()));
+        }
+        if executing.is_none() {
+            repair::replicas::clear_flags(&mut cx);
+        }
+        let wake = cx.work.wake;
+        node.groups.get_mut(name)?.executing = executing;
+        wake
+    }
+
+    /// Takes the result of a command, unless it is a duplicate or is no longer awaited.
+    pub(crate) fn take_result(
+        &mut self,
+        node: &mut GroupsCore,
+        (number, server, guard): (u64, &HostPort, &Guard),
+        result: &OperationResult,
+        time: (MonoTime, WallTime),
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Option<()> {
+        let in_flight = &mut self.get(&guard.master)?.work.in_flight;
+        in_flight
+            .get(server)
+            .filter(|command| command.number == number && command.guard == *guard)?;
+        let command = &in_flight.remove(server)?;
+        let reply = Reply {
+            server,
+            command,
+            result,
+        };
+        if let Some(report) = reply.report().filter(|_| command.operation == Operation::ReadAll) {
+            select::update_facts(node.groups.get_mut(&guard.master)?, server, report, time.0);
+        }
+        let (mut cx, procedure) = self.context(node, &guard.master, time, effects)?;
+        route(&mut cx, procedure, &reply);
+        Some(())
+    }
+
+    /// A client asks for a failover. Returns whether the answer needs a look at the group; otherwise it has been given.
+    pub(crate) fn ask(
+        &mut self,
+        node: &GroupsCore,
+        number: u64,
+        wish: Wish,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> bool {
+        let questions = self.get(&wish.master).map(|group| &mut group.work.questions);
+        let answer = request::ask(node, questions, number, wish);
+        let waits = answer.is_none();
+        effects.extend(answer.map(|answer| GroupsEffect::Answer { number, answer }));
+        waits
+    }
+
+    fn context<'a>(
+        &'a mut self,
+        node: &'a GroupsCore,
+        name: &MasterName,
+        (now, wall): (MonoTime, WallTime),
+        effects: &'a mut Vec<GroupsEffect>,
+    ) -> Option<(Context<'a>, &'a mut Option<Box<Procedure>>)> {
+        let (group, soft) = (node.state.groups.get(name)?, node.groups.get(name)?);
+        let GroupExecutor { work, procedure } = &mut **self.groups.get_mut(name)?;
+        let slack_ms = node.infrastructure.slack_ms(soft.round_trip_ms());
+        let last_command = &mut self.last_command;
+        Some((
+            Context {
+                node,
+                group,
+                soft,
+                now,
+                wall,
+                slack_ms,
+                work,
+                last_command,
+                effects,
+            },
+            procedure,
+        ))
+    }
+}
+
+impl GroupExecutor {
+    /// Takes a new committed state of the group.
+    pub(crate) fn follow(&mut self, group: &Group, soft: &GroupSoft, now: MonoTime) {
+        self.work.follow(group, now);
+        self.work
+            .candidates
+            .follow(group.plan.as_deref(), &soft.instances);
+    }
+
+    /// This node has another identity or cluster. Commands in flight stay, so that no server gets two at once.
+    pub(crate) fn forget_plan(&mut self) {
+        (self.procedure, self.work.seen, self.work.proposing) = (None, None, Proposing::default());
+        self.work.expects_plan = false;
+        self.forget_repairs(None);
+    }
+
+    /// Forgets the attempts to repair one server, or all.
+    pub(crate) fn forget_repairs(&mut self, server: Option<&HostPort>) {
+        self.work
+            .repairs
+            .attempts
+            .retain(|other, _| server.is_some_and(|server| server != other));
+    }
+
+    /// The proxies have drained for this plan.
+    pub(crate) fn take_drained(&mut self, failover_epoch: u64) {
+        self.work
+            .hold
+            .iter_mut()
+            .for_each(|hold| hold.acknowledge(failover_epoch));
+    }
+
+    pub(crate) fn proposing(&mut self) -> &mut Proposing {
+        &mut self.work.proposing
+    }
+}
+
+fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
+    let (node, name, plan) = (cx.node, &cx.group.name, cx.group.plan.as_deref());
+    let (may_act, neglected_since) = (node.state.may_act(name), cx.work.repairs.neglected_since.take());
+    if let Some(plan) =
+        plan.filter(|plan| may_act && plan.executor == node.me && watches_here(&node.state, node.me, name))
+    {
+        return lead(cx, plan, procedure);
+    }
+    // After a standstill, the procedure starts again from the log.
+    if procedure.take().is_some() {
+        cx.work.repairs.attempts.clear();
+    }
+    match plan {
+        Some(plan) if may_act => take_over::step(cx, plan),
+        None if may_act && node.records(name) => repair::step(cx),
+        None if may_act && node.has_majority && watches_here(&node.state, node.me, name) => {
+            repair::step_if_neglected(cx, neglected_since)
+        }
+        _ => {}
+    }
+}
+
+/// Steps the procedure for a plan that this node leads.
+fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>>) {
+    let is_switched = matches!(plan.phase, Phase::Switched { .. });
+    let is_new = procedure.is_none() || cx.work.tenure.of != (plan.failover_epoch, plan.executor_generation);
+    if is_new {
+        *procedure = None;
+        cx.work.tenure = Tenure::new(cx, plan);
+        cx.work.expects_plan = false;
+        cx.work.repairs.attempts.clear();
+    }
+    let procedure = procedure.get_or_insert_with(|| Box::new(Procedure::new(cx.group, plan)));
+    let has_crashed = is_new && !is_switched && cx.crash_if_armed(Crash::AfterOpen)
+        || matches!(plan.phase, Phase::Chosen { .. }) && cx.crash_if_armed(Crash::AfterChoose)
+        || is_switched && cx.crash_if_armed(Crash::AfterSwitch);
+    match cx.work.tenure.closing.clone() {
+        _ if has_crashed => {}
+        Some(outcome) if !is_switched => cx.close(plan, outcome),
+        _ => procedure.step(cx, plan, Input::Look),
+    }
+}
+
+fn route(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>, reply: &Reply<'_>) {
+    if let Some(inquiry) = cx
+        .work
+        .inquiry
+        .as_mut()
+        .filter(|_| reply.command.operation == Operation::ReadAll)
+    {
+        inquiry.waiting.remove(reply.server);
+    }
+    // The plan has moved on. The monitors will show what the command did.
+    if !reply.command.guard.holds(&cx.node.state) {
+        return;
+    }
+    // If the server refuses to list or kill connections, only the guard protects it.
+    let is_cut =
+        matches!(reply.command.operation, Operation::CutConnections { .. }) && reply.result.is_answer();
+    if is_cut && !cx.work.tenure.unanswered.remove(reply.server) {
+        cx.work.tenure.fenced.insert(reply.server.clone());
+    }
+    repair::take(cx, reply);
+    if let Some((procedure, plan)) = procedure.as_mut().zip(cx.group.plan.as_deref()) {
+        procedure.step(cx, plan, Input::Reply(reply));
+    }
+}
+
+fn expire_commands(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
+    let now = cx.now;
+    let expired: Vec<_> = cx
+        .work
+        .in_flight
+        .iter()
+        .filter(|(_, command)| now.ms_since(command.sent) >= REPLY_PATIENCE_MS)
+        .map(|(server, _)| server.clone())
+        .collect();
+    for server in &expired {
+        if let Some(command) = &cx.work.in_flight.remove(server) {
+            let result = &OperationResult::Unanswered("the command timed out".to_owned());
+            route(
+                cx,
+                procedure,
+                &Reply {
+                    server,
+                    command,
+                    result,
+                },
+            );
+        }
+    }
+    if let Some(oldest) = cx.work.in_flight.values().map(|command| command.sent).min() {
+        cx.wake_at(oldest.plus(REPLY_PATIENCE_MS));
+    }
+}
+
+/// The `failover-state` and flags that Redis Sentinel would show.
+fn executing(plan: &Plan, tenure: &Tenure) -> Executing {
+    Executing {
+        state: match plan.phase {
+            Phase::Opened => "select_slave",
+            Phase::Chosen { .. } if tenure.has_sent => "wait_promotion",
+            Phase::Chosen { .. } => "send_slaveof_noone",
+            Phase::Switched { .. } => "reconf_slaves",
+        },
+        forced: plan.cause.revokes(),
+        coordinated: plan.cause == PlanCause::Coordinated,
+    }
+}

@@ -1,0 +1,96 @@
+//! Fencing around a master that restarts (`data-park`), and making a master writable that reports the replica role.
+
+use sentinel_proto::info::ReportedRole;
+use sentinel_proto::types::HostPort;
+
+use super::repeat;
+use crate::decide::data::gate::RoleChange;
+use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::data::selection::is_to_serve_again;
+use crate::decide::data::unrelated::is_unrelated;
+use crate::reconcile::context::Context;
+use crate::model::instance::ReplicationLink;
+use crate::time::MonoTime;
+
+/// A reachable server that has not reported its role for this long never will: our user may lack the permission.
+const REPORT_WITHIN_MS: u64 = 10_000;
+
+pub(super) fn step(cx: &mut Context<'_>) {
+    if let Some(change) = change(cx) {
+        let again = repeat(cx, &cx.group.address, change);
+        cx.wake_at(again);
+    }
+    for replica in exposed(cx) {
+        repeat(cx, replica, RoleChange::Park);
+    }
+}
+
+/// The role change that the master needs.
+fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
+    let (address, fenced) = (&cx.group.address, cx.group.lineage.parked.as_ref());
+    let facts = cx
+        .facts(address)
+        .filter(|facts| facts.answers(cx.now, 1_000) && facts.is_shown)?;
+    if let Some(run_id) = fenced {
+        return (*run_id == facts.run_id && facts.role() == Some(ReportedRole::Master))
+            .then_some(RoleChange::Park);
+    }
+    if let Some(report) = facts
+        .report
+        .as_ref()
+        .filter(|report| report.role == ReportedRole::Replica)
+        && (cx.now.ms_since(report.role_since) >= REPORT_WITHIN_MS
+            || all_have_reported(cx, report.role_since))
+        && is_to_serve_again(&cx.view(), &cx.select(&[], report.role_since))
+    {
+        return Some(RoleChange::StepUp);
+    }
+    // It is fenced and the log does not say why: a command arrived late, or all sentinels have restarted.
+    facts
+        .shown
+        .as_ref()
+        .filter(|shown| shown.follows.as_ref() == Some(address))?;
+    let view = cx.view();
+    (matches!(verdict(&view), None | Some(Verdict::Keep)) && view.is_fenced(address))
+        .then_some(RoleChange::Unpark)
+}
+
+/// One of the replicas may have been promoted in the master's place, and they are seldom asked while the master is healthy.
+fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
+    cx.soft
+        .replicas(cx.group)
+        .iter()
+        .filter(|facts| facts.answers(cx.now, 1_000))
+        .all(|facts| {
+            let report = facts
+                .report
+                .as_ref()
+                .filter(|r| r.at >= since && r.offset_at >= since);
+            let shown = facts.shown.as_ref().filter(|_| facts.is_shown);
+            report
+                .zip(shown)
+                .is_some_and(|(report, shown)| shown.role == report.role)
+        })
+}
+
+/// Replicas with data that are not promoted yet, because an unreachable server may have more. They try to reach the master once a
+/// second, and would copy it before any sentinel could see that it came back with less.
+fn exposed<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
+    if !cx.group.options.data_park || cx.soft.odown_since.is_none() {
+        return Vec::new();
+    }
+    let (view, master) = (cx.view(), &cx.group.address);
+    let is_master_gone = view.shown(master).is_none() || is_unrelated(&view, master);
+    let seeks_master = |replica: &&HostPort| {
+        let report = cx.facts(replica).and_then(|facts| facts.report.as_ref());
+        is_master_gone
+            && view.has_data(replica)
+            && report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Down)
+    };
+    let exposed: Vec<&HostPort> = cx.group.replicas.keys().filter(seeks_master).collect();
+    if exposed.is_empty() || cx.select(&[], cx.now).awaited.is_empty() {
+        Vec::new()
+    } else {
+        exposed
+    }
+}

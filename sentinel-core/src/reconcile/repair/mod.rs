@@ -1,0 +1,109 @@
+//! Between failovers, one sentinel corrects every server that differs from the log. That is the Raft leader, or another sentinel if
+//! the leader does not watch or reach the master ([`crate::observe::delegation`]). Every sentinel corrects a replica that this one neglects.
+
+pub(super) mod sync;
+pub(super) mod loss;
+mod master;
+pub(super) mod need;
+pub(super) mod replicas;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::types::HostPort;
+
+use self::need::{Need, reported};
+use super::context::{Context, Reply};
+use crate::decide::data::gate::RoleChange;
+use crate::decide::groups::Reconf;
+use crate::operation::Operation;
+use crate::time::MonoTime;
+
+/// A role change that shows no effect is sent again after this long.
+const REPEAT_MS: u64 = 500;
+/// The caretaker may have no route to a replica. The others then wait as long as every Redis Sentinel does before it demotes a server.
+const NEGLECTED_MS: u64 = 8_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Repairs {
+    pub(super) attempts: BTreeMap<HostPort, Attempt>,
+    /// Some server differs from the log, whether or not anything can be done about it.
+    pub(super) is_needed: bool,
+    /// Since when this node, which is not the caretaker, has seen a replica that differs from the log.
+    pub(super) neglected_since: Option<MonoTime>,
+    /// Replicas that show a `reconf` flag.
+    flagged: BTreeSet<HostPort>,
+    /// Servers that are left alone because of their data, and when to publish that; `None` once it is published.
+    held: BTreeMap<HostPort, Option<MonoTime>>,
+    /// The failover epoch and the bytes of a loss that the log does not have yet.
+    counted: Option<(u64, u64)>,
+}
+
+/// The attempts to reconfigure one server.
+#[derive(Debug, Default)]
+pub(super) struct Attempt {
+    tries: u32,
+    not_before: Option<MonoTime>,
+    /// Its progress in the open plan.
+    pub(super) stage: Option<Reconf>,
+    pub(super) sent_at: MonoTime,
+}
+
+impl Attempt {
+    pub(super) fn is_syncing(&self) -> bool {
+        matches!(self.stage, Some(Reconf::Sent | Reconf::InProgress))
+    }
+}
+
+impl Repairs {
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.attempts.is_empty() && !self.is_needed && self.held.is_empty() && self.counted.is_none()
+    }
+}
+
+pub(super) fn step(cx: &mut Context<'_>) {
+    if cx.group.ledger.is_some() {
+        sync::maintain(cx);
+    } else {
+        loss::record(cx);
+        master::step(cx);
+    }
+    replicas::step(cx);
+}
+
+/// Corrects the replicas if the caretaker has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
+pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
+    let is_wrong = |replica: &HostPort| {
+        let need = reported(cx.soft, replica, &cx.group.address, cx.now);
+        matches!(need, Need::Demotion | Need::Correction) && !cx.group.lineage.protected.contains_key(replica)
+    };
+    if !cx.group.replicas.keys().any(is_wrong) {
+        cx.work.repairs.attempts.clear();
+        return cx.work.repairs.held.clear();
+    }
+    let since = *cx.work.repairs.neglected_since.insert(since.unwrap_or(cx.now));
+    if cx.not_before(Some(since.plus(cx.allow(NEGLECTED_MS)))).is_ok() {
+        sync::maintain(cx);
+        replicas::step(cx);
+    }
+}
+
+/// Takes every reply whose guard holds, during a plan too.
+pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
+    sync::take(cx, reply);
+    if matches!(reply.command.operation, Operation::Follow { .. }) {
+        loss::count(cx, reply);
+        replicas::take(cx, reply);
+    }
+}
+
+/// Sends a role change, unless the server got one a moment ago. Returns when it may get the next.
+fn repeat(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
+    let again = cx.now.plus(cx.allow(REPEAT_MS));
+    let attempt = cx.work.repairs.attempts.entry(server.clone()).or_default();
+    if let Some(at) = attempt.not_before.filter(|at| *at > cx.now) {
+        return at;
+    }
+    attempt.not_before = Some(again);
+    cx.change_role(server, change, None);
+    again
+}

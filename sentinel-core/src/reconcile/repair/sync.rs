@@ -1,0 +1,237 @@
+//! Keeps the ledger of a `durability sync` group current while its master serves, and collects the servers' receipts.
+//!
+//! A new or restarted server is fenced, then the master's offset is read, then both are committed. Only then is it attached.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::info::ReportedRole;
+use sentinel_proto::peer::STRAYS_SINCE;
+use sentinel_proto::types::HostPort;
+
+use super::need::Need;
+use super::replicas;
+use crate::decide::data::gate::RoleChange;
+use crate::decide::data::sync;
+use crate::model::durability::{Ledger, Receipt, Receipts};
+use crate::reconcile::context::{Context, Reply};
+use crate::reconcile::steps::pause::OFFSET_POLL_MS;
+use crate::operation::{Operation, OperationResult};
+use crate::commit::{Group, LedgerChange};
+use crate::time::MonoTime;
+
+const RETRY_MS: u64 = 250;
+const REFUSED_RETRY_MS: u64 = 1_000;
+
+/// No server is attached while a plan replaces the master. Between plans, one is attached only after the ledger has changed.
+/// So a fenced server stays fenced for as long as the scope stays the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Plan { failover_epoch: u64, generation: u32 },
+    Ledger(u64),
+}
+
+/// What the servers have replied within one scope.
+#[derive(Debug, Default)]
+pub(crate) struct LedgerWork {
+    scope: Option<Scope>,
+    fenced: Receipts,
+    /// The write counter of the master when it was fenced.
+    pub(crate) master_mark: Option<crate::model::instance::ChangeMark>,
+    /// The master's position, requested after the last server was fenced.
+    master: Option<Receipt>,
+    /// The number of the last command sent before that server's reply.
+    fenced_at_command: u64,
+    not_before: BTreeMap<HostPort, MonoTime>,
+    /// Fenced in the previous scope: these can be attached without waiting for their monitors.
+    just_fenced: BTreeSet<HostPort>,
+}
+
+impl LedgerWork {
+    /// Forgets what no longer counts.
+    pub(crate) fn follow(work: &mut Option<Box<Self>>, group: &Group) {
+        let scope = group.ledger.as_ref().map(|ledger| {
+            match group.plan.as_deref().filter(|_| group.is_replacing_master()) {
+                Some(plan) => Scope::Plan {
+                    failover_epoch: plan.failover_epoch,
+                    generation: plan.executor_generation,
+                },
+                None => Scope::Ledger(ledger.version),
+            }
+        });
+        if work.as_ref().and_then(|work| work.scope) != scope {
+            let just_fenced = work
+                .take()
+                .into_iter()
+                .flat_map(|work| work.fenced.into_keys())
+                .collect();
+            *work = scope.map(|_| {
+                Box::new(Self {
+                    scope,
+                    just_fenced,
+                    ..Self::default()
+                })
+            });
+        }
+    }
+}
+
+/// The receipts of the servers that are fenced.
+pub(crate) fn receipts<'a>(cx: &'a Context<'_>) -> &'a Receipts {
+    static NONE: Receipts = Receipts::new();
+    cx.work.ledger.as_ref().map_or(&NONE, |work| &work.fenced)
+}
+
+pub(crate) fn forget_receipt(cx: &mut Context<'_>, server: &HostPort) {
+    cx.work
+        .ledger
+        .as_mut()
+        .and_then(|work| work.fenced.remove(server));
+}
+
+pub(crate) fn forget_delays(cx: &mut Context<'_>) {
+    cx.work.ledger.iter_mut().for_each(|work| work.not_before.clear());
+}
+
+/// Whether the delay after the server's last command is over. If not, arranges to look again then.
+pub(crate) fn is_due(cx: &mut Context<'_>, server: &HostPort) -> bool {
+    let at = cx
+        .work
+        .ledger
+        .as_ref()
+        .and_then(|work| work.not_before.get(server).copied());
+    cx.not_before(at).is_ok()
+}
+
+/// Fences a server, unless its receipt is here already.
+pub(crate) fn fence(cx: &mut Context<'_>, server: &HostPort) {
+    if !receipts(cx).contains_key(server) && is_due(cx, server) {
+        cx.change_role(server, RoleChange::Park, None);
+    }
+}
+
+pub(crate) fn propose(cx: &mut Context<'_>, change: LedgerChange) {
+    cx.propose(change.into_command(cx.group.name.clone()));
+}
+
+/// Ignores `parallel-syncs`: nothing is confirmed until a replica is attached, and the first might need a full copy.
+pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
+    for (replica, need) in needs {
+        if matches!(need, Need::Demotion | Need::Correction) {
+            replicas::follow(cx, replica, *need, false);
+        } else if matches!(need, Need::Nothing | Need::Foreign) && cx.group.plan.is_none() {
+            cx.work.repairs.attempts.remove(replica);
+        }
+    }
+}
+
+/// The ledger as its next change must see it. Strays are remembered as soon as every sentinel understands them, even if a failover
+/// begins before the log says so.
+pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
+    let mut ledger = ledger.clone();
+    if cx.node.state.understood >= STRAYS_SINCE {
+        ledger.strays.get_or_insert_default();
+    }
+    ledger
+}
+
+pub(crate) fn maintain(cx: &mut Context<'_>) {
+    let Some(ledger) = cx.group.ledger.as_deref() else {
+        return;
+    };
+    let (view, master) = (cx.view(), &cx.group.address);
+    let mut next = upgraded(cx, ledger);
+    // A second address of an enrolled process breaks no assumption.
+    next.alarm.take_if(|server| sync::is_alias(&view, server));
+    next.alarm = next.alarm.or_else(|| sync::unparked(&view).cloned());
+    if next != *ledger {
+        return propose(cx, LedgerChange::Maintain(next));
+    }
+    if !sync::is_serving(&view, ledger) {
+        return;
+    }
+    let mut servers = sync::reported(&view);
+    // A replica's first synchronisation can change the master's ID.
+    let has_new_id = ledger
+        .floor
+        .last()
+        .zip(servers.remove(master))
+        .is_some_and(|(floor, master)| floor.id != master.position.id);
+    servers.retain(|server, receipt| !sync::is_attached(&view, ledger, server, receipt));
+    for (server, receipt) in &servers {
+        if !ledger.is_enrolled(server, &receipt.run_id) {
+            fence(cx, server);
+        }
+    }
+    let Some(work) = &mut cx.work.ledger else { return };
+    let next = work
+        .master
+        .as_ref()
+        .and_then(|master| ledger.maintained(master, &work.fenced));
+    if let Some(next) = next.filter(|next| next != ledger) {
+        return propose(cx, LedgerChange::Maintain(next));
+    }
+    if work.master.take().is_some() {
+        work.not_before.insert(master.clone(), cx.now.plus(RETRY_MS));
+    }
+    let is_unsettled = has_new_id
+        || !servers.is_empty()
+        || !work.fenced.is_empty()
+        || ledger.replicas.iter().any(|(server, replica)| {
+            replica
+                .run_id
+                .as_ref()
+                .and_then(|run_id| ledger.address_of(run_id))
+                != Some(server)
+        });
+    if is_unsettled && is_due(cx, master) {
+        cx.send(master, Operation::ReadAll);
+    }
+}
+
+/// What a replica may be given, where its monitor's report says `reported`.
+pub(super) fn need(cx: &Context<'_>, ledger: &Ledger, replica: &HostPort, reported: Need) -> Need {
+    if !cx
+        .facts(replica)
+        .is_some_and(|facts| ledger.is_enrolled(replica, &facts.run_id))
+    {
+        Need::Foreign
+    } else if cx
+        .work
+        .ledger
+        .as_ref()
+        .is_some_and(|work| work.just_fenced.contains(replica))
+    {
+        Need::Correction
+    } else {
+        reported
+    }
+}
+
+pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
+    let Some(work) = &mut cx.work.ledger else { return };
+    let (server, report) = (reply.server, reply.report());
+    let delay_ms = match reply.parts() {
+        (operation, OperationResult::Done { .. }) if operation.is_read() => OFFSET_POLL_MS,
+        (_, OperationResult::Done { .. }) => 0,
+        (_, OperationResult::Refused(_)) => REFUSED_RETRY_MS,
+        _ => RETRY_MS,
+    };
+    work.not_before.insert(server.clone(), cx.now.plus(delay_ms));
+    let is_master = report.is_some_and(|report| report.role == Some(ReportedRole::Master));
+    match (&reply.command.operation, report.and_then(Receipt::of)) {
+        (Operation::Park { .. }, Some(receipt)) if !is_master => {
+            if *server == cx.group.address {
+                work.master_mark = report.and_then(crate::model::instance::ChangeMark::of);
+            }
+            work.fenced.insert(server.clone(), receipt);
+            (work.master, work.fenced_at_command) = (None, *cx.last_command);
+        }
+        (Operation::ReadAll, Some(receipt))
+            if is_master && *server == cx.group.address && reply.command.number > work.fenced_at_command =>
+        {
+            work.master = Some(receipt)
+        }
+        (Operation::Follow { .. }, _) => drop(work.just_fenced.remove(server)),
+        _ => {}
+    }
+}

@@ -1,0 +1,76 @@
+//! A group that was just taken from files, one of which named a former master.
+
+use super::*;
+use crate::observe::repair_delay::{ABSENT_MS, SETTLE_MS};
+
+/// The stale file came first: it names 6379, which is a master of its own, while 6381 follows the true master 6380.
+fn stale() -> World {
+    let mut world = World::new();
+    world.core = Engine::new(ME, Arc::new(world.state.clone()), world.now);
+    world.input(GroupsInput::Raft {
+        raft_leader: Some(ME),
+        has_majority: true,
+    });
+    world.input(GroupsInput::Peers(BTreeSet::from([OTHER, NodeId(3)])));
+    world.servers.get_mut(&at(6380)).unwrap().follows = None;
+    world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6380));
+    world
+}
+
+#[test]
+fn nothing_is_put_right_before_all_files_had_the_time_to_come() {
+    let mut world = stale();
+    world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6379));
+    world.run(SETTLE_MS - 100);
+    assert_eq!(world.lines(), Vec::<&str>::new());
+    world.run(400);
+    assert!(world.transcript.contains("6380 SLAVEOF"), "{}", world.transcript);
+}
+
+#[test]
+fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
+    let mut world = stale();
+    // A file moves an address only while the sentinels have not settled it.
+    Arc::make_mut(&mut world.state.membership).settled = Default::default();
+    world.input(GroupsInput::State(Arc::new(world.state.clone())));
+    world.run(2 * SETTLE_MS);
+    assert_eq!(world.lines(), Vec::<&str>::new());
+    let import = Command::Import {
+        master: name(),
+        address: at(6380),
+        options: Box::new(options()),
+        config_epoch: 7,
+        current_epoch: 7,
+        replicas: vec![at(6379), at(6381)],
+        at: WallTime(3),
+    };
+    assert!(world.commit(&import));
+    assert!(world.commit(&Command::Settle { master: name() }));
+    world.transcript.clear();
+    // A still newer file may be on its way.
+    world.run(SETTLE_MS - 100);
+    assert_eq!(world.lines(), Vec::<&str>::new());
+    world.run(400);
+    assert!(world.transcript.contains("6379 SLAVEOF"), "{}", world.transcript);
+    let follows: Vec<_> = world.servers.values().map(|s| s.follows.clone()).collect();
+    assert_eq!(follows, [Some(at(6380)), None, Some(at(6380))]);
+}
+
+#[test]
+fn a_master_that_others_follow_is_left_alone_while_only_files_say_that_it_is_none() {
+    let mut world = stale();
+    world.input(GroupsInput::Peers(BTreeSet::from([OTHER])));
+    world.run(3 * SETTLE_MS);
+    world.input(GroupsInput::Peers(BTreeSet::from([OTHER, NodeId(3)])));
+    world.run(ABSENT_MS + 2 * SETTLE_MS);
+    let events: Vec<_> = world.lines().iter().map(|line| line.split(' ').next()).collect();
+    assert_eq!(events, [Some("+data-held"); 2]);
+    assert!(!world.transcript.contains("SLAVEOF"), "{}", world.transcript);
+
+    // A master that nobody follows is a stray: the first seconds are enough.
+    let mut stray = stale();
+    stray.input(GroupsInput::Peers(BTreeSet::from([OTHER])));
+    stray.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6379));
+    stray.run(SETTLE_MS + 500);
+    assert!(stray.transcript.contains("6380 SLAVEOF"), "{}", stray.transcript);
+}

@@ -1,0 +1,207 @@
+//! `SENTINEL FAILOVER`: which sentinel leads it, whether a replica qualifies, and the log entry that opens it.
+//!
+//! ```text
+//! the sentinel that was asked    executor
+//! watches the master             itself: scripts look there for how far it is, and `SIMULATE-FAILURE` set there acts
+//! does not                       the raft_leader, if that watches it; else the watcher that sees most replicas
+//! ```
+
+use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
+
+use super::context::Context;
+use super::steps::select;
+use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
+use crate::decide::data::unrelated::is_unrelated;
+use crate::decide::groups::{GroupsCore, GroupsEffect};
+use crate::operation::{NoChoice, Prospect, Wish};
+use crate::commit::{Command, PlanCause, State};
+use crate::commit::disabled::standstill;
+use crate::observe::delegation::{best_sighted, counts, watches_here};
+
+/// Clients that may wait for one group.
+const MAX_QUESTIONS: usize = 16;
+
+/// A client that waits until the replicas have been asked.
+#[derive(Debug)]
+pub(super) struct Question {
+    number: u64,
+    wish: Wish,
+}
+
+/// What the log alone says against a failover. It is asked first: the answer then waits for no actor, however busy that is.
+///
+/// # Errors
+/// Why none may be begun.
+pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
+    let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
+    if let Some(why) = standstill(state, master) {
+        return Err(NoChoice::Standstill(why));
+    }
+    match group.plan {
+        Some(_) => Err(NoChoice::PlanOpen),
+        None => Ok(()),
+    }
+}
+
+/// The sentinel that leads a failover for which this node is asked.
+fn executor_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId, NoChoice> {
+    let (state, me) = (&*node.state, node.me);
+    // The entry that added the master may not have been applied here yet.
+    state.groups.get(master).ok_or(NoChoice::NotWatched)?;
+    let raft_leader = node.raft_leader.ok_or(NoChoice::NoRaftLeader)?;
+    if watches_here(state, me, master) {
+        return Ok(me);
+    }
+    if state.watches(raft_leader, master) {
+        return Ok(raft_leader);
+    }
+    let is_eligible = |other: NodeId| counts(state, me, other, master) && node.connected.contains(&other);
+    let best = node
+        .groups
+        .get(master)
+        .and_then(|soft| best_sighted(&soft.opinions, is_eligible));
+    best.map(|(other, _)| other).ok_or(NoChoice::NoGoodReplica)
+}
+
+/// Answers a client at once, or queues its question for [`answer_questions`].
+pub(super) fn ask(
+    node: &GroupsCore,
+    queue: Option<&mut Vec<Question>>,
+    number: u64,
+    wish: Wish,
+) -> Option<Result<Prospect, NoChoice>> {
+    Some(match (executor_for(node, &wish.master), queue) {
+        (Err(why), _) => Err(why),
+        (Ok(executor), Some(queue)) if executor == node.me => {
+            if queue.len() < MAX_QUESTIONS {
+                queue.push(Question { number, wish });
+                return None;
+            }
+            Err(NoChoice::Busy)
+        }
+        (Ok(executor), _) if executor != node.me && wish.target.is_none() && !wish.accept_loss => {
+            Ok(Prospect {
+                executor,
+                target: None,
+            })
+        }
+        // Only a sentinel that watches the master can judge a named replica.
+        (Ok(_), _) => Err(NoChoice::NotWatched),
+    })
+}
+
+/// Tells the waiting clients which replica this node would promote now.
+pub(super) fn answer_questions(cx: &mut Context<'_>) {
+    if cx.work.questions.is_empty() || cx.group.plan.is_none() && select::refresh_reports(cx).is_err() {
+        return;
+    }
+    for Question { number, wish } in std::mem::take(&mut cx.work.questions) {
+        let answer = target(cx, &wish).map(|target| Prospect {
+            executor: cx.node.me,
+            target,
+        });
+        cx.work.expects_plan |= answer.is_ok();
+        cx.effects.push(GroupsEffect::Answer { number, answer });
+    }
+}
+
+/// `None` if the plan must first wait for a slow replica.
+fn target(cx: &Context<'_>, wish: &Wish) -> Result<Option<HostPort>, NoChoice> {
+    if cx.group.plan.is_some() {
+        return Err(NoChoice::PlanOpen);
+    }
+    if let Some(ledger) = &cx.group.ledger {
+        let may_wait = !wish.accept_loss && ledger.replicas.keys().any(|server| cx.is_slow(server));
+        return match crate::decide::data::sync::requested(&cx.view(), ledger, wish) {
+            Err(NoChoice::Unproven(_) | NoChoice::Unreachable(_)) if may_wait => Ok(wish.target.clone()),
+            chosen => chosen.map(Some),
+        };
+    }
+    if let Some(named) = &wish.target {
+        return check_named(cx, named, wish.accept_loss).map(|()| Some(named.clone()));
+    }
+    if wish.coordinated && is_unrelated(&cx.view(), &cx.group.address) {
+        return Err(NoChoice::ForeignMaster(cx.group.address.clone()));
+    }
+    // The replies count for as long as their inquiry is reused.
+    let since = cx.work.inquiry.as_ref().map_or(cx.now, |inquiry| inquiry.since);
+    let selection = cx.select(&[], since);
+    match &selection.chosen {
+        None if cx.has_slow_candidate(&selection) => Ok(None),
+        Some(replica) if !is_cut_off(cx, replica) => Ok(selection.chosen),
+        _ => Err(NoChoice::NoGoodReplica),
+    }
+}
+
+/// Whether a replica lost its link long ago while the master serves. It lacks the writes since then, and cannot get them.
+fn is_cut_off(cx: &Context<'_>, replica: &HostPort) -> bool {
+    let master = cx.facts(&cx.group.address);
+    let serves =
+        master.is_some_and(|m| m.is_reachable(cx.now, 1_000) && !is_unrelated(&cx.view(), &m.address));
+    // The link has stayed down since the report.
+    let down_ms = cx.facts(replica).and_then(|facts| {
+        let report = facts.report.as_ref()?;
+        Some(
+            report
+                .link_down_ms
+                .filter(|ms| *ms > 0)?
+                .saturating_add(cx.now.ms_since(report.last_io_at)),
+        )
+    });
+    serves && down_ms > Some(tolerated_link_down_ms(0, cx.group.options.down_after_ms))
+}
+
+/// Naming a replica overrides priority and rank. An empty or unrelated server also needs `ACCEPT-LOSS`.
+fn check_named(cx: &Context<'_>, named: &HostPort, accept_loss: bool) -> Result<(), NoChoice> {
+    if !cx.group.replicas.contains_key(named) {
+        Err(NoChoice::NotAReplica(named.clone()))
+    } else if !cx.may_serve(named) || cx.facts(named).is_none_or(|facts| facts.report.is_none()) {
+        Err(NoChoice::Unreachable(named.clone()))
+    } else if needs_consent(&cx.view(), named) && !accept_loss {
+        Err(NoChoice::WouldLose(named.clone()))
+    } else {
+        Ok(())
+    }
+}
+
+/// The failover to propose in this state. The executor chooses, unless the replica is named.
+///
+/// # Errors
+/// Why there is none.
+pub fn open(state: &State, wish: &Wish, executor: NodeId, at: WallTime) -> Result<Command, NoChoice> {
+    let group = state.groups.get(&wish.master).ok_or(NoChoice::NoSuchMaster)?;
+    if group.plan.is_some() {
+        return Err(NoChoice::PlanOpen);
+    }
+    if wish.coordinated && group.ledger.is_some() {
+        return Err(NoChoice::Coordinated);
+    }
+    if group.replicas.is_empty() && group.ledger.is_none() {
+        return Err(NoChoice::NoGoodReplica);
+    }
+    let named = |replica: &HostPort| (replica.clone(), Vec::new());
+    let accept_loss = wish.accept_loss;
+    Ok(Command::OpenFailover {
+        master: wish.master.clone(),
+        config_epoch: group.config_epoch,
+        failover_epoch: state.current_epoch.saturating_add(1),
+        executor,
+        cause: match (&wish.target, wish.coordinated) {
+            (Some(_), _) => PlanCause::Named { accept_loss },
+            (None, true) => PlanCause::Coordinated,
+            (None, false) => PlanCause::Forced,
+        },
+        evidence: Vec::new(),
+        before: Vec::new(),
+        choice: wish
+            .target
+            .as_ref()
+            .filter(|target| group.ledger.is_none() || **target != group.address)
+            .map(named),
+        at,
+    })
+}
+
+#[cfg(test)]
+#[path = "request_tests.rs"]
+mod tests;

@@ -1,0 +1,66 @@
+//! Before writes stop, short-lived connections get time to finish, while new ones wait for the address ([`crate::clients::address_wait`]).
+//! Then the proxies are asked to hold their clients between commands, so that they can move them afterwards.
+//!
+//! A proxy that is late only loses its connections. The hold ends with the switch, or when this node no longer leads the plan.
+
+use crate::deadlines::{GRACE_MS, drain_ms};
+use crate::reconcile::context::{Context, Flow};
+use crate::decide::groups::GroupsEffect;
+use crate::commit::Phase;
+use crate::time::MonoTime;
+
+/// A hold that this node has asked for.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    failover_epoch: u64,
+    /// `None` once the proxies have drained.
+    awaited_until: Option<MonoTime>,
+}
+
+impl Hold {
+    pub(crate) fn acknowledge(&mut self, failover_epoch: u64) {
+        self.awaited_until
+            .take_if(|_| failover_epoch == self.failover_epoch);
+    }
+}
+
+/// Complete when the proxies have drained, or have had their time.
+pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
+    // A predecessor may have paused writes already.
+    if !cx.work.tenure.is_inherited {
+        let grace_ms = GRACE_MS.min(cx.group.options.failover_timeout_ms / 10);
+        cx.not_before(Some(cx.work.tenure.started.plus(grace_ms)))?;
+    }
+    let (failover_epoch, _) = cx.work.tenure.of;
+    if cx
+        .work
+        .hold
+        .as_ref()
+        .is_none_or(|hold| hold.failover_epoch != failover_epoch)
+    {
+        cx.work.hold = Some(Box::new(Hold {
+            failover_epoch,
+            awaited_until: Some(cx.now.plus(drain_ms(cx.soft.round_trip_ms()))),
+        }));
+        cx.effects.push(GroupsEffect::Hold {
+            master: cx.group.name.clone(),
+            failover_epoch,
+            config_epoch: cx.group.config_epoch,
+        });
+    }
+    cx.not_before(cx.work.hold.as_ref().and_then(|hold| hold.awaited_until))
+}
+
+/// Resumes the proxies, unless this node is still working towards the switch.
+pub(crate) fn release(cx: &mut Context<'_>, is_leading: bool) {
+    let plan = cx
+        .group
+        .plan
+        .as_deref()
+        .filter(|plan| is_leading && !matches!(plan.phase, Phase::Switched { .. }));
+    let is_over = |hold: &mut Box<Hold>| plan.is_none_or(|plan| plan.failover_epoch != hold.failover_epoch);
+    if cx.work.hold.take_if(is_over).is_some() {
+        cx.effects
+            .push(GroupsEffect::Resume(cx.group.name.clone(), cx.group.config_epoch));
+    }
+}

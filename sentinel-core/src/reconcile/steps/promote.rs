@@ -1,0 +1,346 @@
+//! Promoting the chosen replica with `REPLICAOF NO ONE`, or giving it up.
+
+use sentinel_proto::event::EventName;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::role::RoleReport;
+use sentinel_proto::types::{HostPort, WallTime};
+
+use super::pause::reports_role;
+use super::select::{self, may_choose};
+use super::switch::LossBound;
+use crate::decide::data::gate::RoleChange;
+use crate::decide::data::unrelated::is_unrelated;
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Reply, Stop, WAIT};
+use crate::reconcile::work::Origin;
+use crate::model::instance::InstanceFacts;
+use crate::operation::{Crash, Operation, OperationResult};
+use crate::commit::{Plan, PlanOutcome};
+use crate::time::MonoTime;
+
+/// An unreachable replica is given up after this long, if there is another.
+const GIVE_UP_MS: u64 = 500;
+/// A promotion that could not be sent for this long is considered again, because other replicas may have more by then.
+const COMMAND_STANDS_MS: u64 = 500;
+/// A server that has reconnected reports its `run_id` within this time.
+const IDENTIFY_MS: u64 = 2_500;
+
+/// The progress on one chosen replica.
+#[derive(Debug)]
+pub(crate) struct Promotion {
+    pub(crate) replica: HostPort,
+    pub(super) status: Status,
+    /// The status before the promotion in flight was sent.
+    status_before: Status,
+    /// Earlier reports of its role do not count.
+    since: MonoTime,
+    pub(crate) backoff: Backoff,
+    /// It is no longer the server that was chosen.
+    pub(super) is_unfit: bool,
+    has_refused: bool,
+    /// It has written its configuration file just before the pause.
+    pub(super) is_rehearsed: bool,
+    /// It is a master, and lacks writes of the old one.
+    pub(super) has_diverged: bool,
+    pub(super) demotion: super::rollback::Demotion,
+    /// Its INFO right after the promotion.
+    pub(crate) report: Option<Box<InstanceReport>>,
+    pub(crate) loss: LossBound,
+    /// Either proposal may be committed at any time.
+    pub(crate) is_switch_proposed: bool,
+    pub(super) is_replacement_proposed: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Replica,
+    /// A promotion may be in flight or done. The plan must not be closed.
+    Unknown,
+    Promoted(WallTime),
+}
+
+/// What a pause has established about the replica. The default is nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Comparison {
+    pub(super) has_caught_up: bool,
+    /// Until when a command may rely on the pause.
+    pub(super) valid_until: Option<MonoTime>,
+}
+
+/// When the next command may be sent.
+#[derive(Debug, Default)]
+pub(crate) struct Backoff {
+    tries: u32,
+    failing_since: Option<MonoTime>,
+    pub(crate) not_before: Option<MonoTime>,
+}
+
+impl Backoff {
+    /// 0.1 s, doubling to 5 s.
+    pub(crate) fn retry(&mut self, now: MonoTime) {
+        self.not_before = Some(now.plus(100u64.saturating_mul(1 << self.tries.min(6)).min(5_000)));
+        self.tries = self.tries.saturating_add(1);
+    }
+
+    /// The same, and it counts against the replica.
+    fn fail(&mut self, now: MonoTime) {
+        self.failing_since.get_or_insert(now);
+        self.retry(now);
+    }
+}
+
+impl Promotion {
+    pub(crate) fn new(cx: &Context<'_>, replica: &HostPort) -> Self {
+        Self {
+            replica: replica.clone(),
+            status: Status::Replica,
+            status_before: Status::Replica,
+            since: cx.now,
+            backoff: Backoff::default(),
+            is_unfit: false,
+            has_refused: false,
+            is_rehearsed: false,
+            has_diverged: false,
+            demotion: super::rollback::Demotion::NotStarted,
+            report: None,
+            loss: LossBound::default(),
+            is_switch_proposed: false,
+            is_replacement_proposed: false,
+        }
+    }
+
+    /// For the first choice of a tenure, on which a predecessor may have acted.
+    pub(crate) fn first(cx: &Context<'_>, replica: &HostPort) -> Self {
+        let status = if cx.work.tenure.may_have_begun {
+            Status::Unknown
+        } else {
+            Status::Replica
+        };
+        Self {
+            status,
+            ..Self::new(cx, replica)
+        }
+    }
+
+    pub(crate) fn is_promoted(&self) -> bool {
+        matches!(self.status, Status::Promoted(_))
+    }
+
+    fn note_promoted(&mut self, cx: &Context<'_>) {
+        if !self.is_promoted() {
+            self.status = Status::Promoted(cx.wall);
+        }
+    }
+
+    /// The old master has promoted it, which it does only at equal offsets.
+    pub(crate) fn handed_over(&mut self, cx: &Context<'_>) {
+        (self.status, self.loss.bytes) = (Status::Promoted(cx.wall), Some(0));
+    }
+
+    /// Grants all of `failover-timeout` again.
+    pub(crate) fn restart_clock(&mut self, cx: &mut Context<'_>) {
+        (cx.work.tenure.started, self.backoff) = (cx.now, Backoff::default());
+    }
+
+    /// Continues after a rollback was given up.
+    pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
+        (self.has_diverged, self.demotion) = Default::default();
+        self.restart_clock(cx);
+    }
+
+    /// No promotion can still take effect. A promoted server has a new replication ID, so it looks unrelated for a moment.
+    fn is_untouched(&self, cx: &Context<'_>) -> bool {
+        self.status == Status::Replica || cx.work.tenure.origin == Origin::Own && !cx.work.tenure.has_sent
+    }
+
+    /// Takes the monitor's report. If a promotion is expected, this is how a successor finds one that is done.
+    pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, expects_promotion: bool) {
+        if may_choose(plan) && self.is_impostor(cx) {
+            if !self.is_promoted() {
+                (self.is_unfit, self.status) = (true, Status::Replica);
+            }
+            return;
+        }
+        let facts = cx
+            .facts(&self.replica)
+            .filter(|facts| facts.connected && !cx.work.candidates.may_be_other(plan, facts));
+        let report = facts.and_then(|facts| facts.report.as_ref());
+        if expects_promotion
+            && report.is_some_and(|report| report.role == ReportedRole::Master && report.at > self.since)
+        {
+            self.note_promoted(cx);
+        }
+    }
+
+    /// Whether the master at the replica's address cannot result from the promotion. A leader that has restarted does not know
+    /// which process was chosen.
+    fn is_impostor(&self, cx: &Context<'_>) -> bool {
+        let (view, replica) = (cx.view(), &self.replica);
+        let never_promoted = view
+            .shown(replica)
+            .filter(|shown| shown.former.is_none() && shown.memory.followed.is_none());
+        let is_unknown = cx.work.candidates.run_id(replica).is_none() && view.has_restarted(replica);
+        never_promoted.is_some_and(|shown| is_unrelated(&view, replica) || is_unknown && shown.is_empty)
+    }
+
+    /// Complete if the replica is still worth promoting, and may be sent a command. Otherwise replaces it, or aborts.
+    pub(crate) fn check(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        let (facts, started) = (cx.facts(&self.replica), cx.work.tenure.started);
+        let is_master = facts.and_then(InstanceFacts::role) == Some(ReportedRole::Master);
+        if is_master
+            && facts.is_some_and(|f| {
+                !f.is_shown && f.connected && cx.now.ms_since(f.class_since) < cx.allow(IDENTIFY_MS)
+            })
+        {
+            return cx.wait(LOOK_AGAIN_MS);
+        }
+        self.is_unfit |= may_choose(plan)
+            && is_unrelated(&cx.view(), &self.replica)
+            && (!is_master || self.is_untouched(cx));
+        let is_failing = self
+            .backoff
+            .failing_since
+            .is_some_and(|since| cx.now.ms_since(since) >= GIVE_UP_MS);
+        if may_choose(plan) && (self.is_unfit || is_failing) {
+            let failed: Vec<HostPort> = plan.failed.iter().chain([&self.replica]).cloned().collect();
+            if cx.select(&failed, started).chosen.is_some() {
+                return select::replace(cx, plan, self);
+            }
+        }
+        if self.is_unfit {
+            return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
+        }
+        // Paused clients do not wait for a replica that refuses.
+        if self.has_refused && plan.cause.revokes()
+            || cx.now.ms_since(started) > cx.group.options.failover_timeout_ms
+        {
+            return Err(Stop::Abort(PlanOutcome::ReplicaTimeout));
+        }
+        cx.not_before(self.backoff.not_before)?;
+        cx.cancel_late_commands(plan, &self.replica)
+    }
+
+    /// Sends the promotion. [`Self::take`] continues.
+    pub(crate) fn send(&mut self, cx: &mut Context<'_>, plan: &Plan, comparison: Comparison) -> Flow {
+        if self.is_untouched(cx) {
+            if may_choose(plan) && !comparison.has_caught_up {
+                select::reselect(cx, plan, self)?;
+            }
+        } else if cx.facts(&self.replica).and_then(InstanceFacts::role) != Some(ReportedRole::Master) {
+            // Nothing can arrive late any more, so its role settles the matter. A master is promoted again, which checks its identity.
+            cx.send(&self.replica, Operation::ReadRole);
+            return cx.wait(ASK_AGAIN_MS);
+        }
+        if self.is_replacement_proposed {
+            cx.reassign(plan, plan.executor);
+            return WAIT;
+        }
+        let chosen = cx.work.candidates.shown(&self.replica).cloned();
+        let change = RoleChange::Promote {
+            chosen: chosen.as_deref(),
+            is_rehearsed: self.is_rehearsed && comparison.has_caught_up,
+        };
+        let not_after = comparison
+            .valid_until
+            .or_else(|| may_choose(plan).then(|| cx.now.plus(cx.allow(COMMAND_STANDS_MS))));
+        if cx.change_role(&self.replica, change, not_after) {
+            self.status_before = std::mem::replace(&mut self.status, Status::Unknown);
+            announce(cx, &self.replica);
+        }
+        WAIT
+    }
+
+    /// Takes any reply before the switch. A read that finds a master counts as a promotion only if `trusts_reads`; otherwise the
+    /// monitor, which also knows the process, decides.
+    pub(crate) fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, trusts_reads: bool) {
+        use OperationResult::{Denied, Done, Refused, Unanswered};
+        let (operation, result) = reply.parts();
+        if matches!(result, Unanswered(_))
+            && !operation.is_read()
+            && !matches!(operation, Operation::CutConnections { .. })
+        {
+            cx.work.tenure.unanswered.insert(reply.server.clone());
+        }
+        match (operation, result) {
+            (Operation::ReadAll, _) => {}
+            (_, Denied(_)) => self.backoff.retry(cx.now),
+            (Operation::Promote { .. }, _) => self.take_promotion(cx, reply),
+            (Operation::CutConnections { .. }, _) if reply.is_lost() => self.backoff.fail(cx.now),
+            (Operation::PauseWrites { .. } | Operation::ResumeWrites, _) if reply.is_lost() => {
+                self.backoff.retry(cx.now)
+            }
+            (Operation::ReadRole, _) if reply.is_lost() && self.status == Status::Unknown => {
+                self.backoff.fail(cx.now)
+            }
+            // A replica that is busy with a script would refuse the promotion too.
+            (Operation::ReadRole, Refused(_)) if self.status == Status::Unknown => {
+                self.has_refused = true;
+                self.backoff.fail(cx.now);
+            }
+            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
+                if reports_role(reply.role(), reply.report(), ReportedRole::Replica) {
+                    self.status = Status::Replica;
+                }
+                if trusts_reads && reports_role(reply.role(), reply.report(), ReportedRole::Master) {
+                    self.note_promoted(cx);
+                }
+            }
+            (
+                Operation::TakeBack { .. },
+                Done {
+                    role: Some(RoleReport::Replica { .. }),
+                    ..
+                },
+            ) => {
+                (self.status, self.since, self.backoff.not_before) =
+                    (Status::Replica, reply.command.sent, None);
+            }
+            // The repair between plans deals with a second master.
+            (Operation::TakeBack { .. }, Refused(_)) => self.status = Status::Replica,
+            _ => {}
+        }
+    }
+
+    fn take_promotion(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+        if !self.is_promoted() {
+            self.status = match reply.result {
+                OperationResult::Unanswered(_) => Status::Unknown,
+                OperationResult::Unreachable(_) => self.status_before,
+                _ => Status::Replica,
+            };
+        }
+        match reply.result {
+            OperationResult::Done {
+                role: Some(RoleReport::Master { .. }),
+                report,
+            } => {
+                (self.status, self.report) = (Status::Promoted(cx.wall), report.clone());
+                cx.crash_if_armed(Crash::AfterPromotion);
+            }
+            // The server will not change its mind, so another candidate is tried at once.
+            OperationResult::Refused(_) => {
+                self.has_refused = true;
+                self.backoff.failing_since = Some(MonoTime(cx.now.0.saturating_sub(GIVE_UP_MS)));
+                self.backoff.retry(cx.now);
+            }
+            OperationResult::Unfit(_) => self.is_unfit = true,
+            _ => self.backoff.fail(cx.now),
+        }
+    }
+
+    /// Estimates what the old master had beyond this replica, unless the loss is known.
+    pub(crate) fn estimate_loss(&mut self, cx: &Context<'_>, plan: &Plan) {
+        if self.loss.bytes.is_none() {
+            self.loss = LossBound {
+                bytes: cx.view().estimate_loss(&plan.old_address, &self.replica),
+                estimated_for: cx.facts(&plan.old_address).map(|facts| facts.run_id.clone()),
+            };
+        }
+    }
+}
+
+/// Publishes `+failover-state-wait-promotion`, once per tenure.
+pub(crate) fn announce(cx: &mut Context<'_>, replica: &HostPort) {
+    if !std::mem::replace(&mut cx.work.tenure.has_sent, true) {
+        cx.publish(EventName::FailoverStateWaitPromotion, replica);
+    }
+}

@@ -1,0 +1,230 @@
+//! After the switch: demotes the old master at once, points the replicas at the new one `parallel-syncs` at a time, and closes the plan.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::event::EventName;
+use sentinel_proto::types::HostPort;
+
+use super::switch::LossBound;
+use crate::decide::data::protection::is_manually_promoted;
+use crate::decide::data::restart::{Verdict, verdict};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, WAIT};
+use crate::reconcile::repair::need::{Need, needs};
+use crate::reconcile::repair::{sync, loss, replicas};
+use crate::decide::groups::Reconf;
+use crate::operation::Operation;
+use crate::commit::{Conclusion, Plan, PlanOutcome, Step};
+use crate::time::MonoTime;
+
+/// `REPLICAOF` also closes the monitor's connection, so a replica may be out of sight for this long afterwards.
+const RECONNECT_PATIENCE_MS: u64 = 1_500;
+/// A switch is usually committed within this time. A faster restart of the new master goes unnoticed.
+const RESTART_MS: u64 = 50;
+const RELEASE_RETRY_MS: u64 = 200;
+
+#[derive(Debug)]
+pub(crate) struct Reconfiguration {
+    since: MonoTime,
+    loss: LossBound,
+    /// Present if the master has handed over by itself.
+    releases: Option<Releases>,
+}
+
+impl Reconfiguration {
+    pub(crate) fn new(cx: &Context<'_>, loss: LossBound, releases: Option<Releases>) -> Self {
+        Self {
+            since: cx.now,
+            loss,
+            releases,
+        }
+    }
+
+    pub(crate) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan) {
+        let needs = needs(cx);
+        replicas::announce_held(cx, &needs);
+        for (replica, need) in &needs {
+            announce_progress(cx, replica, *need);
+        }
+        let is_releasing = self
+            .releases
+            .as_ref()
+            .is_some_and(|releases| releases.after_switch(cx, plan));
+        match cx.group.ledger {
+            Some(_) => sync::attach(cx, &needs),
+            None => self.repoint(cx, plan, &needs),
+        }
+        // Replicas cannot follow a new master that is down or has restarted with less data, and the next failover must not wait.
+        let is_hopeless = || {
+            cx.facts(&cx.group.address)
+                .is_some_and(|facts| facts.sdown_since.is_some())
+                || verdict(&cx.view()).is_some_and(Verdict::replaces)
+                || cx.now.ms_since(self.since) > cx.group.options.failover_timeout_ms
+        };
+        let outcome = match is_releasing || needs.iter().any(|(replica, need)| is_awaited(cx, replica, *need))
+        {
+            false => PlanOutcome::Done,
+            true if is_hopeless() => PlanOutcome::DoneForTimeout,
+            true => return cx.wake_in(ASK_AGAIN_MS),
+        };
+        let loss_bound_bytes = loss::at_close(cx, plan, &self.loss);
+        cx.conclude(
+            plan,
+            Conclusion::Close {
+                outcome,
+                loss_bound_bytes,
+            },
+        );
+    }
+
+    pub(crate) fn take(&mut self, cx: &Context<'_>, plan: &Plan, reply: &Reply<'_>) {
+        match (&reply.command.operation, &mut self.releases) {
+            (Operation::Release { .. }, Some(releases)) => releases.take(cx, reply),
+            (Operation::Follow { .. }, _)
+                if *reply.server == plan.old_address && loss::voids_estimate(cx, reply) =>
+            {
+                self.loss.bytes = None
+            }
+            _ => {}
+        }
+    }
+
+    fn repoint(&self, cx: &mut Context<'_>, plan: &Plan, needs: &[(HostPort, Need)]) {
+        let parallel = usize::try_from(cx.group.options.parallel_syncs)
+            .unwrap_or(1)
+            .max(1);
+        for (replica, need) in needs {
+            let is_paused = plan.cause.is_requested() && *replica == plan.old_address;
+            let need = match &self.releases {
+                // The monitor's report is from before the hand-over.
+                Some(releases) if is_paused && !releases.done.contains(replica) => continue,
+                None if is_paused
+                    && !cx.work.repairs.attempts.contains_key(replica)
+                    && may_demote_at_once(cx, plan) =>
+                {
+                    Need::Demotion
+                }
+                _ => *need,
+            };
+            let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx, plan) < parallel;
+            if is_due && cx.cancel_late_commands(plan, replica).is_ok() {
+                replicas::follow(cx, replica, need, is_paused);
+            }
+        }
+    }
+}
+
+/// Whether the old master of a planned failover is demoted without waiting for the monitors, because its clients are waiting.
+fn may_demote_at_once(cx: &Context<'_>, plan: &Plan) -> bool {
+    let (view, old) = (cx.view(), &plan.old_address);
+    let may_have_restarted = view.shown(&cx.group.address).is_none()
+        && plan
+            .at(Step::Promoted)
+            .is_some_and(|at| cx.wall.0.abs_diff(at.0) > RESTART_MS);
+    !may_have_restarted
+        && verdict(&view).is_none()
+        && view.is_recorded_process(old)
+        && !is_manually_promoted(&view, old)
+}
+
+/// The number of replicas between `reconf_sent` and `reconf_done`. As in Redis Sentinel, none waits for the old master.
+fn syncing(cx: &Context<'_>, plan: &Plan) -> usize {
+    let attempts = cx.work.repairs.attempts.iter();
+    attempts
+        .filter(|(server, attempt)| {
+            **server != plan.old_address
+                && attempt.is_syncing()
+                && cx.now.ms_since(attempt.sent_at) < cx.node.times.reconf_timeout_ms
+        })
+        .count()
+}
+
+/// A reachable replica that does not replicate from the new master yet keeps the plan open.
+fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
+    let attempt = cx.work.repairs.attempts.get(replica);
+    let is_given_up = attempt.is_some_and(|attempt| attempt.stage == Some(Reconf::Done));
+    let is_reconnecting = attempt.is_some_and(|attempt| {
+        attempt.stage.is_some() && cx.now.ms_since(attempt.sent_at) < cx.allow(RECONNECT_PATIENCE_MS)
+    });
+    match need {
+        Need::Nothing | Need::Loading | Need::Foreign | Need::Held(_) => false,
+        Need::Unknown => {
+            !is_given_up
+                && (is_reconnecting
+                    || cx
+                        .facts(replica)
+                        .is_some_and(|facts| facts.is_reachable(cx.now, 1_000)))
+        }
+        Need::Patience => !is_given_up,
+        Need::Demotion | Need::Correction => true,
+    }
+}
+
+/// Publishes `+slave-reconf-inprog`, `+slave-reconf-done` and `-slave-reconf-sent-timeout`.
+fn announce_progress(cx: &mut Context<'_>, replica: &HostPort, need: Need) {
+    while let Some(attempt) = cx.work.repairs.attempts.get_mut(replica) {
+        let (name, stage) = match (attempt.stage, need) {
+            (Some(Reconf::Sent), Need::Patience | Need::Nothing) => {
+                (EventName::SlaveReconfInprog, Reconf::InProgress)
+            }
+            (Some(Reconf::InProgress), Need::Nothing) => (EventName::SlaveReconfDone, Reconf::Done),
+            _ if attempt.is_syncing()
+                && cx.now.ms_since(attempt.sent_at) > cx.node.times.reconf_timeout_ms =>
+            {
+                (EventName::SlaveReconfSentTimeout, Reconf::Done)
+            }
+            _ => return,
+        };
+        attempt.stage = Some(stage);
+        cx.publish(name, replica);
+        replicas::flag(cx, replica, stage);
+    }
+}
+
+/// After a hand-over, both servers must disconnect their clients, end the pause and rewrite their files.
+#[derive(Debug, Default)]
+pub(crate) struct Releases {
+    done: BTreeSet<HostPort>,
+    not_before: Option<MonoTime>,
+}
+
+impl Releases {
+    /// The new master goes first, so that clients which arrive because of the switch are not disconnected again. A lost reply does
+    /// not delay the switch.
+    pub(crate) fn before_switch(&self, cx: &mut Context<'_>, replica: &HostPort) -> Flow {
+        if self.done.contains(replica) || self.not_before.is_some() {
+            return Ok(());
+        }
+        cx.send(replica, Operation::Release { demoted: false });
+        WAIT
+    }
+
+    /// Returns whether a reachable server is still to be released.
+    fn after_switch(&self, cx: &mut Context<'_>, plan: &Plan) -> bool {
+        let mut is_pending = false;
+        for (server, demoted) in [(&plan.old_address, true), (&cx.group.address, false)] {
+            if !self.done.contains(server) {
+                is_pending |= cx.may_answer(server);
+                if cx
+                    .not_before(self.not_before)
+                    .and_then(|()| cx.cancel_late_commands(plan, server))
+                    .is_ok()
+                {
+                    cx.send(server, Operation::Release { demoted });
+                }
+            }
+        }
+        is_pending
+    }
+
+    pub(crate) fn skip(&mut self, server: &HostPort) {
+        self.done.insert(server.clone());
+    }
+
+    /// An old master that refuses because it is still a master is demoted like any other.
+    pub(crate) fn take(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
+        match reply.result.is_answer() {
+            true => self.skip(reply.server),
+            false => self.not_before = Some(cx.now.plus(RELEASE_RETRY_MS)),
+        }
+    }
+}

@@ -1,0 +1,401 @@
+//! Taking writes away from a master that is still reachable, without losing any.
+//!
+//! ```text
+//! Idle --CLIENT PAUSE--> Comparing --the replica has caught up--> [promotion] --> the master steps down
+//!  |  ^                     | the time is up
+//!  |  `--worth another try--+--> abort
+//!  v refused
+//! NoPause --the master steps down first, and reports its final offset--> Comparing
+//! ```
+//!
+//! Invariants:
+//! * While the master is reachable, no promotion is sent without a comparison, and no switch is proposed before it has stepped down.
+//! * If the master steps down so late that the pause may have ended, the comparison counts only if it has taken no write.
+//! * A promotion that is found later is compared again, by the offset at which the replica branched off.
+
+use sentinel_proto::info::ReportedRole;
+use sentinel_proto::role::RoleReport;
+use sentinel_proto::types::{HostPort, WallTime};
+
+use super::pause::{CatchUp, LONGEST_PAUSE_MS, OFFSET_POLL_MS, Pause, Progress};
+use super::promote::{Comparison, Promotion};
+use super::select::reply_within_ms;
+use crate::decide::data::gate::RoleChange;
+use crate::decide::data::selection::better_than_master;
+use crate::decide::data::unrelated::is_unrelated;
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, Stop, WAIT};
+use crate::operation::{Operation, OperationResult};
+use crate::commit::{Plan, PlanCause, PlanOutcome};
+use crate::time::MonoTime;
+
+/// The replica must catch up within this percentage of the pause.
+const CATCH_UP_PERCENT: u64 = 25;
+/// Commands that rely on the pause are sent within this percentage. The rest is for their way to the server.
+const TRUSTED_PERCENT: u64 = 40;
+/// Slow links extend both up to this percentage, which is certain even if the server's clock runs faster.
+const CERTAIN_PERCENT: u64 = 80;
+/// Pauses by one leader before a promotion. A promotion that is found late gets one more.
+const MAX_PAUSES: u32 = 2;
+
+const TIMEOUT: Flow = Err(Stop::Abort(PlanOutcome::RevokeTimeout));
+
+/// The progress on the old master.
+#[derive(Debug, Default)]
+pub(crate) struct Revocation {
+    stage: Stage,
+    pause: Pause,
+    pub(crate) revoked_at: Option<WallTime>,
+    /// It was sent a command to become a replica.
+    pub(crate) may_be_demoted: bool,
+    /// It has confirmed that.
+    is_demoted: bool,
+    /// It refused to become the master again, and is not asked before this time.
+    restore_after: Option<MonoTime>,
+    /// How far its offset moved after the comparison, if known.
+    late_bytes: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+enum Stage {
+    #[default]
+    Idle,
+    /// The server lacks `CLIENT PAUSE WRITE`, or denies it.
+    NoPause,
+    Comparing(CatchUp),
+    /// Nothing can be compared, or the operator accepts the loss.
+    Skipped,
+}
+
+fn percent(catch_up: &CatchUp, percent: u64) -> u64 {
+    catch_up.ms.saturating_mul(percent) / 100
+}
+
+fn deadline(cx: &Context<'_>, catch_up: &CatchUp, share: u64) -> MonoTime {
+    catch_up.answered.plus(
+        cx.allow(percent(catch_up, share))
+            .min(percent(catch_up, CERTAIN_PERCENT)),
+    )
+}
+
+impl Revocation {
+    pub(crate) fn new(cx: &Context<'_>) -> Self {
+        Self {
+            pause: Pause::after(cx.work.tenure.origin),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        !matches!(self.stage, Stage::Idle)
+    }
+
+    /// Skips the revocation where it makes no sense.
+    pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, replica: &HostPort) {
+        // Nothing is sent to an unrelated server at the master's address, or to one that has lost its data.
+        if is_unrelated(&cx.view(), &plan.old_address) || super::rollback::has_lost_data(cx, plan, replica) {
+            *self = Self {
+                stage: Stage::Skipped,
+                ..Self::default()
+            };
+            return;
+        }
+        // The operator names the replica for whose sake the master was fenced. That replica does not replicate from it, so it would
+        // never catch up, and the rollback would make the master writable.
+        let fenced = cx
+            .group
+            .lineage
+            .parked
+            .as_ref()
+            .filter(|_| plan.cause == PlanCause::Named { accept_loss: false });
+        if let Some((run_id, master)) = fenced.zip(cx.facts(&plan.old_address)) {
+            let is_fenced = master.run_id == *run_id && master.follows_itself();
+            match self.stage {
+                Stage::Idle if is_fenced && better_than_master(&cx.view()) == Some(replica) => {
+                    self.stage = Stage::Skipped
+                }
+                // A restart ends the fence.
+                Stage::Skipped if !is_fenced => self.stage = Stage::Idle,
+                _ => {}
+            }
+        }
+    }
+
+    /// Before the promotion, complete once the replica has caught up. After it, complete once the master has also stepped down.
+    pub(crate) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow {
+        let (master, is_promoted) = (&plan.old_address, promotion.is_promoted());
+        let is_reachable = cx.may_serve(master);
+        if is_reachable && cx.work.tenure.unanswered.contains(master) {
+            return cx.cancel_late_commands(plan, master);
+        }
+        let catch_up = match &self.stage {
+            Stage::Skipped => return Ok(()),
+            Stage::Idle | Stage::NoPause if cx.work.in_flight.contains_key(master) => return WAIT,
+            Stage::Idle | Stage::NoPause if !is_reachable => return Ok(()),
+            Stage::Idle => return self.pause(cx, plan, promotion),
+            Stage::NoPause => return self.step_down(cx, plan),
+            Stage::Comparing(catch_up) => catch_up,
+        };
+        let has_caught_up = catch_up.is_reached_by(&promotion.replica);
+        let until = deadline(
+            cx,
+            catch_up,
+            if is_promoted || has_caught_up {
+                TRUSTED_PERCENT
+            } else {
+                CATCH_UP_PERCENT
+            },
+        );
+        if promotion.has_diverged && !has_caught_up {
+            return self.give_up(cx, plan);
+        }
+        if has_caught_up && self.is_demoted {
+            return Ok(());
+        }
+        if cx.now >= until && !self.is_demoted && !is_reachable {
+            self.reset();
+            return Ok(());
+        }
+        if cx.now >= until {
+            let again_at =
+                (is_promoted || catch_up.is_reached()).then(|| catch_up.answered.plus(catch_up.ms));
+            return self.time_out(cx, plan, &promotion.replica, again_at);
+        }
+        match (has_caught_up, is_promoted) {
+            (true, true) => self.step_down(cx, plan),
+            (true, false) => Ok(()),
+            (false, _) => {
+                cx.wake_at(until);
+                self.poll(cx, promotion)
+            }
+        }
+    }
+
+    fn pause(&mut self, cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion) -> Flow {
+        let (replica, is_promoted) = (&promotion.replica, promotion.is_promoted());
+        // Clients do not wait for a replica that has stalled, and no second pause is spent on one that is gone.
+        if !is_promoted && !accepts_loss(plan) {
+            if self.pause.count > 0 && !cx.may_serve(replica) {
+                return TIMEOUT;
+            }
+            if cx.is_slow(replica) {
+                return cx.wait(ASK_AGAIN_MS);
+            }
+        }
+        if self.pause.count >= MAX_PAUSES.saturating_add(is_promoted.into()) {
+            return TIMEOUT;
+        }
+        cx.cancel_late_commands(plan, &plan.old_address)?;
+        let longest_ms = LONGEST_PAUSE_MS.min(cx.group.options.failover_timeout_ms);
+        self.pause
+            .begin(cx, longest_ms, (!is_promoted).then(|| replica.clone()))
+    }
+
+    fn poll(&self, cx: &mut Context<'_>, promotion: &mut Promotion) -> Flow {
+        cx.not_before(promotion.backoff.not_before)?;
+        promotion.backoff.not_before = Some(cx.now.plus(OFFSET_POLL_MS));
+        // ROLE is shorter, but does not say which stream an offset belongs to.
+        let follows = cx
+            .facts(&promotion.replica)
+            .and_then(|facts| facts.report.as_ref()?.follows.as_ref());
+        let needs_info = promotion.is_promoted() || self.is_demoted || follows != Some(&cx.group.address);
+        cx.send(
+            &promotion.replica,
+            if needs_info {
+                Operation::ReadReplication
+            } else {
+                Operation::ReadRole
+            },
+        );
+        cx.wait(OFFSET_POLL_MS)
+    }
+
+    /// `again_at` is the end of this pause, if some replica has caught up and another pause is worthwhile.
+    fn time_out(
+        &mut self,
+        cx: &mut Context<'_>,
+        plan: &Plan,
+        replica: &HostPort,
+        again_at: Option<MonoTime>,
+    ) -> Flow {
+        let is_overdue = cx
+            .work
+            .in_flight
+            .get(replica)
+            .is_some_and(|command| cx.now.ms_since(command.sent) > reply_within_ms(cx));
+        let has_stalled = is_overdue && cx.is_slow(replica);
+        if accepts_loss(plan) || self.is_demoted || again_at.is_none() && !has_stalled {
+            return self.give_up(cx, plan);
+        }
+        cx.not_before(again_at)?;
+        self.reset();
+        if again_at.is_some() {
+            return cx.wait(0);
+        }
+        // The next pause begins when the replica has answered.
+        self.pause.end(cx);
+        WAIT
+    }
+
+    fn give_up(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        if !accepts_loss(plan) {
+            return TIMEOUT;
+        }
+        self.stage = Stage::Skipped;
+        cx.wait(0)
+    }
+
+    /// Fences the master, so that it keeps its data and its replicas still get the rest of it. It is not pointed at the chosen
+    /// replica before the switch, because it would copy whichever server is at that address by now.
+    fn step_down(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
+        if cx.cancel_late_commands(plan, &plan.old_address).is_ok() {
+            let not_after = self.valid_until(cx);
+            self.may_be_demoted |= cx.change_role(&plan.old_address, RoleChange::StepDown, not_after);
+        }
+        cx.wait(ASK_AGAIN_MS)
+    }
+
+    /// Complete once a reachable master takes writes again.
+    pub(super) fn restore(&self, cx: &mut Context<'_>, master: &HostPort) -> Flow {
+        if (self.is_demoted || self.may_be_demoted) && cx.may_answer(master) {
+            if self.restore_after <= Some(cx.now) {
+                cx.change_role(master, RoleChange::StepUp, None);
+            }
+            return WAIT;
+        }
+        if self.pause.may_be_active(cx.now) && cx.may_serve(master) {
+            self.pause.end(cx);
+            return WAIT;
+        }
+        Ok(())
+    }
+
+    /// Discards the comparison.
+    pub(super) fn reset(&mut self) {
+        if let Stage::Comparing(catch_up) = std::mem::take(&mut self.stage) {
+            self.pause.abandon(&catch_up);
+        }
+    }
+
+    fn valid_until(&self, cx: &Context<'_>) -> Option<MonoTime> {
+        match &self.stage {
+            Stage::Comparing(catch_up) if !self.is_demoted => Some(deadline(cx, catch_up, TRUSTED_PERCENT)),
+            _ => None,
+        }
+    }
+
+    fn has_caught_up(&self, replica: &HostPort) -> bool {
+        matches!(&self.stage, Stage::Comparing(catch_up) if catch_up.is_reached_by(replica))
+    }
+
+    pub(crate) fn comparison(&self, cx: &Context<'_>, replica: &HostPort) -> Comparison {
+        Comparison {
+            has_caught_up: self.has_caught_up(replica),
+            valid_until: self.valid_until(cx),
+        }
+    }
+
+    /// The bytes that the old master had beyond this replica, if the two were compared.
+    pub(crate) fn loss(&self, replica: &HostPort) -> Option<u64> {
+        self.late_bytes
+            .filter(|_| self.is_demoted && self.has_caught_up(replica))
+    }
+
+    /// Takes a reply, also for the promotion. `rollback` is the outcome of a rollback in progress; returns the one from now on.
+    pub(crate) fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        promotion: &mut Promotion,
+        reply: &Reply<'_>,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
+        use OperationResult::{Denied, Done, Refused, Unfit, Unreachable};
+        promotion.take(
+            cx,
+            reply,
+            rollback.is_some() || matches!(self.stage, Stage::Comparing(_)),
+        );
+        let paused = self.pause.take(cx, reply);
+        if let (Operation::PauseWrites { rehearsal, .. }, result) = reply.parts() {
+            promotion.is_rehearsed =
+                matches!(result, Done { .. }) && rehearsal.as_ref() == Some(&promotion.replica);
+        }
+        match reply.parts() {
+            // A predecessor has demoted it already.
+            (Operation::PauseWrites { .. }, _)
+                if reply.report().and_then(|report| report.role) == Some(ReportedRole::Replica) =>
+            {
+                self.note_demotion(cx, reply)
+            }
+            (Operation::PauseWrites { .. }, Done { .. }) => {
+                (self.stage, self.revoked_at) =
+                    (paused.map_or(Stage::Skipped, Stage::Comparing), Some(cx.wall))
+            }
+            (Operation::PauseWrites { .. }, Refused(_)) => self.stage = Stage::NoPause,
+            (Operation::ResumeWrites, Done { .. } | Refused(_)) => self.stage = Stage::Idle,
+            (
+                Operation::StepDown { .. },
+                Done {
+                    role: Some(RoleReport::Replica { .. }),
+                    ..
+                },
+            ) => self.note_demotion(cx, reply),
+            (Operation::StepDown { .. }, Denied(_) | Unreachable(_)) => self.may_be_demoted = false,
+            // A master that cannot be demoted must not get a second master beside it.
+            (Operation::StepDown { .. }, Refused(_)) => {
+                self.may_be_demoted = false;
+                return Some(PlanOutcome::RevokeTimeout);
+            }
+            // The master has restarted, which ended the pause.
+            (Operation::StepDown { .. }, Unfit(_)) => {
+                self.may_be_demoted = false;
+                self.reset();
+            }
+            (
+                Operation::StepUp { .. },
+                Done {
+                    role: Some(RoleReport::Master { .. }),
+                    ..
+                },
+            ) => (self.stage, self.is_demoted, self.may_be_demoted) = (Stage::Idle, false, false),
+            (Operation::StepUp { .. }, Refused(_) | Unfit(_)) => {
+                self.restore_after = Some(cx.now.plus(ASK_AGAIN_MS))
+            }
+            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => self.compare(promotion, reply),
+            _ => {}
+        }
+        rollback
+    }
+
+    /// Takes the replica's position. Once it is final, the promotion need not wait.
+    fn compare(&mut self, promotion: &mut Promotion, reply: &Reply<'_>) {
+        if let Stage::Comparing(catch_up) = &mut self.stage
+            && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.take(reply)
+        {
+            promotion.has_diverged |= progress == Progress::Diverged;
+            promotion.backoff.not_before = None;
+        }
+    }
+
+    /// Takes the master's final offset. If it may have taken a write since the pause, the replica is compared again.
+    fn note_demotion(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
+        self.is_demoted = true;
+        // The `PING`s to its replicas move the offset too, but not the write counter.
+        let may_have_written = |paused: &CatchUp, last: &CatchUp| {
+            last.offset > paused.offset
+                && cx.now > paused.sent.plus(percent(paused, CERTAIN_PERCENT))
+                && (paused.mark.is_none() || paused.mark != last.mark)
+        };
+        match (&self.stage, CatchUp::new(cx, reply, LONGEST_PAUSE_MS)) {
+            (Stage::Comparing(paused), Some(last)) if !may_have_written(paused, &last) => {
+                self.late_bytes = Some(last.offset.saturating_sub(paused.offset))
+            }
+            (Stage::Comparing(_), None) => self.late_bytes = None,
+            (_, Some(last)) => (self.stage, self.late_bytes) = (Stage::Comparing(last), Some(0)),
+            (_, None) => self.stage = Stage::Skipped,
+        }
+    }
+}
+
+fn accepts_loss(plan: &Plan) -> bool {
+    plan.cause == PlanCause::Named { accept_loss: true }
+}

@@ -1,0 +1,85 @@
+//! Committing the new master's address, once its promotion is confirmed.
+
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::types::{HostPort, WallTime};
+use smol_str::SmolStr;
+
+use super::promote::{Promotion, Status};
+use crate::decide::data::recording::{adopt, record};
+use crate::reconcile::context::{Context, Flow, WAIT};
+use crate::model::instance::Shown;
+use crate::commit::{Conclusion, Plan, Step};
+
+/// What the failover loses at most.
+#[derive(Debug, Default)]
+pub(crate) struct LossBound {
+    pub(crate) bytes: Option<u64>,
+    /// For an estimate, the `run_id` of the old master.
+    pub(crate) estimated_for: Option<SmolStr>,
+}
+
+pub(crate) fn step(
+    cx: &mut Context<'_>,
+    plan: &Plan,
+    promotion: &mut Promotion,
+    revoked_at: Option<WallTime>,
+) -> Flow {
+    let mut steps: Vec<_> = revoked_at.map(|at| (Step::Revoked, at)).into_iter().collect();
+    if let Status::Promoted(at) = promotion.status {
+        steps.push((Step::Promoted, at));
+    }
+    let conclusion = conclusion(cx, &promotion.replica, promotion.report.as_deref(), steps);
+    promotion.is_switch_proposed |= cx.conclude(plan, conclusion);
+    WAIT
+}
+
+/// The switch, with the promoted process and its replication history. `report` is its INFO right after the promotion.
+pub(crate) fn conclusion(
+    cx: &Context<'_>,
+    replica: &HostPort,
+    report: Option<&InstanceReport>,
+    steps: Vec<(Step, WallTime)>,
+) -> Conclusion {
+    let (address, facts, candidates) = (replica.clone(), cx.facts(replica), &cx.work.candidates);
+    // The promotion closed the monitor's connection, so its last report may be from before. If another process answers by now,
+    // the chosen one is recorded, and the other is judged as a restarted master.
+    let is_chosen = |shown: &Shown| match candidates.run_id(replica) {
+        Some(chosen) => *chosen == shown.run_id,
+        None => facts.is_some_and(|facts| facts.is_shown) && may_have_been_chosen(cx, replica, shown),
+    };
+    let shown = facts
+        .and_then(|facts| facts.shown.as_ref())
+        .filter(|shown| !shown.run_id.is_empty() && is_chosen(shown));
+    let Some(shown) = shown.or(candidates.shown(replica)) else {
+        return Conclusion::Switch { address, steps };
+    };
+    // The monitor may not have seen the new replication ID yet.
+    let mut shown = Shown::clone(shown);
+    if let Some(report) = report.filter(|_| shown.role != ReportedRole::Master) {
+        shown.update(report, None, cx.now);
+    }
+    let view = cx.view();
+    Conclusion::SwitchTo {
+        address,
+        steps,
+        branches: adopt(&view, replica, &shown),
+        process: Box::new(record(&view, &shown, true)),
+    }
+}
+
+/// For a leader that has not seen the choice. A process that was started as a master has no former replication ID.
+fn may_have_been_chosen(cx: &Context<'_>, replica: &HostPort, shown: &Shown) -> bool {
+    let is_recorded = cx
+        .group
+        .lineage
+        .servers
+        .get(replica)
+        .is_none_or(|record| record.run_id == shown.run_id);
+    let age_s = cx
+        .group
+        .plan
+        .as_deref()
+        .map_or(0, |plan| plan.age_ms(cx.wall) / 1_000);
+    let is_older = shown.uptime_s.is_none_or(|uptime_s| uptime_s >= age_s);
+    is_recorded || shown.memory.followed.is_some() || shown.former.is_some() && is_older
+}

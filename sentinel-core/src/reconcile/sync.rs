@@ -1,0 +1,411 @@
+//! A failover under `durability sync`, automatic or planned. The ledger decides which server may be promoted.
+//!
+//! ```text
+//! Starting --planned: pause writes--> Pausing --> CatchingUp --> Fencing --> Promoted --Switch--> Reconfiguring --> Close
+//!    |  \                                            |             ^
+//!    |   `--automatic, or the master is gone---------|-------------'
+//!    v the master is back                            v no replica catches up
+//!  Close                                          CatchUpFailed --resume writes--> Close
+//!
+//! Fencing: fence the replicas, then the master -> commit their releases and the choice -> promote
+//! ```
+//!
+//! A successor starts again at the top. A plan may close in any state: replicas are attached again only if the committed
+//! master process still serves, and otherwise the next plan continues from the ledger.
+
+use std::collections::BTreeSet;
+
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+use sentinel_proto::types::{HostPort, WallTime};
+
+use super::context::{Context, Flow, Input, LOOK_AGAIN_MS, Reply, Stop, WAIT};
+use super::repair::sync::{self, fence, is_due, receipts};
+use super::steps::hold;
+use super::steps::pause::{CatchUp, LONGEST_PAUSE_MS, Pause};
+use super::steps::promote::announce;
+use super::steps::reconfigure::Reconfiguration;
+use super::steps::switch::{LossBound, conclusion};
+use crate::decide::data::gate::RoleChange;
+use crate::decide::data::sync;
+use crate::deadlines::silence_ms;
+use crate::model::durability::{Ledger, Receipt};
+use crate::model::history::Position;
+use crate::operation::{Crash, Operation, OperationResult};
+use crate::decide::quorum::sync::is_replicating;
+use crate::decide::quorum::{is_seen_serving, witness};
+use crate::commit::{Conclusion, LedgerChange, Phase, Plan, PlanCause, PlanOutcome, Step};
+use crate::time::MonoTime;
+
+/// Short, because a successor pauses again. If it runs out, the old master is ahead when it is fenced, and is promoted again.
+const PAUSE_MS: u64 = 1_500;
+/// All replicas get this long to catch up, so that priority can decide between them.
+const ALL_CAUGHT_UP_MS: u64 = 100;
+const ONE_CAUGHT_UP_MS: u64 = 1_000;
+/// A plan that has no candidate by then is closed.
+const CHOICE_MS: u64 = 2_500;
+
+#[derive(Debug, Default)]
+pub(super) struct SyncFailover {
+    state: State,
+    pause: Pause,
+    /// The master may be paused, and this node has not yet tried to end that.
+    owes_resume: bool,
+    /// When the plan last waited for a slow server, or for the proxies.
+    waited_at: Option<MonoTime>,
+    /// Servers whose promotion failed.
+    failed: BTreeSet<HostPort>,
+    /// A server that was found unfenced after a restart, with the version of the ledger that did not know it.
+    alarm: Option<(u64, HostPort)>,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    /// An automatic plan fences from this state, because it has no pause to record.
+    #[default]
+    Starting,
+    Pausing,
+    CatchingUp(CatchUp),
+    CatchUpFailed,
+    /// With the pause, if a replica has caught up during it.
+    Fencing(Option<CatchUp>),
+    Promoted(Box<Promoted>),
+    Reconfiguring(Reconfiguration),
+}
+
+#[derive(Debug)]
+struct Promoted {
+    server: HostPort,
+    receipt: Receipt,
+    report: InstanceReport,
+    at: WallTime,
+    loss: LossBound,
+}
+
+impl SyncFailover {
+    pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
+        if matches!(plan.phase, Phase::Switched { .. }) {
+            self.state = match std::mem::take(&mut self.state) {
+                same @ State::Reconfiguring(_) => same,
+                State::Promoted(promoted) => {
+                    State::Reconfiguring(Reconfiguration::new(cx, promoted.loss, None))
+                }
+                _ => State::Reconfiguring(Reconfiguration::new(cx, LossBound::default(), None)),
+            };
+        }
+        match (&mut self.state, input, cx.group.ledger.as_deref()) {
+            (State::Reconfiguring(reconfiguration), Input::Look, _) => {
+                reconfiguration.step(cx, plan);
+                sync::maintain(cx);
+            }
+            (_, Input::Reply(reply), _) => self.take(cx, reply),
+            (_, Input::Look, None) => {}
+            (_, Input::Look, Some(ledger)) => {
+                cx.wake_in(LOOK_AGAIN_MS);
+                match self.act(cx, plan, &sync::upgraded(cx, ledger)) {
+                    // The pause is ended first, because commands for a closed plan are not sent.
+                    Err(Stop::Abort(_)) if self.owes_resume => self.pause.end(cx),
+                    Err(Stop::Abort(outcome)) => cx.close(plan, outcome),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) -> Flow {
+        if let State::Promoted(promoted) = &mut self.state {
+            return promoted.commit(cx, plan, ledger);
+        }
+        let is_serving = sync::is_serving(&cx.view(), ledger);
+        if plan.cause.is_requested() {
+            self.await_slow_servers(cx, plan, ledger)?;
+            if !ledger.replicas.is_empty() {
+                self.catch_up(cx, plan, ledger, is_serving)?;
+            }
+        } else if receipts(cx).is_empty() && has_returned(cx, plan, is_serving) {
+            // The plan may have been committed late, and a replica may have heard from the master since.
+            return Err(Stop::Abort(PlanOutcome::MasterReturned));
+        }
+        self.fence_all(cx, plan, ledger);
+        self.promote(cx, plan, ledger, is_serving)
+    }
+
+    /// A planned failover needs the master and every sync replica, so it does not pause writes while one of them is slow.
+    fn await_slow_servers(&mut self, cx: &Context<'_>, plan: &Plan, ledger: &Ledger) -> Flow {
+        let waits = matches!(self.state, State::Starting)
+            && !accepts_loss(plan)
+            && receipts(cx).is_empty()
+            && cx.now.ms_since(cx.work.tenure.started) < cx.allow(silence_ms(cx.group.options.down_after_ms))
+            && ledger
+                .replicas
+                .keys()
+                .chain([&cx.group.address])
+                .any(|server| cx.is_slow(server));
+        if waits {
+            self.waited_at = Some(cx.now);
+            return WAIT;
+        }
+        Ok(())
+    }
+
+    fn catch_up(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger, is_serving: bool) -> Flow {
+        let catch_up = match &self.state {
+            State::Starting | State::Pausing if is_serving => {
+                (self.state, self.owes_resume) = (State::Pausing, true);
+                hold::step(cx).inspect_err(|_| self.waited_at = Some(cx.now))?;
+                let ms = PAUSE_MS
+                    .saturating_add(cx.slack_ms.saturating_mul(2))
+                    .min(LONGEST_PAUSE_MS);
+                return self.pause.begin(cx, ms, None);
+            }
+            State::CatchingUp(catch_up) => catch_up,
+            State::CatchUpFailed if accepts_loss(plan) => return self.begin_fencing(cx, None),
+            State::CatchUpFailed => return Err(Stop::Abort(PlanOutcome::RevokeTimeout)),
+            _ => return Ok(()),
+        };
+        let wanted = ledger
+            .replicas
+            .keys()
+            .filter(|server| named(plan).is_none_or(|named| named == *server));
+        let (ready, behind): (Vec<_>, Vec<_>) = wanted.partition(|server| catch_up.is_reached_by(server));
+        let waited_ms = cx.now.ms_since(catch_up.answered);
+        if !ready.is_empty()
+            && (behind.is_empty() || waited_ms > ALL_CAUGHT_UP_MS.saturating_add(cx.soft.round_trip_ms()))
+        {
+            return self.begin_fencing(cx, Some(catch_up.clone()));
+        }
+        if waited_ms > cx.allow(ONE_CAUGHT_UP_MS) {
+            self.state = State::CatchUpFailed;
+            return self.catch_up(cx, plan, ledger, is_serving);
+        }
+        for server in behind {
+            if is_due(cx, server) {
+                cx.send(server, Operation::ReadAll);
+            }
+        }
+        WAIT
+    }
+
+    fn begin_fencing(&mut self, cx: &mut Context<'_>, caught_up: Option<CatchUp>) -> Flow {
+        self.state = State::Fencing(caught_up);
+        sync::forget_delays(cx);
+        Ok(())
+    }
+
+    /// The master comes last, so that it keeps serving if a sync replica cannot be fenced.
+    fn fence_all(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) {
+        let view = cx.view();
+        let is_sealed = accepts_loss(plan) || is_sealed(cx, ledger);
+        // After a restart, this node may not have applied the choice that explains a master.
+        let earlier = self
+            .alarm
+            .take()
+            .filter(|(version, _)| *version == ledger.version);
+        self.alarm = earlier.or_else(|| Some((ledger.version, sync::unparked(&view)?.clone())));
+        for server in cx.group.servers() {
+            let is_next = match *server == cx.group.address {
+                true => is_sealed && view.shown(server).is_some(),
+                false => {
+                    ledger.replicas.contains_key(server)
+                        || view.shown(server).is_some()
+                            && !sync::is_alias(&view, server)
+                            && !self.is_alias_of_choice(cx, plan, server)
+                }
+            };
+            if is_next {
+                fence(cx, server);
+            }
+        }
+    }
+
+    /// A choice empties the ledger's list of replicas, by which second addresses are otherwise recognised. Fencing the chosen
+    /// process through one would close the connection that promotes it, or undo the promotion.
+    fn is_alias_of_choice(&self, cx: &Context<'_>, plan: &Plan, server: &HostPort) -> bool {
+        let view = cx.view();
+        let run_id = |server| view.last_shown(server).map(|shown| &shown.run_id);
+        plan.phase.replica().is_some_and(|chosen| {
+            chosen != server && !self.failed.contains(chosen) && run_id(chosen) == run_id(server)
+        })
+    }
+
+    /// Commits a choice once the receipts allow one, then promotes that server.
+    fn promote(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger, is_serving: bool) -> Flow {
+        let master = &cx.group.address;
+        // A planned failover also keeps unconfirmed writes, so it needs the master's last offset.
+        let awaits_master = plan.cause.is_requested()
+            && (is_serving || cx.work.in_flight.contains_key(master))
+            && !receipts(cx).contains_key(master);
+        let chosen = receipts(cx).iter().find(|(server, receipt)| {
+            !self.failed.contains(*server) && ledger.may_promote(plan.failover_epoch, server, receipt)
+        });
+        let age_ms = cx.now.ms_since(self.waited_at.unwrap_or(cx.work.tenure.started));
+        if let Some((server, receipt)) = chosen.map(|(server, receipt)| (server.clone(), receipt.clone())) {
+            if is_due(cx, &server)
+                && cx.change_role(&server, RoleChange::PromoteParked(&receipt), None)
+                && plan.phase.replica().is_some()
+            {
+                announce(cx, &server);
+            }
+        } else if !awaits_master && let Some(choice) = self.choice(cx, plan, ledger) {
+            sync::propose(cx, choice);
+        } else if age_ms > CHOICE_MS.saturating_add(cx.slack_ms.saturating_mul(3)) {
+            return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
+        }
+        WAIT
+    }
+
+    fn choice(&self, cx: &Context<'_>, plan: &Plan, ledger: &Ledger) -> Option<LedgerChange> {
+        let (view, fenced) = (cx.view(), receipts(cx));
+        if !accepts_loss(plan) && !is_sealed(cx, ledger) {
+            return None;
+        }
+        // Confirmed writes must not depend on a clock, so the master's write counter has to agree that the pause held.
+        let is_same_process = fenced
+            .get(&cx.group.address)
+            .is_some_and(|master| master.run_id == ledger.master);
+        let mark = cx
+            .work
+            .ledger
+            .as_ref()
+            .and_then(|work| work.master_mark)
+            .filter(|_| is_same_process);
+        let last_write = match &self.state {
+            State::Fencing(Some(pause))
+                if cx.now < pause.sent.plus(pause.ms) && mark.is_some() && mark == pause.mark =>
+            {
+                pause.replid.clone().map(|id| Position {
+                    id,
+                    offset: pause.offset,
+                })
+            }
+            _ => None,
+        };
+        let mut next = match named(plan).filter(|_| accepts_loss(plan)) {
+            Some(kept) => ledger.overridden(fenced.get(kept)?, fenced, &cx.group.address),
+            None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
+            None => ledger.released(fenced, false).ok()?,
+        };
+        let allowed = |server: &HostPort| {
+            !self.failed.contains(server)
+                && match named(plan) {
+                    Some(named) => server == named || *server == plan.old_address && !accepts_loss(plan),
+                    None if !plan.cause.is_requested() && sync::keeps_master(&view) => {
+                        *server == plan.old_address
+                    }
+                    None => sync::exclusion(&view, fenced, server).is_none(),
+                }
+        };
+        let chosen = sync::best(&view, &next, fenced, plan.cause.is_requested(), allowed).ok()?;
+        next.choose(plan.failover_epoch, &chosen, fenced.get(&chosen)?);
+        next.alarm = next.alarm.or(self.alarm.clone().map(|(_, server)| server));
+        Some(LedgerChange::Choose {
+            ledger: next,
+            executor_generation: plan.executor_generation,
+            refused: sync::refusals(&view, fenced, Some(&chosen)),
+            at: cx.wall,
+        })
+    }
+
+    fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+        let paused = self.pause.take(cx, reply);
+        match (reply.parts(), &mut self.state) {
+            ((Operation::PauseWrites { .. }, _), State::Pausing) => {
+                self.state = paused.map_or(State::CatchUpFailed, State::CatchingUp)
+            }
+            ((Operation::ReadAll, _), State::CatchingUp(catch_up)) => drop(catch_up.take(reply)),
+            ((Operation::ResumeWrites, _), _) => self.owes_resume = false,
+            ((_, OperationResult::Denied(_)), _) => {}
+            ((Operation::Promote { .. } | Operation::Unpark { .. }, _), _) => {
+                let report = reply
+                    .report()
+                    .filter(|report| report.role == Some(ReportedRole::Master));
+                let server = reply.server.clone();
+                if let Some((report, receipt)) = report.cloned().zip(report.and_then(Receipt::of)) {
+                    self.state = State::Promoted(Box::new(Promoted {
+                        server,
+                        receipt,
+                        report,
+                        at: cx.wall,
+                        loss: LossBound::default(),
+                    }));
+                    cx.crash_if_armed(Crash::AfterPromotion);
+                } else {
+                    sync::forget_receipt(cx, &server);
+                    self.failed.insert(server);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Promoted {
+    fn commit(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) -> Flow {
+        if !ledger.is_chosen(plan.failover_epoch, &self.server, &self.receipt) {
+            return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
+        }
+        let old = receipts(cx)
+            .values()
+            .find(|receipt| receipt.run_id == ledger.master);
+        // With strays, the ledger's master is already the promoted server.
+        let old = old.filter(|_| ledger.replicas.is_empty());
+        let branch = old
+            .zip(self.receipt.fork.as_ref())
+            .filter(|(old, fork)| old.position.id == fork.id);
+        self.loss.bytes = branch.map(|(old, fork)| old.position.offset.saturating_sub(fork.offset));
+        let conclusion = match self.server == cx.group.address {
+            true => Conclusion::Close {
+                outcome: PlanOutcome::MasterReturned,
+                loss_bound_bytes: self.loss.bytes,
+            },
+            false => conclusion(
+                cx,
+                &self.server,
+                Some(&self.report),
+                vec![(Step::Promoted, self.at)],
+            ),
+        };
+        let change = LedgerChange::Conclude {
+            ledger: ledger.switched(&self.receipt, receipts(cx)),
+            executor_generation: plan.executor_generation,
+            conclusion,
+            at: cx.wall,
+        };
+        sync::propose(cx, change);
+        WAIT
+    }
+}
+
+/// Whether the reason for an automatic plan is gone. If the master answered, but had restarted or could not confirm, it must also
+/// reach a replica again.
+fn has_returned(cx: &Context<'_>, plan: &Plan, is_serving: bool) -> bool {
+    match plan
+        .evidence
+        .iter()
+        .any(|evidence| evidence.class == EvidenceClass::Foreign)
+    {
+        true => is_serving && is_replicating(cx.group, cx.soft, cx.now),
+        false => {
+            is_serving && is_seen_serving(cx.group, cx.soft, cx.now)
+                || witness(cx.group, cx.soft, cx.now).is_some()
+        }
+    }
+}
+
+/// Whether every sync replica is fenced, destroyed, or so clearly unreachable that the master should vouch for it.
+fn is_sealed(cx: &Context<'_>, ledger: &Ledger) -> bool {
+    ledger.replicas.iter().all(|(server, replica)| {
+        replica.run_id.is_none()
+            || receipts(cx).contains_key(server)
+            || ledger.strays.is_some() && !cx.may_serve(server)
+    })
+}
+
+fn accepts_loss(plan: &Plan) -> bool {
+    plan.cause == PlanCause::Named { accept_loss: true }
+}
+
+/// The server that an operator named. A named plan without a replica is about the master's own address.
+fn named(plan: &Plan) -> Option<&HostPort> {
+    matches!(plan.cause, PlanCause::Named { .. }).then(|| plan.phase.replica().unwrap_or(&plan.old_address))
+}

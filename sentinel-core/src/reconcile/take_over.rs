@@ -1,0 +1,51 @@
+//! Replaces a failover leader that is gone, has a stalled disk, no longer watches the master, or makes no progress.
+
+use super::context::Context;
+use crate::commit::{Phase, Plan, PlanCause};
+use crate::observe::delegation::successor;
+
+/// A failover leader whose connection is missing may just be reconnecting.
+const RECONNECT_GRACE_MS: u64 = 100;
+/// A leader that makes no progress before the switch for this long is replaced.
+const PROGRESS_PATIENCE_MS: u64 = 3_000;
+/// A forced failover may have to wait for a replica to catch up.
+const FORCED_PATIENCE_MS: u64 = 12_000;
+/// A phase that may take all of `failover-timeout` gets this much longer.
+const TIMEOUT_GRACE_MS: u64 = 5_000;
+/// How often to look again while no sentinel could take over.
+const NO_SUCCESSOR_MS: u64 = 500;
+
+/// Watches another sentinel's plan. The Raft leader takes it over, or assigns it to a sentinel that watches the master.
+pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
+    let (node, name) = (cx.node, &cx.group.name);
+    let Some(seen) = &mut cx.work.seen else { return };
+    let stalled = &node.infrastructure.stalled;
+    let is_stalled = stalled.contains(&plan.executor) && !stalled.contains(&node.me);
+    let is_present =
+        node.state.watches(plan.executor, name) && node.connected.contains(&plan.executor) && !is_stalled;
+    // Followers note this too, so that a new Raft leader need not wait again.
+    seen.executor_missing_since = (!is_present).then(|| seen.executor_missing_since.unwrap_or(cx.now));
+    let patience = match (&plan.phase, &plan.cause) {
+        (Phase::Switched { .. }, _) | (_, PlanCause::Coordinated) => cx
+            .group
+            .options
+            .failover_timeout_ms
+            .saturating_add(TIMEOUT_GRACE_MS),
+        (_, PlanCause::Forced | PlanCause::Named { .. }) => FORCED_PATIENCE_MS,
+        _ => PROGRESS_PATIENCE_MS,
+    };
+    // A phase has up to three steps.
+    let stuck = seen
+        .progressed
+        .plus(patience.saturating_add(cx.slack_ms.saturating_mul(3)));
+    let due = seen
+        .executor_missing_since
+        .map_or(stuck, |since| since.plus(RECONNECT_GRACE_MS).min(stuck));
+    if !node.leads() || !node.has_majority || cx.not_before(Some(due)).is_err() {
+        return;
+    }
+    match successor(&node.state, node.me, plan.executor, &node.connected, name) {
+        Some(executor) => cx.reassign(plan, executor),
+        None => cx.wake_in(NO_SUCCESSOR_MS),
+    }
+}

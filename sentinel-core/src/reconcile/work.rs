@@ -1,0 +1,152 @@
+//! What the executor remembers of one group, apart from the state of a procedure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sentinel_proto::types::HostPort;
+
+use super::candidate::Candidates;
+use super::repair::Repairs;
+use super::repair::sync::LedgerWork;
+use super::request::Question;
+use super::steps::select::Inquiry;
+use crate::decide::groups::proposal::Proposing;
+use crate::operation::{Guard, Operation, PlanMark};
+use crate::commit::{Group, Plan, PlanOutcome};
+use crate::time::MonoTime;
+
+/// A plan that is older than this when it is applied here may have been started before this node restarted.
+const JUST_OPENED_MS: u64 = 1_000;
+/// The same for a forced failover, whose pause may still be in force.
+const JUST_FORCED_MS: u64 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct Work {
+    pub(super) in_flight: BTreeMap<HostPort, InFlight>,
+    pub(super) proposing: Proposing,
+    /// When to look again, unless something happens first.
+    pub(super) wake: Option<MonoTime>,
+    /// The open plan, whichever sentinel leads it.
+    pub(super) seen: Option<Box<SeenPlan>>,
+    pub(super) candidates: Candidates,
+    /// Meaningful while a procedure runs.
+    pub(super) tenure: Tenure,
+    pub(super) hold: Option<Box<super::steps::hold::Hold>>,
+    pub(super) inquiry: Option<Inquiry>,
+    pub(super) questions: Vec<Question>,
+    /// This process has granted a request while no plan was open, and has not led a plan since.
+    pub(super) expects_plan: bool,
+    pub(super) repairs: Repairs,
+    /// Present while the group has a ledger.
+    pub(super) ledger: Option<Box<LedgerWork>>,
+}
+
+/// A command that awaits its reply.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) number: u64,
+    pub(super) operation: Operation,
+    pub(super) guard: Guard,
+    pub(super) sent: MonoTime,
+}
+
+#[derive(Debug)]
+pub(super) struct SeenPlan {
+    mark: PlanMark,
+    opened: MonoTime,
+    /// When its phase, replica or generation last changed.
+    pub(super) progressed: MonoTime,
+    pub(super) executor_missing_since: Option<MonoTime>,
+}
+
+impl Work {
+    /// Takes a new committed state of the group.
+    pub(super) fn follow(&mut self, group: &Group, now: MonoTime) {
+        LedgerWork::follow(&mut self.ledger, group);
+        let mark = group.plan.as_deref().map(PlanMark::of);
+        if mark.as_ref() == self.seen.as_ref().map(|seen| &seen.mark) {
+            return;
+        }
+        let before = self.seen.take();
+        self.proposing = Proposing::default();
+        self.seen = mark.map(|mark| {
+            let same = before.filter(|before| before.mark.failover_epoch == mark.failover_epoch);
+            Box::new(SeenPlan {
+                mark,
+                opened: same.map_or(now, |before| before.opened),
+                progressed: now,
+                executor_missing_since: None,
+            })
+        });
+    }
+}
+
+/// This node's time as the failover leader of one generation of a plan.
+#[derive(Debug, Default)]
+pub(super) struct Tenure {
+    /// The failover epoch and the generation.
+    pub(super) of: (u64, u32),
+    /// `failover-timeout` counts from here.
+    pub(super) started: MonoTime,
+    pub(super) origin: Origin,
+    /// Another sentinel, or an earlier process of this one, led the plan before.
+    pub(super) is_inherited: bool,
+    /// The first choice that this node sees may already have been acted on.
+    pub(super) may_have_begun: bool,
+    /// `+failover-state-wait-promotion` was published: this node has sent a promotion or a hand-over.
+    pub(super) has_sent: bool,
+    /// Servers on which the previous leader's connections are closed.
+    pub(super) fenced: BTreeSet<HostPort>,
+    /// Servers that did not reply to a command of this node, which may still arrive.
+    pub(super) unanswered: BTreeSet<HostPort>,
+    /// This end of the plan was proposed.
+    pub(super) closing: Option<PlanOutcome>,
+}
+
+/// Since when somebody else may have sent commands for the plan.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// Never: this node has led it from the start.
+    #[default]
+    Own,
+    TakenOver {
+        opened: MonoTime,
+    },
+    Unknown,
+}
+
+impl Tenure {
+    pub(super) fn new(cx: &super::context::Context<'_>, plan: &Plan) -> Self {
+        // The process that proposed a plan has seen all of it, however late it was committed.
+        let is_proposer = cx.soft.plan_proposed == Some(plan.failover_epoch);
+        let age_ms = plan.age_ms(cx.wall);
+        let is_resumed = !is_proposer && age_ms > cx.now.ms_since(cx.node.started);
+        let just_ms = if plan.cause.revokes() {
+            JUST_FORCED_MS
+        } else {
+            JUST_OPENED_MS
+        };
+        let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.executor_generation <= 1;
+        let is_witnessed = is_proposer || !is_resumed && (is_expected || age_ms <= just_ms);
+        let opened = cx
+            .work
+            .seen
+            .as_ref()
+            .filter(|_| is_witnessed)
+            .map(|seen| seen.opened);
+        let origin = match opened {
+            Some(_) if plan.executor_generation <= 1 => Origin::Own,
+            Some(opened) => Origin::TakenOver { opened },
+            None => Origin::Unknown,
+        };
+        // A replica that the operator named is in the plan from its beginning.
+        let is_just_named = plan.cause.revokes() && origin == Origin::Own && opened == Some(cx.now);
+        Self {
+            of: (plan.failover_epoch, plan.executor_generation),
+            started: cx.now,
+            origin,
+            is_inherited: is_resumed || plan.executor_generation > 1,
+            may_have_begun: is_resumed || plan.phase.replica().is_some() && !is_just_named,
+            ..Self::default()
+        }
+    }
+}

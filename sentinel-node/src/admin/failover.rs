@@ -1,0 +1,313 @@
+//! What operators order about a master's data: a failover, also to a named replica, and what may be given up for it.
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Json, Response};
+use sentinel_core::operators::loss_text;
+use sentinel_core::commit::{Command, Signature};
+use sentinel_proto::command::FailoverKind;
+
+use sentinel_proto::{HostPort, MasterName};
+use serde::Deserialize;
+
+use crate::changes::control::ControlError;
+use crate::changes::control::Write;
+use sentinel_core::commit::Rejection;
+
+use super::failure::Failure;
+use super::model::Health;
+use super::model::Prediction;
+use super::routes::{Admin, allowed, changed, refused};
+
+/// Parameters of a failover. A misspelt `dry_run` must not begin one.
+#[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Wanted {
+    /// Only report what would happen.
+    #[serde(default)]
+    dry_run: bool,
+    /// The replica to promote.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
+    to: Option<String>,
+    /// Promote it even if it lacks data that other servers have.
+    #[serde(default)]
+    accept_loss: bool,
+    /// Use Redis's FAILOVER command.
+    #[serde(default)]
+    coordinated: bool,
+}
+
+impl Wanted {
+    fn kind(&self) -> Result<FailoverKind, Failure> {
+        let contradiction = |error: &str, remedy: &str| Failure::new(StatusCode::BAD_REQUEST, error, remedy);
+        match (&self.to, self.accept_loss, self.coordinated) {
+            (Some(_), _, true) => Err(contradiction(
+                "a coordinated failover chooses the replica by itself",
+                "leave out 'to' or 'coordinated'",
+            )),
+            (None, true, _) => Err(contradiction(
+                "accept_loss needs a replica",
+                "add to=host:port; 'sentinel-node topology' shows the replicas",
+            )),
+            (None, false, true) => Ok(FailoverKind::Coordinated),
+            (None, false, false) => Ok(FailoverKind::Plain),
+            (Some(to), accept_loss, false) => Ok(FailoverKind::To {
+                target: address(to)?,
+                accept_loss,
+            }),
+        }
+    }
+}
+
+pub(super) fn address(text: &str) -> Result<HostPort, Failure> {
+    text.parse().map_err(|_| {
+        Failure::new(
+            StatusCode::BAD_REQUEST,
+            format!("'{text}' is not a host:port address"),
+            "'sentinel-node topology' shows the servers' addresses",
+        )
+    })
+}
+
+pub(super) fn bad_query(rejected: &QueryRejection) -> Failure {
+    Failure::new(
+        StatusCode::BAD_REQUEST,
+        format!("invalid parameter: {}", rejected.body_text()),
+        "/v1/openapi.json lists the parameters; nothing was changed",
+    )
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/failover", operation_id = "orders_failover",
+    summary = "Start a failover, or predict it with dry_run",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Wanted),
+    responses((status = 200, body = FailoverAnswer))
+)]
+pub(super) async fn failover(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<Wanted>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    let Query(wanted) = query.map_err(|rejected| bad_query(&rejected))?;
+    let kind = wanted.kind()?;
+    if !wanted.dry_run {
+        return Ok(changed(
+            admin
+                .context
+                .operations
+                .change(by, Write::Failover(name, kind))
+                .await,
+        ));
+    }
+    let prediction = predict(&admin, name, kind)
+        .await
+        .map_err(|error| refused(&error))?;
+    Ok(Json(prediction).into_response())
+}
+
+/// Who would take over, and at what price.
+async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<Prediction, ControlError> {
+    let state = admin.context.view.state.load_full();
+    let from = state.groups.get(&name).map(|group| group.address.to_string());
+    let accepts_loss = matches!(
+        kind,
+        FailoverKind::To {
+            accept_loss: true,
+            ..
+        }
+    );
+    let target = admin.context.control.would_promote(name.clone(), kind).await?;
+    let explained = (admin.why)(Some(name)).await.and_then(|mut all| all.pop());
+    let explained = explained.as_ref();
+    let loss_bytes = explained.and_then(|e| e.loss_if_asked(target.as_ref(), accepts_loss));
+    let switch_ms = explained.and_then(|e| e.forecast.switch_ms);
+    let (from, to) = (from.unwrap_or_default(), target.map(|target| target.to_string()));
+    let who = to.as_deref().unwrap_or("a replica that another sentinel chooses");
+    let time = switch_ms.map_or_else(String::new, |ms| format!(" in about {ms} ms"));
+    let loss = loss_text(loss_bytes);
+    Ok(Prediction {
+        prediction: format!("{who} would take the place of {from}{time}, {loss}"),
+        from,
+        to,
+        loss_bytes,
+        switch_ms,
+    })
+}
+
+/// Whose data counts; without it, the master's.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Truth {
+    /// The Redis server.
+    #[param(pattern = "^.+:[0-9]{1,5}$")]
+    server: Option<String>,
+    /// Only name the server that would be kept.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/accept-loss", operation_id = "orders_give_up",
+    summary = "Keep one server's data and discard conflicting writes",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), Truth),
+    responses((status = 200, body = FailoverAnswer))
+)]
+pub(super) async fn give_up(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<Truth>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    let Query(truth) = query.map_err(|rejected| bad_query(&rejected))?;
+    let server = truth.server.as_deref().map(address).transpose()?;
+    if truth.dry_run {
+        let prediction = predict_kept(&admin, name, server).await;
+        return Ok(Json(prediction.map_err(|error| refused(&error))?).into_response());
+    }
+    Ok(changed(
+        admin.context.operations.accept_loss(by, name, server).await,
+    ))
+}
+
+async fn predict_kept(
+    admin: &Admin,
+    name: MasterName,
+    server: Option<HostPort>,
+) -> Result<Prediction, ControlError> {
+    let state = admin.context.view.state.load_full();
+    let group = state.groups.get(&name).ok_or(ControlError::Rejected(
+        sentinel_core::commit::Rejection::NoSuchMaster,
+    ))?;
+    let kept = match server {
+        None if group.ledger.is_some() => admin.context.control.would_keep(name).await?,
+        server => server,
+    };
+    let kept = kept.as_ref().unwrap_or(&group.address).to_string();
+    Ok(Prediction {
+        prediction: format!(
+            "The data of {kept} would be kept, and conflicting writes on other servers discarded"
+        ),
+        from: group.address.to_string(),
+        to: Some(kept),
+        loss_bytes: None,
+        switch_ms: None,
+    })
+}
+
+/// Its end is `.../resume`, as that of a suspension.
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/pause", operation_id = "orders_pause",
+    summary = "Stop failovers and repairs",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn pause(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    Ok(changed(admin.context.operations.pause(by, name).await))
+}
+
+/// The parameters are options and their values, as in `SENTINEL SET`: all are changed, or none.
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/options", operation_id = "orders_set",
+    summary = "Set the options in the query or a URL-encoded body, atomically",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path), ("quorum" = Option<u64>, Query, description = "Any option of SENTINEL SET can be a parameter")),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn set(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
+    headers: HeaderMap,
+    body: bytes::Bytes,
+) -> Result<Response, Failure> {
+    let master = allowed(&admin, &name, &headers)?;
+    let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
+    if pairs.is_empty() {
+        pairs.extend(form_urlencoded::parse(&body).into_owned());
+    }
+    if pairs.is_empty() {
+        let remedy = "give at least one, such as auto-failover=no";
+        return Err(Failure::new(
+            StatusCode::BAD_REQUEST,
+            "no option was given",
+            remedy,
+        ));
+    }
+    let changes = admin.context.operations.named_options(pairs).map_err(|error| {
+        let remedy = "the configuration reference lists the options; nothing was changed";
+        Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)
+    })?;
+    let command = Command::SetOptions { master, changes };
+    Ok(changed(admin.context.operations.change(by, command).await))
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/reset", operation_id = "orders_reset",
+    summary = "Forget unreachable replicas and sentinels",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn reset(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let masters = vec![allowed(&admin, &name, &headers)?];
+    let command = Command::Reset { masters };
+    Ok(changed(admin.context.operations.change(by, command).await))
+}
+
+#[utoipa::path(
+    post, path = "/v1/masters/{name}/resume", operation_id = "orders_resume",
+    summary = "End a pause or a suspension",
+    description = "Needs a token with the role operator.",
+    params(("name" = String, Path)),
+    responses((status = 200, body = Health))
+)]
+pub(super) async fn resume(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+    Extension(by): Extension<Signature>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let name = allowed(&admin, &name, &headers)?;
+    let command = Command::Resume { master: name.clone() };
+    match admin.context.operations.change(by, command).await {
+        Err(ControlError::Rejected(Rejection::WrongPhase)) => Err(Failure::new(
+            StatusCode::CONFLICT,
+            format!("{name} is not paused"),
+            "there is nothing to resume",
+        )),
+        result => Ok(changed(result)),
+    }
+}
+
+/// A dry run answers with a prediction.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+enum FailoverAnswer {
+    Started(Health),
+    Predicted(Prediction),
+}

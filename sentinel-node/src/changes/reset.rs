@@ -1,0 +1,90 @@
+//! The replicas that `SENTINEL RESET` forgets. All sentinels share them, so only those that are seen to be gone may go.
+
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, join_all};
+use futures::{StreamExt as _, stream};
+use raft_store::RaftHandle;
+use sentinel_core::commit::{Command, Group};
+use sentinel_core::operators::requests::{still_belongs, unlisted_replicas};
+use sentinel_proto::{HostPort, WallTime};
+
+use crate::deadlines::NO_MAJORITY;
+use crate::net::outgoing::Outgoing;
+use crate::views::view::NodeView;
+use crate::redis::link::LinkSettings;
+use crate::redis::survey::replication;
+
+const GROUPS_AT_ONCE: usize = 32;
+
+/// Asks a group's servers which of its replicas are gone.
+pub type GonePort = Arc<dyn Fn(Arc<Group>) -> BoxFuture<'static, Vec<HostPort>> + Send + Sync>;
+
+/// The port that asks real servers, over connections of its own.
+#[must_use]
+pub fn gone_port(view: &Arc<NodeView>, outgoing: &Outgoing) -> GonePort {
+    let (view, outgoing) = (Arc::clone(view), outgoing.clone());
+    Arc::new(move |group| Box::pin(gone(group, Arc::clone(&view), outgoing.clone())))
+}
+
+async fn gone(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec<HostPort> {
+    let ask = async |server: &HostPort| {
+        replication(&LinkSettings::new(
+            server.clone(),
+            &group.options,
+            &view.myid,
+            &outgoing,
+        ))
+        .await
+    };
+    let Some(master) = ask(&group.address).await else {
+        return Vec::new();
+    };
+    let names = view.names.names();
+    let unlisted = unlisted_replicas(&group, &master, &names);
+    let reports = join_all(unlisted.iter().map(&ask)).await;
+    let gone = unlisted.into_iter().zip(reports).filter(|(_, report)| {
+        !report
+            .as_ref()
+            .is_some_and(|report| still_belongs(&group, report, &names))
+    });
+    gone.map(|(replica, _)| replica).collect()
+}
+
+/// Follows a committed `Reset`. `groups` are as they were before it.
+pub(super) async fn forget_replicas(raft: RaftHandle, gone: GonePort, groups: Vec<Arc<Group>>, at: WallTime) {
+    stream::iter(groups)
+        .for_each_concurrent(GROUPS_AT_ONCE, |group| forget_in(&raft, &gone, group, at))
+        .await;
+}
+
+async fn forget_in(raft: &RaftHandle, gone: &GonePort, group: Arc<Group>, at: WallTime) {
+    let (master, address) = (group.name.clone(), group.address.clone());
+    let gone = gone(Arc::clone(&group)).await;
+    let Some(current) = raft.state().groups.get(&master).cloned() else {
+        return;
+    };
+    // Beside a sentinel of an earlier release, `Reset` itself forgets them all.
+    let forgot_all = !raft.state().reset_keeps_replicas();
+    let is_dropped =
+        |replica: &&HostPort| forgot_all && !current.has_server(replica) && !gone.contains(replica);
+    let dropped: Vec<HostPort> = group.replicas.keys().filter(is_dropped).cloned().collect();
+    let command = if !dropped.is_empty() {
+        Command::AddReplicas {
+            master,
+            listed_by: address,
+            replicas: dropped,
+            at,
+        }
+    } else if !gone.is_empty() {
+        Command::ForgetAliases {
+            master,
+            address,
+            aliases: gone,
+        }
+    } else {
+        return;
+    };
+    // It is rejected if a failover has begun meanwhile, which makes the master's list out of date.
+    raft.propose(command, NO_MAJORITY).await;
+}

@@ -1,0 +1,102 @@
+//! Asks for the configuration file to be written ([`super::rewriting`] does it).
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use crate::config::Config;
+
+/// Requests that wait. Overflow policy: refused.
+const REQUESTS: usize = 64;
+
+/// Somebody waits for the file.
+pub(crate) struct Request {
+    /// FLUSHCONFIG: an edit of the file is overwritten.
+    pub(crate) force: bool,
+    /// Whether it is as it should be.
+    pub(crate) done: oneshot::Sender<bool>,
+}
+
+/// Asks for the file to be written; cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct Rewriter {
+    requests: Option<mpsc::Sender<Request>>,
+}
+
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Request")
+    }
+}
+
+/// The requests of a [`Rewriter`], for its task.
+#[derive(Debug)]
+pub struct Requests(pub(crate) mpsc::Receiver<Request>);
+
+/// Marks a data directory that was created with `rewrite-config auto` as the default.
+const AUTO_FACT: &str = "rewrite-auto";
+
+/// Whether the file is rewritten. Under `auto` that needs a sign that scripts treat it as Redis Sentinel's. Blocks on the disk.
+pub(crate) fn is_wanted(config: &Config, facts: &raft_store::LocalFacts, is_first_start: bool) -> bool {
+    let sentinel = &config.sentinel;
+    let is_new_directory = is_first_start || facts.get(AUTO_FACT).is_ok_and(|fact| fact.is_some());
+    sentinel.rewrite_config.unwrap_or_else(|| {
+        is_new_directory
+            && (sentinel.myid.is_some() || sentinel.is_drop_in)
+            && crate::config::check_writable(&config.path).is_ok()
+    })
+}
+
+/// Records that a new data directory is not one of an earlier release. Blocks on the disk.
+pub(crate) fn mark_new_directory(facts: &raft_store::LocalFacts) {
+    if let Err(why) = facts.put(AUTO_FACT, b"") {
+        tracing::warn!("after a restart, 'sentinel rewrite-config auto' will not rewrite the file: {why}");
+    }
+}
+
+impl Rewriter {
+    /// The handle, and what the task reads where the file is to be written.
+    #[must_use]
+    pub fn new(is_wanted: bool) -> (Self, Option<Requests>) {
+        if !is_wanted {
+            return (Self::default(), None);
+        }
+        let (requests, receiver) = mpsc::channel(REQUESTS);
+        let rewriter = Self {
+            requests: Some(requests),
+        };
+        (rewriter, Some(Requests(receiver)))
+    }
+
+    /// Whether the file is written at all.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.requests.is_some()
+    }
+
+    /// Writes what is pending before the process ends. A hung disk does not keep it from ending.
+    pub async fn finish(&self, view: &crate::views::view::NodeView) {
+        if !view.is_seeding.load(std::sync::atomic::Ordering::Acquire) {
+            let _ = timeout(crate::deadlines::CONTACT, self.save(false)).await;
+        }
+    }
+
+    /// Writes the file now; `force` overwrites an operator's edit, too. True when it is as it should be, or is not to be
+    /// written at all.
+    pub async fn save(&self, force: bool) -> bool {
+        let Some(requests) = &self.requests else {
+            return true;
+        };
+        let (done, answer) = oneshot::channel();
+        let asked = requests.try_send(Request { force, done }).is_ok();
+        match timeout(crate::deadlines::TASK, answer).await {
+            Ok(Ok(saved)) if asked => saved,
+            _ => {
+                tracing::warn!(
+                    "WARNING: Sentinel was not able to save the new configuration on disk!!!: the file \
+                     has not been applied to the cluster yet"
+                );
+                false
+            }
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! `sentinel rewrite-config`: keeps `sentinel.conf` as Sentinel would have written it.
+//!
+//! ```text
+//! applied entries (status of the log) --+
+//! SENTINEL CONFIG SET, FLUSHCONFIG -----+--> task --blocking thread--> file::rewritten --> file
+//! ```
+//!
+//! - The file says what the applied state says; nothing is read from it before the next start.
+//! - Nothing waits for it: entries are written together after a short pause, and not at all before the switch while a
+//!   failover is open.
+//! - It begins when the file's own lines have been brought to the log (`seeding`): before that, they are the news.
+//! - Its lines are not an operator's edit at the next start: they are remembered (`seeding::Remembered`) before and after
+//!   they are written.
+//! - An operator's edit of such a line is not overwritten, except by FLUSHCONFIG: the file rests until the next start.
+//!
+//! References: sentinel.c `sentinelFlushConfig`; config.c `rewriteConfig`, `rewriteConfigOverwriteFile`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_store::{LocalFacts, RaftHandle};
+use sentinel_core::commit::{Phase, State};
+use tokio::time::sleep;
+
+use crate::acl::Acl;
+use crate::config::{
+    Config, Own, Parameters, Rewritten, os_text, present_text, replace, rewritten, was_edited,
+};
+use crate::views::view::NodeView;
+use crate::changes::rewriter::{Request, Requests};
+use crate::changes::seeding::Remembered;
+
+/// Entries that come in quick succession are written together.
+const PAUSE: Duration = Duration::from_millis(250);
+/// A write that failed is tried again so often.
+const RETRY: Duration = Duration::from_secs(5);
+/// A write fails if another program interrupts it more often than this.
+const RESTARTS: u8 = 3;
+
+/// Where the lines come from.
+pub struct Source {
+    /// The file as it was at start.
+    pub(crate) config: Config,
+    /// The applied state. Not that of the view, which is told a little later: a file made from it could lack a master that
+    /// was just brought to the log.
+    pub(crate) raft: RaftHandle,
+    /// This node's identity and scripts.
+    pub(crate) view: Arc<NodeView>,
+    /// Its users.
+    pub(crate) acl: Acl,
+    /// What SENTINEL CONFIG SET changes, as it is now.
+    pub(crate) parameters: Box<dyn Fn() -> Arc<Parameters> + Send + Sync>,
+    /// Where this node remembers the lines.
+    pub(crate) facts: LocalFacts,
+}
+
+/// What became of a write.
+enum Outcome {
+    Saved,
+    Unchanged,
+    Edited,
+    Failed(String),
+}
+
+/// What the task knows from one write to the next.
+struct Writer {
+    source: Arc<Source>,
+    /// The file as this process last read or wrote it.
+    known: Arc<str>,
+    said_edited: bool,
+    failed: bool,
+}
+
+impl Source {
+    /// Runs until the process ends, once the file's lines were brought to the log.
+    pub async fn run(self, requests: Requests) {
+        let known = Arc::from(self.config.main_text.as_str());
+        let mut writer = Writer {
+            source: Arc::new(self),
+            known,
+            said_edited: false,
+            failed: false,
+        };
+        let mut requests = requests.0;
+        let mut written = Arc::new(State::default());
+        let mut status = writer.source.raft.watch();
+        writer.write(false, false).await;
+        loop {
+            let retry = if writer.failed { RETRY } else { Duration::MAX };
+            tokio::select! {
+                request = requests.recv() => {
+                    let Some(Request { force, done }) = request else {
+                        return;
+                    };
+                    let saved = writer.write(force, true).await;
+                    // The client may be gone.
+                    let _ = done.send(saved);
+                }
+                changed = status.changed() => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    // A new master is written at once, because start scripts read it from the file.
+                    let switched = status.wait_for(|_| has_switched(&writer.source.raft.state(), &written));
+                    let _ = tokio::time::timeout(PAUSE, switched).await;
+                    status.borrow_and_update();
+                    let state = writer.source.raft.state();
+                    // The status also tells of entries on their way, and of other nodes.
+                    if !Arc::ptr_eq(&state, &written) && !is_switching(&state) {
+                        writer.write(false, false).await;
+                        written = state;
+                    }
+                }
+                () = sleep(retry) => {
+                    writer.write(false, false).await;
+                }
+            }
+        }
+    }
+
+    /// One write; the new text when there is one. It starts again up to `restarts` times if the file changes meanwhile.
+    fn write(&self, known: &str, force: bool, asked: bool, restarts: u8) -> (Outcome, Option<Rewritten>) {
+        let path = &self.config.path;
+        let on_disk = match std::fs::read(path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => return (Outcome::Failed(os_text(&error)), None),
+        };
+        let present = match present_text(&on_disk) {
+            // Gone or emptied: everything that was in it is written again.
+            Ok(text) if text.trim().is_empty() => known.to_owned(),
+            Ok(text) => text,
+            Err(why) => return (Outcome::Failed(why), None),
+        };
+        let remembered = Remembered::new(&self.facts);
+        let is_regenerated = || {
+            remembered
+                .operator_lines()
+                .is_some_and(|lines| crate::config::is_regenerated(&self.config, known, &present, &lines))
+        };
+        if !force && was_edited(known, &present) && !is_regenerated() {
+            return (Outcome::Edited, None);
+        }
+        let new = match self.text(&present) {
+            Ok(new) => new,
+            Err(why) => return (Outcome::Failed(why), None),
+        };
+        if new.text.as_bytes() == on_disk && !asked {
+            return (Outcome::Unchanged, Some(new));
+        }
+        let written = remembered
+            .keep_operator_lines()
+            .and_then(|()| remembered.announce(&new.seed_lines))
+            .map(|()| replace(path, &on_disk, &new.text));
+        if restarts > 0
+            && matches!(&written, Ok(Err(error)) if error.kind() == std::io::ErrorKind::Interrupted)
+        {
+            remembered.take_back();
+            return self.write(known, force, asked, restarts - 1);
+        }
+        match written.and_then(|replaced| replaced.map_err(|error| os_text(&error))) {
+            Ok(()) => {
+                remembered.store(&new.seed_lines);
+                (Outcome::Saved, Some(new))
+            }
+            Err(why) => {
+                remembered.take_back();
+                (Outcome::Failed(why), None)
+            }
+        }
+    }
+
+    fn text(&self, present: &str) -> Result<Rewritten, String> {
+        let (config, view) = (&self.config, &self.view);
+        let parameters = (self.parameters)().shown(crate::log::level());
+        let users = self.acl.config_lines();
+        let own = Own {
+            node: view.node(),
+            myid: &view.myid,
+            dir: &config.dir,
+            port: config.port,
+            protected_mode: config.protected_mode,
+            loglevel: crate::log::level(),
+            deny_scripts_reconfig: config.sentinel.deny_scripts_reconfig,
+            parameters: &parameters,
+            scripts: &view.script_paths.load(),
+            users: users.as_deref(),
+        };
+        rewritten(config, present, &own, &self.raft.state())
+    }
+}
+
+fn has_switched(state: &State, written: &State) -> bool {
+    let mut changed = state.groups_changed_since(written);
+    changed.any(|group| {
+        written
+            .groups
+            .get(&group.name)
+            .is_some_and(|before| before.address != group.address)
+    })
+}
+
+/// A failover that has not switched yet has the disk for itself.
+fn is_switching(state: &State) -> bool {
+    let open = state.groups.values().filter_map(|group| group.plan.as_deref());
+    open.into_iter()
+        .any(|plan| !matches!(plan.phase, Phase::Switched { .. }))
+}
+
+impl Writer {
+    /// True when the file is as it should be. `asked`: by a client.
+    async fn write(&mut self, force: bool, asked: bool) -> bool {
+        let (source, known) = (Arc::clone(&self.source), Arc::clone(&self.known));
+        let written = tokio::task::spawn_blocking(move || source.write(&known, force, asked, RESTARTS)).await;
+        let (outcome, new) = written.unwrap_or_else(|error| (Outcome::Failed(error.to_string()), None));
+        if let Some(new) = new {
+            self.known = Arc::from(new.text);
+        }
+        let failed_before = std::mem::replace(&mut self.failed, matches!(outcome, Outcome::Failed(_)));
+        match outcome {
+            Outcome::Saved => {
+                self.said_edited = false;
+                tracing::info!("Sentinel new configuration saved on disk");
+            }
+            Outcome::Unchanged => {}
+            Outcome::Edited if self.said_edited => {}
+            Outcome::Edited => {
+                self.said_edited = true;
+                tracing::warn!(
+                    "{} was edited while this sentinel was running: it is not rewritten until the next \
+                     start or SENTINEL FLUSHCONFIG",
+                    self.source.config.path.display()
+                );
+            }
+            Outcome::Failed(why) => {
+                // A disk that stays full is no news each time.
+                if asked || !failed_before {
+                    tracing::warn!(
+                        "WARNING: Sentinel was not able to save the new configuration on disk!!!: {why}"
+                    );
+                }
+                return false;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,391 @@
+//! Brings the file's per-master lines into the log at start (docs/reference/CONFIGURATION.md, "Edits"; the rule itself: `file::seed`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
+use sentinel_core::commit::{Command, GroupOptions, Rejection, Signature, State};
+use sentinel_proto::{HostPort, MasterName, SentinelId};
+
+use crate::clock::SharedClock;
+use crate::config::{MasterConfig, seed};
+use crate::dns::Resolver;
+use crate::net::outgoing::Outgoing;
+use crate::redis::link::LinkSettings;
+use crate::redis::survey::is_master;
+use crate::changes::control::signed;
+use crate::changes::withheld::{AGAIN_AFTER, Withheld, corrected_login, few_at_once, withhold};
+
+use crate::config::authorship::{Comparison, compare, nearer};
+
+/// The lines as this node last applied or wrote them.
+const FACT: &str = "config-lines";
+/// The lines that this node is about to write, or has written.
+const NEXT: &str = "config-lines-next";
+/// The lines of the first start, once they have changed.
+const FIRST: &str = "config-lines-first";
+/// The lines as the operator wrote them. It exists once this node has rewritten the file.
+const OPERATOR: &str = "config-lines-operator";
+/// Pause after a round that did not go through.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// A new or upgraded cluster needs a moment to commit its version.
+const VERSION_TRIES: u32 = 20;
+
+/// Runs until the file is applied, in the name of `by`; a node without a group or a majority tries again until it has them.
+pub async fn run(
+    config: &crate::config::Config,
+    facts: &LocalFacts,
+    raft: &RaftHandle,
+    (myid, outgoing): (&SentinelId, &Outgoing),
+    clock: &SharedClock,
+    by: impl Fn() -> Signature,
+) -> Vec<Withheld> {
+    let (names, masters) = (outgoing.names(), &config.masters);
+    let Comparison {
+        before: remembered,
+        operator,
+    } = recall(config, facts).await;
+    masters.iter().for_each(|master| names.want(&master.address.host));
+    let mut warned = Vec::new();
+    let masters = &mut readable_by_all(masters, raft).await;
+    let mut withheld = Vec::new();
+    loop {
+        wait_for_majority(raft).await;
+        // Compare with everything committed so far, not with what happened to be on this disk.
+        let lone = raft.status().role == RaftRole::Lone;
+        let confirmed = if lone {
+            None
+        } else {
+            Some(raft.confirm_authority(crate::deadlines::NO_MAJORITY).await)
+        };
+        if let Some(Authority::Denied(why)) = confirmed {
+            tracing::debug!("cannot apply the configuration file yet: {why}");
+            tokio::time::sleep(RETRY_AFTER).await;
+            continue;
+        }
+        let state = raft.state();
+        withheld.extend(withhold(masters, remembered.as_deref(), &state, (myid, outgoing)).await);
+        let spelled = spelled(masters, remembered.as_deref(), &state, names);
+        let mut seeding = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
+        if seeding.disputed.is_empty() {
+            warn(&seeding.warnings, &mut warned);
+        }
+        let checks = seeding.disputed.iter().map(|(master, address)| async {
+            let group = state.groups.get(master.as_str())?;
+            let link = |server: &HostPort| LinkSettings::new(server.clone(), &group.options, myid, outgoing);
+            let has_moved = is_master(&link(address)).await && !is_master(&link(&group.address)).await;
+            has_moved.then(|| Command::SetAddress {
+                master: master.clone(),
+                address: address.clone(),
+                expected: group.address.clone(),
+            })
+        });
+        seeding
+            .commands
+            .extend(futures::future::join_all(checks).await.into_iter().flatten());
+        if propose_all(seeding.commands, raft, &by).await {
+            break;
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    // Another node's file may have come first with other values: say where they differ.
+    let state = raft.state();
+    let spelled = spelled(masters, remembered.as_deref(), &state, names);
+    let differences = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
+    warn(&differences.warnings, &mut warned);
+    remember(facts, seed::to_lines(masters), operator).await;
+    withheld
+}
+
+/// Applies each edit once it is safe. `facts` is absent if the file is rewritten, because that records its lines too.
+pub async fn apply_withheld(
+    mut edits: Vec<Withheld>,
+    facts: Option<LocalFacts>,
+    raft: &RaftHandle,
+    via: (&SentinelId, &Outgoing),
+    by: impl Fn() -> Signature,
+) {
+    if facts.is_none() && !edits.is_empty() {
+        tracing::warn!(
+            "The file is rewritten with the values that are in use. If this sentinel restarts while an edit waits, repeat the edit"
+        );
+    }
+    while !edits.is_empty() {
+        tokio::time::sleep(AGAIN_AFTER).await;
+        let each = edits
+            .iter()
+            .map(|edit| async { Some(propose_all(vec![edit.if_safe(raft, via).await?], raft, &by).await) });
+        few_at_once(each.collect()).await;
+        let state = raft.state();
+        let ended: Vec<_> = edits
+            .extract_if(.., |edit| edit.waits_for(&state).is_none())
+            .collect();
+        if let Some(facts) = facts.as_ref().filter(|_| !ended.is_empty()) {
+            remember_edits(facts, ended).await;
+        }
+    }
+}
+
+/// Offers this file's credentials until the cluster has some that work.
+pub async fn correct_logins(
+    mut masters: Vec<MasterConfig>,
+    raft: &RaftHandle,
+    via: (&SentinelId, &Outgoing),
+    by: impl Fn() -> Signature,
+) {
+    while !masters.is_empty() {
+        tokio::time::sleep(AGAIN_AFTER).await;
+        let state = raft.state();
+        let each = masters
+            .iter()
+            .map(|master| async { Some((master.clone(), corrected_login(master, &state, via).await?)) });
+        let (open, corrections): (Vec<_>, Vec<_>) = few_at_once(each.collect()).await.into_iter().unzip();
+        propose_all(corrections.into_iter().flatten().collect(), raft, &by).await;
+        masters = open;
+    }
+}
+
+/// Otherwise the next start would take these lines for new edits, and revert a later `SENTINEL SET`.
+async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> {
+    let source = facts.clone();
+    let lines = tokio::task::spawn_blocking(move || Remembered::new(&source).get(FACT))
+        .await
+        .ok()??;
+    let mut masters = seed::from_lines(&lines)?;
+    edits.iter().for_each(|edit| edit.record(&mut masters));
+    remember(facts, seed::to_lines(&masters), None).await;
+    Some(())
+}
+
+/// The file of another node may have brought the same master under another spelling of its address: no difference. Only
+/// at the first start: later an edited address is meant as it is written.
+fn spelled(
+    masters: &[MasterConfig],
+    remembered: Option<&str>,
+    state: &State,
+    names: &Resolver,
+) -> Vec<MasterConfig> {
+    let mut masters = masters.to_vec();
+    for master in masters.iter_mut().filter(|_| remembered.is_none()) {
+        let group = state.groups.get(&master.name);
+        if let Some(group) = group.filter(|group| names.same(&group.address, &master.address)) {
+            master.address = group.address.clone();
+        }
+    }
+    masters
+}
+
+/// Leaves out `durability sync` while a member could not read it. The next start applies it.
+async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<MasterConfig> {
+    let mut masters = masters.to_vec();
+    wait_for_majority(raft).await;
+    for _ in 0..VERSION_TRIES {
+        if raft.state().takes_durability() || !masters.iter().any(|master| master.options.is_sync) {
+            return masters;
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    tracing::warn!(
+        "{}, then restart this sentinel",
+        sentinel_core::operators::requests::DURABILITY_NEEDS_UPGRADE
+    );
+    for master in &mut masters {
+        master.options.is_sync = false;
+        master
+            .given
+            .retain(|change| change.row().is_none_or(|row| row.name != "durability"));
+    }
+    masters
+}
+
+/// A lone node takes them as its settings, and asks nobody.
+async fn wait_for_majority(raft: &RaftHandle) {
+    let mut status = raft.watch();
+    // An error means that the engine is gone, and with it the reason to wait; the proposal will say so.
+    let _ = status
+        .wait_for(|s| s.role == RaftRole::Lone || (s.has_majority && s.raft_leader.is_some()))
+        .await;
+}
+
+/// Proposes in order; `false` = to be planned again.
+async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Signature) -> bool {
+    for command in commands {
+        let what = describe(&command);
+        let is_import = matches!(command, Command::Import { .. });
+        // What a lone node reads in its file is nobody's change, and most of what a new member reads neither: that is no reason to
+        // say that it cannot be signed yet.
+        let state = raft.state();
+        let command = match !state.is_lone() && state.takes_signatures() {
+            true => signed(&state, by(), command),
+            false => command,
+        };
+        match raft.propose(command, crate::deadlines::NO_MAJORITY).await {
+            Proposal::Yes { .. } if is_import => tracing::info!("imported {what}"),
+            Proposal::Yes { .. } => {}
+            // Lost a race against another node's file: the next round compares and warns.
+            Proposal::No(Rejection::DuplicateMaster) => return false,
+            Proposal::No(reason) => tracing::warn!("{what} in the configuration file was refused: {reason}"),
+            Proposal::NoMajority(why) | Proposal::Unknown(why) => {
+                tracing::debug!("{what} in the configuration file cannot be applied yet: {why}");
+                return false;
+            }
+        }
+    }
+    true
+}
+
+fn describe(command: &Command) -> String {
+    match command {
+        Command::Monitor { master, .. } => format!("'sentinel monitor {master}'"),
+        Command::Import {
+            master,
+            address,
+            config_epoch,
+            replicas,
+            ..
+        } => format!(
+            "Sentinel's saved state for '{master}' (master {address} of config epoch {config_epoch}, {} replicas)",
+            replicas.len()
+        ),
+        Command::SetOptions { master, .. } => format!("a changed option of '{master}'"),
+        Command::SetAddress { master, .. } => format!("the changed address of '{master}'"),
+        _ => "a line".to_owned(),
+    }
+}
+
+fn warn(warnings: &[String], warned: &mut Vec<String>) {
+    for warning in warnings {
+        if !warned.contains(warning) {
+            tracing::warn!("{warning}");
+            warned.push(warning.clone());
+        }
+    }
+}
+
+async fn recall(config: &crate::config::Config, facts: &LocalFacts) -> Comparison {
+    let (facts, lines) = (facts.clone(), seed::to_lines(&config.masters));
+    let is_explicit = config.sentinel.rewrite_config == Some(true);
+    let read = tokio::task::spawn_blocking(move || {
+        let remembered = Remembered::new(&facts);
+        compare(
+            &lines,
+            remembered.recall(&lines),
+            remembered.get(OPERATOR),
+            is_explicit,
+        )
+    })
+    .await;
+    read.unwrap_or_default()
+}
+
+async fn remember(facts: &LocalFacts, lines: String, operator: Option<String>) {
+    let facts = facts.clone();
+    let written = tokio::task::spawn_blocking(move || {
+        let remembered = Remembered::new(&facts);
+        let kept = operator.map_or(Ok(()), |operator| remembered.put(OPERATOR, &operator));
+        if let Err(why) = kept.and_then(|()| remembered.announce(&lines)) {
+            tracing::warn!("cannot record the applied configuration: {why}");
+        }
+        remembered.store(&lines);
+    });
+    // Fails only while the process ends.
+    let _ = written.await;
+}
+
+/// The file's per-master lines as this node knows them. Where the node itself writes the file they are put down before and
+/// after: if it stops in between, either may be what the file says. All functions block on the disk.
+#[derive(Debug)]
+pub(crate) struct Remembered<'a> {
+    facts: &'a LocalFacts,
+}
+
+impl<'a> Remembered<'a> {
+    pub(crate) fn new(facts: &'a LocalFacts) -> Self {
+        Self { facts }
+    }
+
+    /// What the file's `lines` are to be compared with: what they were before anybody edited them.
+    fn recall(&self, lines: &str) -> Option<String> {
+        match (self.get(FACT), self.get(NEXT)) {
+            (Some(last), Some(next)) => Some(nearer(lines, last, next)),
+            (last, next) => last.or(next),
+        }
+    }
+
+    /// Each master's options as this sentinel first read them. Its settings from before it joined began with these, whatever the
+    /// file says now.
+    pub(crate) fn first_options(&self, current: &[MasterConfig]) -> BTreeMap<MasterName, GroupOptions> {
+        let earlier = [FACT, FIRST]
+            .into_iter()
+            .filter_map(|fact| seed::from_lines(&self.get(fact)?));
+        let oldest_last = current.iter().cloned().chain(earlier.flatten());
+        oldest_last.map(|master| (master.name, master.options)).collect()
+    }
+
+    /// The operator's own lines.
+    pub(crate) fn operator_lines(&self) -> Option<String> {
+        self.get(OPERATOR).or_else(|| self.get(FACT))
+    }
+
+    /// Sets the operator's lines aside before this node first writes its own.
+    pub(crate) fn keep_operator_lines(&self) -> Result<(), String> {
+        self.operator_lines()
+            .map_or(Ok(()), |lines| self.put(OPERATOR, &lines))
+    }
+
+    /// These lines are about to be written.
+    pub(crate) fn announce(&self, lines: &str) -> Result<(), String> {
+        self.put(NEXT, lines)
+    }
+
+    /// These lines were applied, or written.
+    pub(crate) fn store(&self, lines: &str) {
+        let first = self
+            .get(FACT)
+            .filter(|last| last != lines && self.get(FIRST).is_none());
+        let kept = first.map_or(Ok(()), |first| self.put(FIRST, &first));
+        if let Err(why) = kept.and_then(|()| self.put(FACT, lines)) {
+            tracing::warn!("cannot record the applied configuration: {why}");
+        }
+    }
+
+    /// The lines announced were not written.
+    pub(crate) fn take_back(&self) {
+        if let Some(last) = self.get(FACT) {
+            // The next start compares with both.
+            let _ = self.announce(&last);
+        }
+    }
+
+    fn put(&self, fact: &str, lines: &str) -> Result<(), String> {
+        if self.get(fact).is_some_and(|present| present == lines) {
+            return Ok(());
+        }
+        let written = self.facts.put(fact, lines.as_bytes());
+        written.map_err(|error| error.to_string())
+    }
+
+    fn get(&self, fact: &str) -> Option<String> {
+        match self.facts.get(fact) {
+            Ok(bytes) => bytes.and_then(|bytes| String::from_utf8(bytes).ok()),
+            Err(error) => {
+                tracing::warn!("cannot read the previously applied configuration: {error}");
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edit_is_measured_against_the_text_it_was_made_in() {
+        let (last, next) = ("a 1\nb 1\nc 1\n", "a 2\nb 2\nc 1\n");
+        let of = |lines: &str| nearer(lines, last.to_owned(), next.to_owned());
+        assert_eq!((of(last), of(next)), (last.to_owned(), next.to_owned()));
+        assert_eq!(of("a 1\nb 1\nc 9\n"), last);
+        assert_eq!(of("a 2\nb 2\nc 9\n"), next);
+    }
+}

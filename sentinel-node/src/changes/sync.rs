@@ -1,0 +1,88 @@
+//! Surveys the servers for `durability sync`: before it is enabled, and regularly afterwards.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Recipient;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, stream};
+use raft_store::{Proposal, RaftHandle};
+use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::observe::preflight::Surveyed;
+use sentinel_core::commit::{Command, Group, State};
+use sentinel_core::operators::requests;
+use sentinel_proto::MasterName;
+
+use super::control::ControlError;
+use crate::actors::messages::ToQuorum;
+
+const ROUND: Duration = Duration::from_secs(1);
+/// While the guarantee is in force and nothing was found, a group is surveyed in one of this many rounds.
+const ROUNDS_IN_FORCE: u8 = 5;
+const GROUPS_AT_ONCE: usize = 8;
+
+/// Surveys every server of a group.
+pub type SurveyPort = Arc<dyn Fn(&Group) -> BoxFuture<'static, Vec<Surveyed>> + Send + Sync>;
+
+/// Checks a requested command. If it asks for `sync`, returns the command that then puts the guarantee in force.
+pub(super) async fn admit(
+    state: &State,
+    survey: &SurveyPort,
+    command: &Command,
+) -> Result<Option<Command>, ControlError> {
+    match requests::group_to_survey(state, command)? {
+        Some(group) => Ok(requests::after_survey(&group, command, &survey(&group).await)?),
+        None => Ok(None),
+    }
+}
+
+/// Enables pending groups once they are suitable, and reports settings that void the guarantee.
+pub async fn watch(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
+    let mut troubled = BTreeSet::new();
+    for round in (0..ROUNDS_IN_FORCE).cycle() {
+        tokio::time::sleep(ROUND).await;
+        let due: Vec<Arc<Group>> = raft
+            .state()
+            .groups
+            .values()
+            .filter(|group| {
+                group.options.is_sync
+                    && (round == 0 || group.ledger.is_none() || troubled.contains(&group.name))
+            })
+            .cloned()
+            .collect();
+        troubled = stream::iter(due)
+            .map(|group| review(group, &raft, &survey, &quorum_actor))
+            .buffer_unordered(GROUPS_AT_ONCE)
+            .filter_map(std::future::ready)
+            .collect()
+            .await;
+    }
+}
+
+/// Returns the group's name if something was found.
+async fn review(
+    group: Arc<Group>,
+    raft: &RaftHandle,
+    survey: &SurveyPort,
+    quorum_actor: &Recipient<ToQuorum>,
+) -> Option<MasterName> {
+    let (surveyed, name) = (survey(&group).await, &group.name);
+    let (found, enable) = requests::review_sync(&raft.state(), &group, &surveyed);
+    if let Some(command) = enable
+        && let Proposal::Yes { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
+    {
+        tracing::info!("{name}: durability sync is in force");
+    }
+    let troubled = (!found.is_empty()).then(|| name.clone());
+    // This fails only during shutdown.
+    let _ = quorum_actor
+        .send(ToQuorum(GroupsInput::Surveyed(
+            name.clone(),
+            group.ledger.is_some(),
+            found,
+        )))
+        .await;
+    troubled
+}

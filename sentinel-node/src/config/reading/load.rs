@@ -1,0 +1,284 @@
+//! The file system's side: the file itself, its includes, and paths relative to `dir`.
+
+use std::path::{Path, PathBuf};
+
+use sentinel_proto::conf::tokenize;
+
+use super::journal;
+use super::mistakes;
+use super::parse::parse;
+use super::text::{MAX_FILE_BYTES, decode, read_file, read_text};
+use crate::config::values::learned::UNRESOLVED;
+use crate::config::values::lines::{ConfigError, Includes};
+use crate::config::values::tls::TlsConfig;
+use crate::config::values::types::Config;
+
+/// The version that error reports and INFO show: clients compare it, so it is that of the Redis whose
+/// surface is reproduced.
+pub const REDIS_VERSION: &str = "7.0.15";
+
+/// Paths are relative to `dir` as last read.
+#[derive(Default)]
+pub(in crate::config) struct FileIncludes {
+    dir: PathBuf,
+    /// Bytes included so far. A file counts as at least 1 KiB, which also bounds the number of files.
+    bytes: usize,
+}
+
+/// `access(2)`, as Sentinel asks. A path that is not absolute is taken from `dir`, where scripts run.
+pub(crate) fn is_executable(dir: &Path, path: &str) -> bool {
+    !path.is_empty() && rustix::fs::access(dir.join(path), rustix::fs::Access::EXEC_OK).is_ok()
+}
+
+impl Includes for FileIncludes {
+    fn read(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
+        let paths = if pattern.contains(GLOB) {
+            expand(&self.dir, Path::new(pattern))
+        } else {
+            vec![self.dir.join(pattern)]
+        };
+        paths
+            .into_iter()
+            .map(|path| {
+                let name = path.display().to_string();
+                let text = read_text(&path, MAX_FILE_BYTES).map_err(|why| cannot_open(&path, &why))?;
+                self.bytes += text.len().max(1024);
+                if self.bytes > MAX_FILE_BYTES {
+                    return Err("the included files exceed the limit of 16 MiB; include fewer".to_owned());
+                }
+                Ok((name, text))
+            })
+            .collect()
+    }
+
+    fn is_executable(&self, dir: &Path, path: &str) -> bool {
+        is_executable(dir, path)
+    }
+
+    fn enter(&mut self, dir: &str) {
+        self.dir.push(dir);
+    }
+}
+
+const GLOB: [char; 3] = ['*', '?', '['];
+
+/// What matches a glob, sorted, part by part of the path as `glob(3)` does.
+fn expand(dir: &Path, pattern: &Path) -> Vec<PathBuf> {
+    let mut found = vec![dir.to_path_buf()];
+    for part in pattern.components() {
+        let part = part.as_os_str();
+        let text = part.to_string_lossy();
+        found = if text.contains(GLOB) {
+            let mut matching: Vec<PathBuf> = found.iter().flat_map(|folder| entries(folder, &text)).collect();
+            matching.sort();
+            matching
+        } else {
+            found.into_iter().map(|folder| folder.join(part)).collect()
+        };
+    }
+    found.retain(|path| path.exists());
+    found
+}
+
+/// Entries of a folder whose names match.
+fn entries(folder: &Path, pattern: &str) -> Vec<PathBuf> {
+    let here = Path::new(".");
+    let open = if folder.as_os_str().is_empty() {
+        here
+    } else {
+        folder
+    };
+    let Ok(entries) = std::fs::read_dir(open) else {
+        return Vec::new();
+    };
+    entries
+        .flatten()
+        .map(|entry| entry.file_name())
+        .filter(|name| {
+            let name = name.to_string_lossy();
+            // As in a shell, `*` does not match hidden files.
+            (!name.starts_with('.') || pattern.starts_with('.'))
+                && sentinel_proto::glob::matches(pattern.as_bytes(), name.as_bytes())
+        })
+        .map(|name| folder.join(name))
+        .collect()
+}
+
+fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
+    read_file(path, MAX_FILE_BYTES).map_err(|why| cannot_open(path, &why))
+}
+
+fn cannot_open(path: &Path, reason: &str) -> String {
+    let user = rustix::process::geteuid().as_raw();
+    let remedy = match reason.starts_with("Permission denied") {
+        true => format!(
+            ". This process runs as user {user}: 'chown {user}' the file and its directory, or run as their owner"
+        ),
+        false => String::new(),
+    };
+    format!(
+        "Fatal error, can't open config file '{}': {reason}{remedy}",
+        path.display()
+    )
+}
+
+/// The text that the bytes of the file stand for: a rewrite in place may have been cut short.
+pub(crate) fn present_text(bytes: &[u8]) -> Result<String, String> {
+    match journal::recover(bytes) {
+        Some(text) => Ok(text),
+        None => decode(bytes.to_vec()),
+    }
+}
+
+/// The file itself, and a warning when it had to be repaired.
+fn read_main(path: &Path) -> Result<(String, Option<String>), String> {
+    let bytes = read_bytes(path)?;
+    if let Some(text) = journal::recover(&bytes) {
+        let repaired = format!(
+            "{} was being rewritten when the process or the machine stopped: its text was restored",
+            path.display()
+        );
+        return Ok((text, Some(repaired)));
+    }
+    let text = decode(bytes).map_err(|why| cannot_open(path, &why))?;
+    Ok((text, None))
+}
+
+/// `No such file or directory`, without Rust's `(os error 2)`.
+pub(crate) fn os_text(error: &std::io::Error) -> String {
+    let text = error.to_string();
+    match text.find(" (os error") {
+        Some(end) => text.get(..end).unwrap_or(&text).to_owned(),
+        None => text,
+    }
+}
+
+/// Whether certificates and keys are of use; else the directive, and what is wrong.
+type CheckTls = fn(&TlsConfig) -> Result<(), (&'static str, String)>;
+
+/// Reads and parses `path`; `extra` lines (command-line options) follow the file's text.
+///
+/// # Errors
+/// The text that is to be shown on stderr before the process ends with status 1.
+pub fn load(path: &Path, extra: &str, check_tls: CheckTls) -> Result<Config, String> {
+    load_with(path, extra, check_tls, resolve_paths)
+}
+
+/// As [`load`], for `check-config`. The service runs in another working directory, so an unusable one is only a warning.
+pub(crate) fn load_for_check(path: &Path, check_tls: CheckTls) -> Result<Config, String> {
+    load_with(path, "", check_tls, |config| {
+        let unresolved = config.clone();
+        let result = resolve_paths(config);
+        if result.is_ok() || rustix::fs::access(".", rustix::fs::Access::WRITE_OK).is_ok() {
+            return result;
+        }
+        *config = unresolved;
+        if config.dir == Config::new().dir {
+            config.dir = std::env::temp_dir();
+            config.warnings.push("the file sets no 'dir', and the current directory cannot be used. The systemd unit passes --dir; otherwise set it".to_owned());
+        }
+        resolve_paths(config)
+    })
+}
+
+fn load_with(
+    path: &Path,
+    extra: &str,
+    check_tls: CheckTls,
+    resolve: impl Fn(&mut Config) -> Result<(), (&'static str, String)>,
+) -> Result<Config, String> {
+    let absolute = std::path::absolute(path).map_err(|error| os_text(&error))?;
+    let (main, repaired) = read_main(&absolute)?;
+    let mut text = main.clone();
+    if !text.ends_with('\n') && !extra.starts_with('\n') {
+        text.push('\n');
+    }
+    text.push_str(extra);
+    let name = path.display().to_string();
+    let mut config = parse(&name, &text, &mut FileIncludes::default()).map_err(|error| report(&error))?;
+    config.path = absolute;
+    config.main_text = main;
+    extra.clone_into(&mut config.extra);
+    config.warnings.extend(repaired);
+    let resolved = resolve(&mut config);
+    // Once here, so that what is wrong stops the start with the line that says it.
+    let usable = resolved.and_then(|()| check_tls(&config.tls));
+    usable.map_err(|(directive, reason)| {
+        let (line, raw) = locate(&text, directive);
+        report(&ConfigError {
+            file: name,
+            line,
+            raw,
+            reason,
+        })
+    })?;
+    Ok(config)
+}
+
+/// Makes paths absolute; checks `dir` and `logfile` as Redis does when it reads them.
+fn resolve_paths(config: &mut Config) -> Result<(), (&'static str, String)> {
+    let dir = std::path::absolute(&config.dir).map_err(|error| ("dir", os_text(&error)))?;
+    let metadata = std::fs::metadata(&dir).map_err(|error| ("dir", os_text(&error)))?;
+    if !metadata.is_dir() {
+        return Err(("dir", "Not a directory".to_owned()));
+    }
+    if let Some(logfile) = config.logfile.take() {
+        let logfile = dir.join(logfile);
+        can_append(&logfile)
+            .map_err(|error| ("logfile", format!("Can't open the log file: {}", os_text(&error))))?;
+        config.logfile = Some(logfile);
+    }
+    config.pidfile = config.pidfile.take().map(|pidfile| dir.join(pidfile));
+    config.unixsocket = config.unixsocket.take().map(|path| dir.join(path));
+    config.tls.resolve(&dir);
+    config.dir = dir;
+    super::data_dir::choose(config).map_err(|reason| ("dir", reason))
+}
+
+/// Creates nothing: a log file left by `check-config` as root would stop the service from starting.
+fn can_append(path: &Path) -> std::io::Result<()> {
+    match (std::fs::OpenOptions::new().append(true).open(path), path.parent()) {
+        (Err(error), Some(folder)) if error.kind() == std::io::ErrorKind::NotFound => {
+            Ok(rustix::fs::access(folder, rustix::fs::Access::WRITE_OK)?)
+        }
+        (opened, _) => opened.map(drop),
+    }
+}
+
+/// Number and text of the last line of a directive.
+fn locate(text: &str, directive: &str) -> (usize, String) {
+    let mut found = (0, directive.to_owned());
+    for (index, raw) in text.split('\n').enumerate() {
+        let raw = raw.trim();
+        let first = raw.split_whitespace().next().unwrap_or_default();
+        if first.eq_ignore_ascii_case(directive) {
+            found = (index.saturating_add(1), raw.to_owned());
+        }
+    }
+    found
+}
+
+/// The fatal error report of Redis.
+#[must_use]
+pub fn report(error: &ConfigError) -> String {
+    // What Redis writes to its log at this point.
+    let words = tokenize(&error.raw)
+        .ok()
+        .and_then(|lines| lines.into_iter().next());
+    let host = words
+        .filter(|_| error.reason == UNRESOLVED)
+        .and_then(|line| line.words.get(3).cloned());
+    let unresolved = host
+        .map(|host| format!("Failed to resolve hostname '{}'\n", mistakes::excerpt(&host)))
+        .unwrap_or_default();
+    format!(
+        "{unresolved}\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\nReading the configuration file, at line {}\n>>> '{}'\n{}\n({}){}",
+        error.line,
+        mistakes::excerpt(&error.raw),
+        mistakes::excerpt(&error.reason),
+        error.file,
+        mistakes::likely_cause(&error.raw)
+            .map(|cause| format!("\nLikely cause: {cause}."))
+            .unwrap_or_default()
+    )
+}

@@ -1,0 +1,77 @@
+//! The whole text to a [`Config`].
+
+use std::collections::BTreeSet;
+
+use super::mistakes;
+use super::plain;
+use super::sentinel;
+use crate::config::values::acl;
+use crate::config::values::kind::BAD_DIRECTIVE;
+use crate::config::values::known;
+use crate::config::values::lines::{ConfigError, Includes, read_lines};
+use crate::config::values::tls;
+use crate::config::values::types::Config;
+
+/// Further warnings about single lines are left out.
+pub(super) const MAX_WARNINGS: usize = 100;
+
+/// Parses a configuration. `file` is only used in errors.
+///
+/// # Errors
+/// The first line that Sentinel would refuse, with its text; plain directives are judged before any
+/// `sentinel` line, as there.
+pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Config, ConfigError> {
+    let mut config = Config::new();
+    let mut queued = Vec::new();
+    let mut users = Vec::new();
+    let mut warned = BTreeSet::new();
+    if !text.trim_end().contains('\n') && text.trim_end().contains('\r') {
+        config.warnings.push(format!(
+            "{file}, line 1: the file has CR line ends and is read as one line; save it with LF or CRLF"
+        ));
+    }
+    for mut line in read_lines(file, text, includes)? {
+        line.split_only_value();
+        let directive = line.words.first().map_or("", String::as_str);
+        let located = |warning: String| format!("{}, line {}: {warning}", line.file, line.number);
+        config
+            .warnings
+            .extend(mistakes::lookalike(&line.raw).map(located));
+        config.warnings.truncate(MAX_WARNINGS);
+        config.misread_numbers.truncate(MAX_WARNINGS);
+        if directive == "sentinel" {
+            config
+                .misread_numbers
+                .extend(mistakes::misread_number(&line).map(located));
+            // Alone it only says what kind of server this is.
+            if !line.args().is_empty() {
+                queued.push(line);
+            }
+            continue;
+        }
+        let kind = known::kind(directive);
+        if let Some(kind) = kind {
+            kind.check(line.args()).map_err(|reason| line.error(reason))?;
+        }
+        if directive == "user" {
+            users.push(line);
+        } else if !plain::apply(&mut config, &line)? {
+            if kind.is_none() {
+                return Err(line.error(BAD_DIRECTIVE));
+            }
+            let value = known::value_deserves_warning(directive, line.args());
+            // One line for each, however often it is written.
+            if (value || known::deserves_warning(directive)) && warned.insert(directive.to_owned()) {
+                config.warnings.push(format!(
+                    "{}, line {}: '{directive}' has no effect in this version",
+                    line.file, line.number
+                ));
+            }
+        }
+    }
+    config.warnings.extend(config.misread_numbers.clone());
+    tls::finish(&mut config)?;
+    acl::declare(&mut config, &users)?;
+    sentinel::apply_all(&mut config, &queued, includes)?;
+    Ok(config)
+}

@@ -1,0 +1,265 @@
+//! How the file's per-master lines reach the log (docs/reference/CONFIGURATION.md, "Edits").
+//!
+//! | The line is | and the group | then |
+//! |---|---|---|
+//! | of a name unknown to the log | - | `Monitor` with all options of the file; `Import` when Sentinel rewrote it |
+//! | rewritten by Sentinel since it was last applied here | known | `Import` where that brings something: see `apply_import` |
+//! | as last applied here | gone (SENTINEL REMOVE) | nothing, a warning |
+//! | new or edited since it was last applied here | known | `SetOptions` / `SetAddress` for what differs |
+//! | as last applied here | any | nothing: what was set at run time or decided by a failover stays |
+//! | applied here for the first time | known (another node's file came first) | nothing, one warning per difference |
+//! | gone since it was last applied here | known | options go back to their default; a lost `monitor` line only warns |
+//!
+//! Invariant: an unchanged file never produces a command, whatever the state.
+//! The caller remembers [`to_lines`] once all commands were answered; a `Monitor` that is rejected as a
+//! duplicate lost a race against another node: plan again to get the warnings.
+
+use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_news};
+use sentinel_core::commit::options::{OPTIONS, QUORUM, Takes};
+use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
+use sentinel_proto::WallTime;
+
+use crate::config::reading::parse::parse;
+use crate::config::values::learned::Learned;
+use crate::config::values::lines::NoIncludes;
+use crate::config::values::types::MasterConfig;
+use sentinel_proto::conf::quoted;
+
+/// What start-up has to do about the file.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Seeding {
+    /// To be proposed in this order.
+    pub commands: Vec<Command>,
+    /// To be logged once, at level warning.
+    pub warnings: Vec<String>,
+    /// Edited addresses of masters that have failed over since the line was written. The servers' roles decide.
+    pub disputed: Vec<(sentinel_proto::MasterName, sentinel_proto::HostPort)>,
+}
+
+/// Compares the file with what this node applied last and with the applied state.
+///
+/// `remembered` is what [`to_lines`] returned then; `None` on the first start, or when it is unreadable.
+#[must_use]
+pub fn plan_seeding(
+    current: &[MasterConfig],
+    remembered: Option<&str>,
+    state: &State,
+    now: WallTime,
+) -> Seeding {
+    let remembered = remembered.and_then(from_lines).unwrap_or_default();
+    let mut seeding = Seeding::default();
+    for master in current {
+        let before = remembered.iter().find(|before| before.name == master.name);
+        match (state.groups.get(&master.name), before) {
+            // Last applied here just as it is, and gone since: SENTINEL REMOVE, which an unedited line must not undo.
+            (None, Some(before)) if before == master => seeding.warnings.push(format!(
+                "the file still has 'sentinel monitor {}', which was removed at run time: it is not monitored. Delete the \
+                 line, edit it, or use SENTINEL MONITOR",
+                master.name
+            )),
+            (None, _) if master.learned.is_empty() => seeding.commands.push(Command::Monitor {
+                master: master.name.clone(),
+                address: master.address.clone(),
+                options: master.options.clone(),
+                at: now,
+            }),
+            (None, _) => seeding.commands.push(import(master, now)),
+            (Some(group), before) => {
+                let learned = before.is_none_or(|before| before.learned != master.learned);
+                let Learned { replicas, config_epoch, current_epoch, .. } = &master.learned;
+                let import_of = (&master.address, *config_epoch);
+                if learned && is_news(state, group, import_of, replicas.iter(), *current_epoch) {
+                    seeding.commands.push(import(master, now));
+                }
+                match before {
+                    Some(before) => edited(master, before, (group, state), &mut seeding),
+                    None => warn_differences(master, (group, state), &mut seeding.warnings),
+                }
+            }
+        }
+    }
+    for before in &remembered {
+        let gone = !current.iter().any(|master| master.name == before.name);
+        if gone && state.groups.contains_key(&before.name) {
+            seeding.warnings.push(format!(
+                "the file no longer has 'sentinel monitor {}', but the cluster still monitors it: use SENTINEL REMOVE",
+                before.name
+            ));
+        }
+    }
+    seeding
+}
+
+fn import(master: &MasterConfig, now: WallTime) -> Command {
+    Command::Import {
+        master: master.name.clone(),
+        address: master.address.clone(),
+        options: Box::new(master.options.clone()),
+        config_epoch: master.learned.config_epoch,
+        current_epoch: master.learned.current_epoch,
+        replicas: master.learned.replicas.clone(),
+        at: now,
+    }
+}
+
+fn import_effect(master: &MasterConfig, group: &Group, state: &State) -> ImportEffect {
+    effect_of(state, group, &master.address, master.learned.config_epoch)
+}
+
+/// A line that was edited since it was last applied here.
+fn edited(
+    master: &MasterConfig,
+    before: &MasterConfig,
+    (group, state): (&Group, &State),
+    seeding: &mut Seeding,
+) {
+    let moves =
+        master.learned != before.learned && import_effect(master, group, state) == ImportEffect::Moves;
+    if master.address != before.address && master.address != group.address && !moves {
+        if group.address == before.address {
+            seeding.commands.push(Command::SetAddress {
+                master: master.name.clone(),
+                address: master.address.clone(),
+                expected: before.address.clone(),
+            });
+        } else {
+            seeding
+                .disputed
+                .push((master.name.clone(), master.address.clone()));
+            seeding.warnings.push(format!(
+                "the file now names {} as the address of {}, but the master has since moved to {}: ignoring \
+             the file's address",
+                master.address, master.name, group.address
+            ));
+        }
+    }
+    let changes: Vec<OptionChange> = differences(&before.options, &master.options)
+        .into_iter()
+        // Another node's edit may have brought the same value already.
+        .filter(|change| changes_something(&group.options, change))
+        .collect();
+    if !changes.is_empty() {
+        seeding.commands.push(Command::SetOptions {
+            master: master.name.clone(),
+            changes,
+        });
+    }
+}
+
+fn changes_something(options: &GroupOptions, change: &OptionChange) -> bool {
+    let mut changed = options.clone();
+    change.make(&mut changed);
+    changed != *options
+}
+
+/// First application here, but the name is committed already: the log wins.
+fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), warnings: &mut Vec<String>) {
+    // After a failover the file of a new or wiped node still names the first address: no mistake.
+    let older = group.config_epoch > master.learned.config_epoch;
+    let moves = import_effect(master, group, state) == ImportEffect::Moves;
+    if !older && !moves && group.address != master.address {
+        warnings.push(format!(
+            "the file says 'sentinel monitor {} {}', but the cluster has {}: the cluster's value is used",
+            master.name, master.address, group.address
+        ));
+    }
+    let mut said: Vec<OptionChange> = vec![OptionChange::OdownQuorum(master.options.odown_quorum)];
+    said.extend(master.given.iter().cloned());
+    for (file, committed) in said.iter().filter_map(|said| {
+        let committed = value_of(&group.options, said)?;
+        (committed != *said).then_some((said, committed))
+    }) {
+        // Not a matter of the group: each sentinel may have its own.
+        let is_script = matches!(
+            file,
+            OptionChange::NotificationScript(_) | OptionChange::ClientReconfigScript(_)
+        );
+        let used = match is_script {
+            true => "the file's script is run here unless deny-scripts-reconfig is no",
+            false => "the cluster's value is used",
+        };
+        warnings.push(format!(
+            "the file says '{}' for {}, but the cluster has '{}': {used}",
+            file.event_text(),
+            master.name,
+            committed.event_text()
+        ));
+    }
+}
+
+/// The committed value of the option that `like` names; `None` for a renamed command that is renamed alike.
+pub(in crate::config) fn value_of(options: &GroupOptions, like: &OptionChange) -> Option<OptionChange> {
+    let OptionChange::RenameCommand(old, new) = like else {
+        return like.row().map(|row| row.of(options));
+    };
+    let committed = options.rename_commands.get(old).unwrap_or(old);
+    (committed != new).then(|| OptionChange::RenameCommand(old.clone(), committed.clone()))
+}
+
+/// What turns `from` into `to`.
+fn differences(from: &GroupOptions, to: &GroupOptions) -> Vec<OptionChange> {
+    let mut changes = Vec::new();
+    for change in all_options(to) {
+        if changes_something(from, &change) {
+            changes.push(change);
+        }
+    }
+    for old in from.rename_commands.keys() {
+        if !to.rename_commands.contains_key(old) {
+            changes.push(OptionChange::RenameCommand(old.clone(), old.clone()));
+        }
+    }
+    changes
+}
+
+/// Every option with its value.
+fn all_options(options: &GroupOptions) -> Vec<OptionChange> {
+    let renamed = options.rename_commands.iter();
+    let renamed = renamed.map(|(old, new)| OptionChange::RenameCommand(old.clone(), new.clone()));
+    OPTIONS.iter().map(|row| row.of(options)).chain(renamed).collect()
+}
+
+/// The per-master lines as canonical text, itself a valid configuration. Holds passwords.
+#[must_use]
+pub fn to_lines(masters: &[MasterConfig]) -> String {
+    let mut text = String::from("sentinel resolve-hostnames yes\n");
+    for master in masters {
+        let name = quoted(master.name.as_str());
+        text.push_str(&format!(
+            "sentinel monitor {name} {} {} {}\n",
+            quoted(&master.address.host),
+            master.address.port,
+            master.options.odown_quorum
+        ));
+        for change in &master.given {
+            if let Some(line) = option_line(&name, change) {
+                text.push_str(&line);
+            }
+        }
+        if !master.learned.is_empty() {
+            text.push_str(&master.learned.to_lines(&name));
+        }
+    }
+    text
+}
+
+fn option_line(name: &str, change: &OptionChange) -> Option<String> {
+    if let OptionChange::RenameCommand(old, new) = change {
+        return Some(format!(
+            "sentinel rename-command {name} {} {}\n",
+            quoted(old),
+            quoted(new)
+        ));
+    }
+    let row = change.row().filter(|row| row.name != QUORUM)?;
+    let value = match row.takes {
+        Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => quoted(&change.value()),
+        Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) | Takes::SyncAsync(_) => change.value(),
+    };
+    Some(format!("sentinel {} {name} {value}\n", row.name))
+}
+
+/// Reads [`to_lines`] back; `None` when it is not that.
+pub(crate) fn from_lines(text: &str) -> Option<Vec<MasterConfig>> {
+    parse("", text, &mut NoIncludes).ok().map(|config| config.masters)
+}

@@ -1,8 +1,0 @@
-//! From the applied state back to the text of the file, and onto the disk.
-
-pub(super) mod compose;
-pub(super) mod export;
-pub(super) mod replace;
-pub(super) mod rewrite;
-pub(crate) mod successor;
-pub(super) mod wanted;

@@ -1,0 +1,142 @@
+//! What Raft says, in the words of the core. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft_store::{Generation, RaftRole, RaftStatus};
+use sentinel_core::membership::{Config, RaftFacts};
+use sentinel_core::commit::State;
+use sentinel_proto::{HostPort, MasterName};
+
+use crate::views::view::NodeView;
+use crate::views::view::ReportedRole;
+use sentinel_core::membership::{Input, recovery::Roles};
+
+/// `None` = the engine was exchanged between one look and the next: look again.
+pub(super) fn raft_facts(
+    status: &RaftStatus,
+    generation: &Generation,
+    state: &Arc<State>,
+    leads: bool,
+) -> Option<RaftFacts> {
+    // Until the group's log is here the engine shows the settings; they are not the group's.
+    let of_group = state.membership.gid == generation.gid;
+    if status.generation != generation.number
+        || status.gid != generation.gid
+        || (generation.is_lone() && !of_group)
+    {
+        return None;
+    }
+    let has_log = !generation.is_lone() && status.last_log != 0;
+    Some(RaftFacts {
+        raft_id: generation.raft_id,
+        gid: generation.gid,
+        rank: generation.rank,
+        left: generation.left.clone(),
+        has_log: has_log && of_group,
+        is_reverted: status.is_reverted,
+        term: status.raft_term,
+        last: status.last_log_id(),
+        committed: status.committed,
+        config: Config {
+            old: status.config.old.clone(),
+            new: status.config.new.clone(),
+            learners: status.config.learners.clone(),
+            index: status.config.index,
+            committed: status.config.committed,
+        },
+        unapplied_voters: status.unapplied_voters.clone(),
+        settle_in_log: status.settle_in_log,
+        dissolve_in_log: status.dissolve_in_log,
+        has_unapplied_sync: status.has_unapplied_sync,
+        leads,
+        raft_leader: match status.role {
+            RaftRole::Lone => None,
+            _ => status.raft_leader.filter(|_| status.has_majority),
+        },
+        matched: status.matched.clone(),
+        state: if of_group {
+            Arc::clone(state)
+        } else {
+            Arc::default()
+        },
+    })
+}
+
+/// Servers that say that they are masters.
+pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
+    let mut masters: BTreeMap<MasterName, Vec<HostPort>> = BTreeMap::new();
+    for ((name, address), cell) in view.instances.load().iter() {
+        let instance = cell.load();
+        let known = instance.connected && instance.info_at.is_some();
+        if known && matches!(instance.role, ReportedRole::Master) {
+            let of = masters.entry(name.clone()).or_default();
+            of.reserve_exact(1);
+            of.push(address.clone());
+        }
+    }
+    masters
+}
+
+/// The servers that belong to another deployment.
+pub(super) fn foreign(view: &NodeView) -> BTreeSet<(MasterName, HostPort)> {
+    let instances = view.instances.load();
+    instances
+        .keys()
+        .filter(|(name, server)| view.is_foreign(name, server))
+        .cloned()
+        .collect()
+}
+
+/// The roles of all reachable servers.
+pub(super) fn roles(view: &NodeView) -> BTreeMap<MasterName, Roles> {
+    let mut roles: BTreeMap<MasterName, Roles> = BTreeMap::new();
+    for ((name, address), cell) in view.instances.load().iter() {
+        let instance = cell.load();
+        if instance.connected && instance.is_shown {
+            let follows = instance
+                .follows
+                .clone()
+                .filter(|_| instance.role == ReportedRole::Replica);
+            roles
+                .entry(name.clone())
+                .or_default()
+                .insert(address.clone(), follows);
+        }
+    }
+    roles
+}
+
+/// The last `INFO` of the reachable servers that report the master role.
+pub(super) fn reports(view: &NodeView) -> sentinel_core::membership::recovery::Reports {
+    let instances = view.instances.load();
+    let masters = instances.iter().filter_map(|(key, cell)| {
+        let instance = cell.load();
+        let info = instance
+            .info_text
+            .as_ref()
+            .filter(|_| instance.connected && instance.role == ReportedRole::Master)?;
+        Some((key.clone(), info.report()))
+    });
+    masters.collect()
+}
+
+/// Supposed masters that stream from another server, while failover is not enabled for them.
+pub(super) fn replicating(view: &NodeView) -> Vec<Input> {
+    let state = view.state.load();
+    let unsettled = state
+        .groups
+        .values()
+        .filter(|group| !state.membership.settled.contains(&group.name));
+    let replicating = unsettled.filter_map(|group| {
+        let seen = view
+            .instance(&group.name, &group.address)
+            .filter(|seen| seen.connected && seen.role == ReportedRole::Replica && seen.master_link_up)?;
+        Some(Input::Replicates(
+            group.name.clone(),
+            group.address.clone(),
+            seen.follows.clone()?,
+        ))
+    });
+    replicating.collect()
+}

@@ -1,0 +1,271 @@
+//! What operators ask of the group of sentinels.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_store::{Proposal, RaftHandle};
+use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
+use sentinel_core::commit::{Command, Signature, State};
+use sentinel_proto::SentinelId;
+use sentinel_proto::peer::SIGNATURES_SINCE;
+use tokio::sync::oneshot;
+
+use super::inputs::{Inputs, News};
+use crate::views::view::NodeView;
+use crate::changes::control::{ControlError, MembersWrite, signed};
+use crate::changes::proposals::MembersPort;
+use sentinel_core::membership::recovery::{self, RecoverRefusal};
+use sentinel_core::time::MonoTime;
+use sentinel_proto::NodeId;
+use std::collections::BTreeSet;
+
+use crate::deadlines::{CONTACT, NO_MAJORITY, STEP, TASK};
+
+/// Until a group that was just founded takes signatures.
+const NOTE_WITHIN: Duration = Duration::from_millis(500);
+/// A sentinel knows within this time that its majority is gone.
+const NOTICED_WITHIN: Duration = CONTACT.saturating_add(NO_MAJORITY);
+/// The longest delay of a shutdown.
+const LINGER: Duration = Duration::from_secs(6);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// A question to the task.
+#[derive(Debug)]
+pub(super) enum Ask {
+    /// `SENTINEL RAFT FOUND` or `recover`.
+    Operator(Request),
+    /// The members that `SENTINEL RESET` forgets, and the index of the membership.
+    Absent(oneshot::Sender<(BTreeSet<NodeId>, u64)>),
+    /// Whether a pending change needs this voter.
+    IsNeeded(oneshot::Sender<bool>),
+    /// What `recover` would do.
+    Recovery(oneshot::Sender<Result<String, RecoverRefusal>>),
+    /// `SENTINEL RAFT REMOVE`: what it would do, and the membership it is judged by.
+    Removal(SentinelId, oneshot::Sender<Result<(Removal, u64), String>>),
+}
+
+impl Ask {
+    /// Runs in the task. Returns what the core is to be told because of it.
+    pub(super) fn put_to(self, core: &MembershipCore, view: &NodeView, now: MonoTime) -> Option<Input> {
+        match self {
+            Self::Operator(word) => Some(Input::Operator(word)),
+            Self::IsNeeded(answer) => {
+                let _ = answer.send(core.shown(now).is_needed);
+                None
+            }
+            Self::Absent(answer) => {
+                let _ = answer.send((core.forgotten_by_reset(), core.raft().config.index));
+                None
+            }
+            Self::Recovery(answer) => {
+                let _ = answer.send(
+                    core.may_recover(now)
+                        .map(|()| recovery::forecast(&core.raft().state, &super::facts::roles(view))),
+                );
+                None
+            }
+            Self::Removal(myid, answer) => {
+                let judged = core
+                    .removal(&myid)
+                    .map(|removal| (removal, core.raft().config.index));
+                // Whoever asked may have given up.
+                let _ = answer.send(judged.map_err(|why| why.to_string()));
+                None
+            }
+        }
+    }
+}
+
+/// What commands reach the task with. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct MembersHandle {
+    inputs: Inputs,
+    raft: RaftHandle,
+}
+
+impl MembersHandle {
+    pub(super) fn new(inputs: Inputs, raft: RaftHandle) -> Self {
+        Self { inputs, raft }
+    }
+
+    /// Where operators' words about the group go.
+    #[must_use]
+    pub fn port(self) -> MembersPort {
+        Arc::new(move |by, write| Box::pin(self.clone().write(by, write)))
+    }
+
+    async fn write(self, by: Signature, write: MembersWrite) -> Result<String, ControlError> {
+        match write {
+            MembersWrite::Found => self.founded(by).await.map(|()| String::new()),
+            MembersWrite::ForgetAbsent => retried(NO_MAJORITY, || self.forget_absent())
+                .await
+                .map(|()| String::new()),
+            MembersWrite::Recover { dry_run } => self.recover(by, dry_run).await,
+            MembersWrite::Remove { myid, dry_run } => self.remove(by, myid, dry_run).await,
+        }
+    }
+
+    /// In a rolling replacement, keeps a stopping sentinel voting until the cluster no longer depends on it.
+    pub async fn finish_change(&self) {
+        let finished = async {
+            while self.ask(Ask::IsNeeded).await == Ok(true) {
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
+        };
+        let _ = tokio::time::timeout(LINGER, finished).await;
+    }
+
+    async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Ask) -> Result<T, ControlError> {
+        let (answer, answered) = oneshot::channel();
+        self.inputs.tell(News::Ask(question(answer)));
+        let answered = tokio::time::timeout(STEP, answered)
+            .await
+            .ok()
+            .and_then(Result::ok);
+        answered.ok_or_else(|| ControlError::Unknown("no answer in time".to_owned()))
+    }
+
+    async fn forget_absent(&self) -> Result<(), ControlError> {
+        let (absent, index) = self.ask(Ask::Absent).await?;
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let refused = |error: raft_store::ChangeError| ControlError::Refused(error.to_string());
+        let heard = self
+            .raft
+            .heard_by_leader(absent.clone(), STEP)
+            .await
+            .map_err(refused)?;
+        self.raft
+            .remove(&absent - &heard, index, STEP)
+            .await
+            .map_err(refused)
+    }
+
+    async fn recover(self, by: Signature, dry_run: bool) -> Result<String, ControlError> {
+        let judge = || async {
+            self.ask(Ask::Recovery)
+                .await?
+                .map_err(|why| ControlError::Refused(why.to_string()))
+        };
+        let forecast = retried(NOTICED_WITHIN, judge).await?;
+        if !dry_run {
+            let old = self.raft.gid();
+            self.inputs.tell(News::Ask(Ask::Operator(Request::Recover)));
+            let done = tokio::time::timeout(TASK, self.until(|| self.raft.gid() != old)).await;
+            done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
+            self.note_founder(by).await;
+        }
+        Ok(forecast)
+    }
+
+    async fn founded(self, by: Signature) -> Result<(), ControlError> {
+        if self.raft.identity().gid != 0 {
+            return Err(ControlError::Refused(
+                "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \
+                 is lost for good, run 'sentinel-node recover'"
+                    .to_owned(),
+            ));
+        }
+        self.inputs.tell(News::Ask(Ask::Operator(Request::Bootstrap)));
+        let founded = self.until(|| self.raft.identity().gid != 0);
+        let in_time = tokio::time::timeout(TASK, founded).await;
+        in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;
+        self.note_founder(by).await;
+        Ok(())
+    }
+
+    /// Looks again whenever Raft's status changes; never ends once that is stopped.
+    async fn until(&self, holds: impl Fn() -> bool) {
+        let mut status = self.raft.watch();
+        while !holds() {
+            if status.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Who founded the group is the first entry of its audit. It is founded without that, too.
+    async fn note_founder(&self, by: Signature) {
+        let is_ready = |state: &State| !state.is_lone() && state.takes_signatures();
+        let ready = self.until(|| is_ready(&self.raft.state()));
+        // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
+        let _ = tokio::time::timeout(NOTE_WITHIN, ready).await;
+        let understand = Command::Understand {
+            version: SIGNATURES_SINCE,
+        };
+        let state = self.raft.state();
+        let command = signed(&state, by, understand);
+        if is_ready(&state) {
+            if let Err(error) = self.propose(command).await {
+                tracing::warn!("Cannot record the bootstrap in the audit log: {error}");
+            }
+        }
+    }
+
+    async fn remove(self, by: Signature, myid: SentinelId, dry_run: bool) -> Result<String, ControlError> {
+        let judged = self.ask(|answer| Ask::Removal(myid, answer)).await?;
+        let (removal, config_index) = judged.map_err(ControlError::Refused)?;
+        if let Removal::Member { nodes, .. } = &removal {
+            let heard = self.raft.heard_by_leader(nodes.clone(), STEP).await;
+            if !heard
+                .map_err(|e| ControlError::Refused(e.to_string()))?
+                .is_empty()
+            {
+                return Err(ControlError::Refused(
+                    "the Raft leader can still reach that sentinel. Stop it first, and try again in a moment"
+                        .to_owned(),
+                ));
+            }
+        }
+        let prediction = removal.prediction();
+        if dry_run {
+            return Ok(prediction);
+        }
+        match removal {
+            Removal::Expected { myid, addresses } => {
+                for address in addresses {
+                    let myid = Some(myid.clone());
+                    self.propose_for(&by, Command::Unexpect { myid, address }).await?;
+                }
+            }
+            Removal::Member { nodes, keys, .. } => {
+                // Before it is out, or it could be let in again if nothing more comes of this.
+                for (node, key) in keys {
+                    self.propose_for(&by, Command::Bar { node, key }).await?;
+                }
+                let removed = self.raft.remove(nodes, config_index, STEP).await;
+                removed.map_err(|e| ControlError::Refused(e.to_string()))?;
+            }
+        }
+        Ok(prediction)
+    }
+
+    async fn propose_for(&self, by: &Signature, command: Command) -> Result<(), ControlError> {
+        self.propose(signed(&self.raft.state(), by.clone(), command))
+            .await
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), ControlError> {
+        match self.raft.propose(command, NO_MAJORITY).await {
+            Proposal::Yes { .. } => Ok(()),
+            Proposal::No(rejection) => Err(ControlError::Rejected(rejection)),
+            Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),
+            Proposal::Unknown(why) => Err(ControlError::Unknown(why)),
+        }
+    }
+}
+
+/// Repeats a failing attempt until about `patience` has passed.
+async fn retried<T, F: Future<Output = Result<T, ControlError>>>(
+    patience: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, ControlError> {
+    let mut over = std::pin::pin!(tokio::time::sleep(patience));
+    loop {
+        let result = attempt().await;
+        if result.is_ok() || tokio::time::timeout(RETRY_AFTER, &mut over).await.is_ok() {
+            return result;
+        }
+    }
+}

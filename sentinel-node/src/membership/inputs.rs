@@ -1,0 +1,220 @@
+//! What happened, as inputs of the core.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use sentinel_core::membership::{Dialled, Input, Met, Published};
+use sentinel_proto::hello::{GroupHello, Hello};
+use sentinel_proto::peer::{Digest, JoinAnswer, MergeMessage, Opinion, Statement};
+use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
+use tokio::sync::mpsc;
+
+use crate::peers::{self, PeerPorts};
+use crate::views::counters::Mailbox;
+use crate::redis::hello::{HelloNews, PublishResult};
+
+/// Inputs waiting. Members say little; but at a start the hellos about all names come at once, eight for each. With less room those
+/// of the same names would be lost each time, and these never be settled.
+const QUEUE: usize = 32 * 1024;
+/// Places that hellos leave free: those of hundreds of masters come all the time, and what connections say is told only once.
+const NOT_FOR_HELLOS: usize = 2048;
+
+/// What the task is told.
+#[derive(Debug)]
+pub(super) enum News {
+    /// An input as it is.
+    Input(Box<Input>),
+    /// Somebody says that it reached this node there.
+    DialedAs(PublicKey, HostPort),
+    /// An address that we dialled is our own.
+    Myself(HostPort),
+    /// One of our addresses, from the side of a connection.
+    Local(IpAddr),
+    /// One of our hellos, with the server that delivered it.
+    Heard(sentinel_proto::MasterName, HostPort, Box<GroupHello>),
+    /// A message of a merge, not yet decoded.
+    Merge(PublicKey, MergeMessage),
+    /// A word of an operator.
+    Ask(super::handle::Ask),
+}
+
+/// The end of the queue that others hold; cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Inputs {
+    queue: mpsc::Sender<News>,
+    overflowed: Arc<AtomicBool>,
+}
+
+/// The other end.
+#[derive(Debug)]
+pub(super) struct Received {
+    pub(super) queue: mpsc::Receiver<News>,
+    pub(super) overflowed: Arc<AtomicBool>,
+}
+
+impl Inputs {
+    /// Both ends.
+    pub(super) fn new() -> (Self, Received) {
+        let (queue, received) = mpsc::channel(QUEUE);
+        let overflowed = Arc::new(AtomicBool::new(false));
+        let received = Received {
+            queue: received,
+            overflowed: Arc::clone(&overflowed),
+        };
+        (Self { queue, overflowed }, received)
+    }
+
+    /// Queues it; what does not fit is noticed by the task.
+    pub(super) fn tell(&self, news: News) {
+        if self.queue.try_send(news).is_err() {
+            self.overflowed.store(true, Ordering::Release);
+            Mailbox::Members.was_full();
+        }
+    }
+
+    pub(super) fn input(&self, input: Input) {
+        self.tell(News::Input(Box::new(input)));
+    }
+
+    /// What was heard or published on a server. What does not fit is lost: it is repeated each second.
+    pub fn hello(&self, news: &HelloNews) {
+        if self.queue.capacity() <= NOT_FOR_HELLOS {
+            metrics::counter!("sentinel_hellos_dropped_total").increment(1);
+            return;
+        }
+        let input = match news {
+            HelloNews::Heard(heard) => {
+                let (name, payload) = (heard.master.clone(), heard.payload.as_str());
+                if let Ok(hello) = payload.parse::<GroupHello>() {
+                    let _ = self
+                        .queue
+                        .try_send(News::Heard(name, heard.on.clone(), Box::new(hello)));
+                    return;
+                }
+                let Ok(hello) = payload.parse::<Hello>() else {
+                    return;
+                };
+                Input::Classic(name, hello)
+            }
+            HelloNews::Published { master, result, .. } => {
+                let published = match result {
+                    PublishResult::Published => Published::Sent,
+                    PublishResult::Refused(why) => Published::Refused(why.clone()),
+                    PublishResult::Unreachable(_) => return,
+                };
+                Input::Published(master.clone(), published)
+            }
+            HelloNews::Local(ip) => {
+                let _ = self.queue.try_send(News::Local(*ip));
+                return;
+            }
+        };
+        let _ = self.queue.try_send(News::Input(Box::new(input)));
+    }
+}
+
+/// Passes news of the connections on: members to this task, opinions and liveness to the actors.
+#[derive(Debug)]
+pub struct Listener {
+    inputs: Inputs,
+    actors: Arc<dyn PeerPorts>,
+}
+
+impl Listener {
+    /// `actors`: who gets opinions and liveness.
+    #[must_use]
+    pub fn new(inputs: Inputs, actors: Arc<dyn PeerPorts>) -> Self {
+        Self { inputs, actors }
+    }
+}
+
+impl PeerPorts for Listener {
+    fn met(&self, met: peers::Met) {
+        if let Some(ip) = met.local_ip {
+            self.inputs.tell(News::Local(ip));
+        }
+        self.inputs.input(Input::Met(Box::new(Met {
+            key: met.key,
+            boot: met.boot,
+            address: met.address,
+            secret: met.secret,
+            statement: met.statement,
+        })));
+        if let Some(as_seen) = met.dialed_as {
+            self.inputs.tell(News::DialedAs(met.key, as_seen));
+        }
+    }
+
+    fn stated(&self, key: PublicKey, statement: Arc<Statement>) {
+        self.inputs.input(Input::Stated(key, statement));
+    }
+
+    fn lost(&self, key: PublicKey, _: &str) {
+        self.inputs.input(Input::Lost(key));
+    }
+
+    fn line(&self, address: HostPort, is: peers::LineIs) {
+        let is = match is {
+            peers::LineIs::Myself => {
+                self.inputs.tell(News::Myself(address.clone()));
+                Dialled::Myself
+            }
+            peers::LineIs::Key(key) => Dialled::Key(key),
+            peers::LineIs::Failed(why) | peers::LineIs::Refused(why) => Dialled::Nobody(why),
+        };
+        self.inputs.input(Input::Dialled(address, is));
+    }
+
+    fn asked_join(&self, key: PublicKey, gid: u64) {
+        self.inputs.input(Input::AskedJoin(key, gid));
+    }
+
+    fn join_answer(&self, key: PublicKey, gid: u64, answer: JoinAnswer) {
+        self.inputs.input(Input::JoinAnswer(key, gid, answer));
+    }
+
+    fn backed(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {
+        self.inputs.input(Input::Backed(key, backing));
+    }
+
+    fn merge(&self, key: PublicKey, message: MergeMessage) {
+        self.inputs.tell(News::Merge(key, message));
+    }
+
+    fn copied(&self, address: HostPort) {
+        self.inputs.input(Input::Copied(address));
+    }
+
+    fn digest(&self, from: NodeId, digest: Digest) {
+        self.actors.digest(from, digest);
+    }
+
+    fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
+        self.actors.opinions(from, opinions);
+    }
+
+    fn changed(&self) {
+        self.actors.changed();
+    }
+
+    fn sdown(&self, myid: &SentinelId, address: &HostPort, down: bool) {
+        self.actors.sdown(myid, address, down);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_hellos_leaves_room_for_what_is_told_once() {
+        let (inputs, received) = Inputs::new();
+        for _ in 0..2 * QUEUE {
+            inputs.hello(&HelloNews::Local([127, 0, 0, 1].into()));
+        }
+        (0..NOT_FOR_HELLOS).for_each(|_| inputs.input(Input::Tick));
+        assert!(!received.overflowed.load(Ordering::Acquire));
+        assert_eq!(received.queue.len(), QUEUE);
+    }
+}

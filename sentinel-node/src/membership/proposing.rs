@@ -1,0 +1,64 @@
+//! What the members' task proposes.
+
+use std::mem::discriminant;
+
+use futures::{StreamExt, stream};
+use raft_store::{Authority, Proposal, RaftHandle};
+use sentinel_core::commit::Command;
+use sentinel_core::commit::merge::MergeStep;
+use sentinel_core::time::WallTime;
+
+use crate::deadlines::NO_MAJORITY;
+/// A file may have a thousand names: so many commands are on their way at once, and share their fsyncs.
+const AT_ONCE: usize = 64;
+
+/// Proposes all of them. Whether the state has an answer to each: then there is nothing to be repeated.
+pub(super) async fn propose_all(raft: &RaftHandle, commands: Vec<Command>, at: WallTime) -> bool {
+    // A Raft leader that was replaced a moment ago must not have its decisions forwarded to its successor.
+    if raft.leads() {
+        let term = raft.status().raft_term;
+        if matches!(raft.confirm_authority(NO_MAJORITY).await, Authority::Denied(_))
+            || raft.status().raft_term != term
+        {
+            return false;
+        }
+    }
+    // One kind may rest on the one before: a name is known first, and then watched.
+    for kind in commands.chunk_by(|a, b| discriminant(a) == discriminant(b)) {
+        let propose = |command: &Command| propose_one(raft, stamped(command.clone(), at));
+        let answers = stream::iter(kind.iter().map(propose)).buffered(AT_ONCE);
+        if !answers.all(std::future::ready).await {
+            return false;
+        }
+    }
+    true
+}
+
+async fn propose_one(raft: &RaftHandle, command: Command) -> bool {
+    let what = format!("{command:?}");
+    match raft.propose(command, NO_MAJORITY).await {
+        Proposal::Yes { .. } => true,
+        Proposal::No(why) => {
+            tracing::debug!("members: {what}: {why}");
+            true
+        }
+        Proposal::NoMajority(why) | Proposal::Unknown(why) => {
+            tracing::debug!("members: {what}: {why}");
+            false
+        }
+    }
+}
+
+/// The core knows no wall clock.
+fn stamped(mut command: Command, now: WallTime) -> Command {
+    match &mut command {
+        Command::Import { at, .. } | Command::AddReplicas { at, .. } => *at = now,
+        Command::Merge(step) => match &mut **step {
+            MergeStep::Master(merged) => merged.by.at = now,
+            MergeStep::Lost(by, ..) | MergeStep::Done { by, .. } => by.at = now,
+            MergeStep::Hold(_) | MergeStep::Release => {}
+        },
+        _ => {}
+    }
+    command
+}

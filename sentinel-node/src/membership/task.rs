@@ -1,0 +1,620 @@
+//! The task: inputs in, effects out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use actix::Recipient;
+use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
+use sentinel_core::membership::{
+    BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
+    recovery, rest_after_look_ms,
+};
+use sentinel_core::model::hostnames::Names;
+use sentinel_core::commit::bootstrap::{founded, refounded};
+use sentinel_core::commit::{Command, Member, State};
+use sentinel_core::time::MonoTime;
+use sentinel_proto::peer::{LeftBecause, MergeMessage, Statement};
+use sentinel_proto::{HostPort, MasterName, NodeId};
+use tokio::task::AbortHandle;
+
+use super::handle::MembersHandle;
+use super::inputs::{Inputs, News, Received};
+use super::proposing::propose_all;
+use super::{facts, merging, allowlist};
+use crate::actors::messages::ToSupervisor;
+use crate::clock::SharedClock;
+use crate::deadlines::{NO_MAJORITY, STEP};
+use crate::peers::{OwnAddress, Peers, Roll, own_address, own_address_change};
+use crate::views::counters::Mailbox;
+use crate::views::view::NodeView;
+
+/// How long the status may take to show a change of the membership.
+const SHOWN_WITHIN: Duration = Duration::from_secs(1);
+/// An unchanged reason is logged again after this.
+const REPEAT_MS: u64 = 60_000;
+/// A reason that passes by itself is not worth a line in the log.
+const QUIET_MS: u64 = 10_000;
+/// The group whose log has what this node's file says.
+const LINES_FACT: &str = "lines-gid";
+/// Own addresses that are remembered.
+const MAX_ADDRESSES: usize = 64;
+
+/// What the task is made of.
+pub struct MembersParts {
+    /// Who this node is, and what its file says.
+    pub own: Local,
+    /// The log.
+    pub raft: RaftHandle,
+    /// Connections.
+    pub peers: Peers,
+    /// What operators see.
+    pub view: Arc<NodeView>,
+    /// Clock of the process.
+    pub clock: SharedClock,
+    /// Where hellos are published.
+    pub supervisor: Recipient<ToSupervisor>,
+    /// Small durable facts.
+    pub facts: LocalFacts,
+    /// The addresses of `bind`; empty = all that this machine has.
+    pub bound: Vec<IpAddr>,
+}
+
+/// The inputs' two ends, made before anything that uses them.
+#[derive(Debug)]
+pub struct Members {
+    inputs: Inputs,
+    received: Received,
+}
+
+impl Default for Members {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Members {
+    /// Both ends of the queue.
+    #[must_use]
+    pub fn new() -> Self {
+        let (inputs, received) = Inputs::new();
+        Self { inputs, received }
+    }
+
+    /// Where news goes.
+    #[must_use]
+    pub fn inputs(&self) -> Inputs {
+        self.inputs.clone()
+    }
+
+    /// The group whose log has the file's lines, as remembered; 0 = none. Blocks on the disk.
+    #[must_use]
+    pub fn recall_lines(facts: &LocalFacts) -> u64 {
+        let text = facts.get(LINES_FACT).ok().flatten();
+        let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
+        text.and_then(|text| u64::from_str_radix(&text, 16).ok())
+            .unwrap_or(0)
+    }
+
+    /// Starts the task on the present runtime.
+    #[must_use]
+    pub fn start(self, parts: MembersParts) -> Running {
+        let handle = MembersHandle::new(self.inputs.clone(), parts.raft.clone());
+        let mut task = Task::new(parts, self.inputs);
+        // Nobody is to see a sentinel without members, names or a reason.
+        task.on_tick();
+        let task = tokio::spawn(task.run(self.received)).abort_handle();
+        Running { handle, task }
+    }
+}
+
+/// The task that runs.
+#[derive(Debug)]
+pub struct Running {
+    /// What commands reach it with.
+    pub handle: MembersHandle,
+    /// Ends it.
+    pub task: AbortHandle,
+}
+
+struct Task {
+    core: MembershipCore,
+    parts: MembersParts,
+    inputs: Inputs,
+    effects: Vec<Effect>,
+    address: OwnAddress,
+    names: Arc<Names>,
+    roll: Arc<Roll>,
+    /// Until when what is applied waits.
+    rests_until: MonoTime,
+    /// Reasons that were logged, and when; and since when each holds.
+    said: BTreeMap<Option<MasterName>, (String, u64, bool)>,
+}
+
+impl Task {
+    fn new(mut parts: MembersParts, inputs: Inputs) -> Self {
+        let first = parts.bound.first().map(ToString::to_string);
+        let address = OwnAddress {
+            bound: parts.bound.clone(),
+            fallback_host: first.unwrap_or_else(|| "127.0.0.1".to_owned()),
+            ..OwnAddress::default()
+        };
+        // Nothing exchanges generations but this task.
+        let raft = raft_facts(&parts.raft).unwrap_or_default();
+        let here = HostPort::new(address.fallback_host.clone(), 0);
+        let own = parts.own.clone();
+        // The core has them, and lets go of what it does not need.
+        parts.own.settings = Arc::default();
+        let core = MembershipCore::new(own, raft, here, parts.clock.mono());
+        Self {
+            core,
+            inputs,
+            effects: Vec::new(),
+            address,
+            names: Arc::default(),
+            roll: Arc::default(),
+            rests_until: MonoTime::default(),
+            said: BTreeMap::new(),
+            parts,
+        }
+    }
+
+    async fn run(mut self, mut received: Received) {
+        let mut status = self.parts.raft.watch();
+        let mut tick = crate::clock::ticks(Duration::from_millis(TICK_MS));
+        // When the next tick would be due, were it not quiet.
+        let mut put_off: Option<MonoTime> = None;
+        loop {
+            if let Some(due) = put_off.take_if(|_| self.core.is_stirred()) {
+                tick.reset_after(Duration::from_millis(due.ms_since(self.parts.clock.mono())));
+            }
+            let rest_ms = self.rests_until.ms_since(self.parts.clock.mono());
+            let changed = async {
+                if rest_ms > 0 {
+                    tokio::time::sleep(Duration::from_millis(rest_ms)).await;
+                }
+                status.changed().await
+            };
+            tokio::select! {
+                news = received.queue.recv() => match news {
+                    Some(news) => {
+                        self.on_news(news);
+                        if let Some(ms) = self.core.rest_after_news_ms().filter(|_| received.queue.is_empty()) {
+                            tokio::time::sleep(Duration::from_millis(ms)).await;
+                        }
+                    }
+                    None => return,
+                },
+                changed = changed => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    let _ = status.borrow_and_update();
+                    let began = self.parts.clock.mono();
+                    self.look_at_raft();
+                    let ended = self.parts.clock.mono();
+                    self.rests_until = ended.plus(rest_after_look_ms(ended.ms_since(began)));
+                }
+                _ = tick.tick() => {
+                    let began = self.parts.clock.mono();
+                    self.on_tick();
+                    let ended = self.parts.clock.mono();
+                    let rest = self.core.rest(ended.ms_since(began));
+                    put_off = (rest.quiet_ms > TICK_MS).then(|| ended.plus(rest.stirred_ms));
+                    if put_off.is_some() {
+                        tick.reset_after(Duration::from_millis(rest.quiet_ms));
+                    }
+                }
+            }
+            if received.overflowed.swap(false, Ordering::AcqRel) {
+                // Something about a connection was not heard: nobody is believed to be there any more.
+                tracing::warn!("the queue of peer messages overflowed: reconnecting to the other sentinels");
+                self.parts
+                    .peers
+                    .close_all("the queue of peer messages overflowed");
+            }
+        }
+    }
+
+    fn on_news(&mut self, news: News) {
+        match news {
+            News::Input(input) => {
+                if matches!(*input, Input::Changed(_)) {
+                    // The next change is decided on the membership that this one made.
+                    self.look_at_raft();
+                }
+                self.step(*input);
+            }
+            // Anybody can say so; it moves nothing unless it comes from somebody who is trusted.
+            News::DialedAs(key, address) => {
+                if self.core.trusts(key, self.parts.clock.mono()) {
+                    self.reached_at(address);
+                }
+            }
+            News::Heard(name, server, hello) => self.step(match self.parts.view.is_foreign(&name, &server) {
+                true => Input::HeardOnForeign(name, *hello),
+                false => Input::Heard(name, *hello),
+            }),
+            News::Merge(key, message) => {
+                let is_trusted = self.core.trusts(key, self.parts.clock.mono());
+                if let Some(input) = is_trusted.then(|| merging::decode(key, message)).flatten() {
+                    self.step(input);
+                }
+            }
+            News::Myself(address) => self.reached_at(address),
+            News::Local(ip) => {
+                if self.address.local_ips.len() < MAX_ADDRESSES && self.address.local_ips.insert(ip) {
+                    self.look_at_address();
+                }
+            }
+            News::Ask(ask) => {
+                self.look_at_raft();
+                if let Some(input) = ask.put_to(&self.core, &self.parts.view, self.parts.clock.mono()) {
+                    self.step(input);
+                }
+            }
+        }
+    }
+
+    fn reached_at(&mut self, address: HostPort) {
+        if self.address.dialed_as.len() < MAX_ADDRESSES && self.address.dialed_as.insert(address) {
+            self.look_at_address();
+        }
+    }
+
+    fn on_tick(&mut self) {
+        self.parts
+            .own
+            .peers
+            .iter()
+            .for_each(|line| self.parts.view.names.want(&line.host));
+        let names = self.parts.view.names.names();
+        if !Arc::ptr_eq(&names, &self.names) {
+            self.names = Arc::clone(&names);
+            self.step(Input::Names(names));
+        }
+        self.look_at_address();
+        self.step(Input::Measured(self.parts.view.measured.load_full()));
+        if self.core.is_resting() {
+            self.step(Input::Hellos);
+            let (now, shown) = (self.parts.clock.mono(), &self.parts.view.members);
+            return shown.store(Arc::new(self.core.shown_again(&shown.load(), now)));
+        }
+        self.step(Input::Masters(facts::masters(&self.parts.view)));
+        self.step(Input::Foreign(facts::foreign(&self.parts.view)));
+        if self.core.wants_roles() {
+            self.step(Input::Roles(facts::roles(&self.parts.view)));
+        }
+        self.look_at_raft();
+        for input in facts::replicating(&self.parts.view) {
+            self.step(input);
+        }
+        self.step(Input::Tick);
+        self.show();
+        self.say_reasons();
+    }
+
+    fn look_at_raft(&mut self) {
+        let Some(raft) = raft_facts(&self.parts.raft) else {
+            // The end of the exchange is news again.
+            return;
+        };
+        self.step(Input::Raft(Box::new(raft)));
+        self.keep_own_settings();
+        let roll = allowlist::roll(&self.core, self.parts.clock.mono());
+        if roll != *self.roll {
+            self.roll = Arc::new(roll);
+            self.parts.peers.set_roll(Arc::clone(&self.roll));
+        }
+    }
+
+    /// A lone node is the only member of its own settings: its monitors judge, and nobody is asked.
+    fn keep_own_settings(&self) {
+        let raft = self.core.raft();
+        let member = Member {
+            watches_all: true,
+            ..self.core.member()
+        };
+        if raft.gid == 0 && raft.state.members.get(&raft.raft_id) != Some(&member) {
+            let (handle, node) = (self.parts.raft.clone(), raft.raft_id);
+            tokio::spawn(async move {
+                let member = Box::new(member);
+                // It is proposed again with the next look.
+                let _ = handle.propose(Command::Admit { node, member }, NO_MAJORITY).await;
+            });
+        }
+    }
+
+    /// What the group has of us stays as long as it is right.
+    fn look_at_address(&mut self) {
+        let (announce_host, announce_port) = self.parts.peers.announced();
+        self.address.announce_host = announce_host;
+        self.address.announce_port = announce_port;
+        let raft = self.core.raft();
+        let committed = raft.state.members.get(&raft.raft_id).map(|m| m.address.clone());
+        let address = match committed.filter(|_| raft.gid != 0) {
+            Some(committed) => own_address_change(&self.address, &committed).unwrap_or(committed),
+            None => own_address(&self.address),
+        };
+        if address != *self.core.address() {
+            self.step(Input::Address(address));
+        }
+    }
+
+    fn step(&mut self, input: Input) {
+        let now = self.parts.clock.mono();
+        let mut effects = std::mem::take(&mut self.effects);
+        self.core.step(now, input, &mut effects);
+        for effect in effects.drain(..) {
+            self.run_effect(effect);
+        }
+        self.effects = effects;
+    }
+
+    fn run_effect(&mut self, effect: Effect) {
+        let peers = &self.parts.peers;
+        match effect {
+            Effect::Publish {
+                hello,
+                allow_master,
+                everywhere,
+                on_master,
+            } => self.publish(
+                &hello.master_name,
+                hello.to_string(),
+                allow_master,
+                (everywhere, on_master),
+            ),
+            Effect::AnnounceSwitch(mut hello) => {
+                hello.master = self.parts.view.names.shown(&hello.master);
+                self.publish(&hello.master_name, hello.announcement(), true, (true, false));
+            }
+            Effect::Back(key, backing) => peers.back(key, backing),
+            Effect::Offer(key, offer) => merging::encode(&offer)
+                .into_iter()
+                .for_each(|offer| peers.merge(key, offer)),
+            Effect::Take(key, part) => peers.merge(key, MergeMessage::Taken(part)),
+            Effect::Say(statement) => self.say(statement),
+            Effect::Dial(targets) => peers.dial(targets),
+            Effect::Close(key, why) => peers.close(key, &why),
+            // What is lost on the way is asked again.
+            Effect::AskJoin(key, gid) => peers.ask_join(key, gid),
+            Effect::AnswerJoin(key, gid, answer) => peers.answer_join(key, gid, answer),
+            Effect::Bootstrap { by, base, member } => self.found(by, *member, base.understood),
+            Effect::Enter { gid, rank } => {
+                tracing::info!("joining cluster {gid:016x}");
+                let raft = self.parts.raft.clone();
+                self.exchange(async move { raft.enter(gid, rank).await });
+            }
+            Effect::Leave { why, others } => self.leave(why, others),
+            Effect::Rebuild {
+                member,
+                others,
+                cause,
+            } => self.rebuild(*member, others, cause),
+            Effect::Propose(topic, commands) => self.propose(topic, commands),
+            Effect::Change(change, index) => self.change(change, index),
+            Effect::FileImported(gid) => self.remember_lines(gid),
+            Effect::Log(text) => tracing::warn!("{text}"),
+        }
+    }
+
+    fn publish(
+        &self,
+        master: &MasterName,
+        payload: String,
+        allow_master: bool,
+        (everywhere, on_master): (bool, bool),
+    ) {
+        let message = ToSupervisor::Publish {
+            everywhere,
+            on_master,
+            master: master.clone(),
+            payload: payload.into(),
+            allow_master,
+        };
+        if self.parts.supervisor.try_send(message).is_err() {
+            Mailbox::Supervisor.was_full();
+        }
+    }
+
+    fn say(&self, statement: Arc<Statement>) {
+        self.parts.peers.say(statement);
+    }
+
+    /// Runs a change of the generation; the core waits for its end.
+    fn exchange(&self, change: impl Future<Output = Result<Generation, ExchangeError>> + Send + 'static) {
+        let inputs = self.inputs.clone();
+        tokio::spawn(async move {
+            if let Err(why) = change.await {
+                tracing::error!("the data directory was not changed: {why}");
+                inputs.input(Input::ExchangeFailed(why.to_string()));
+            }
+        });
+    }
+
+    fn found(&self, by: BootstrapCause, member: Member, understood: u32) {
+        let gid = random_gid();
+        let how = match by {
+            BootstrapCause::Meeting | BootstrapCause::Complete => "other sentinels were discovered",
+            BootstrapCause::Silence => "there is no other sentinel, and the quorum is 1",
+            BootstrapCause::Operator => "requested by an operator",
+        };
+        tracing::info!("bootstrapping cluster {gid:016x}: {how}");
+        let raft = self.parts.raft.clone();
+        // The settings as they are then: what was set since the core decided is in them, and was acknowledged.
+        self.exchange(async move {
+            raft.found(gid, gid, move |raft_id, settings| State {
+                understood,
+                ..founded(&settings, gid, raft_id, &member)
+            })
+            .await
+        });
+    }
+
+    fn leave(&self, why: LeftBecause, others: Vec<HostPort>) {
+        let gid = self.core.raft().gid;
+        let text = match why {
+            LeftBecause::Dissolved => "it merged into another cluster",
+            LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
+            LeftBecause::Refounded | LeftBecause::SuccessorMet => "another cluster has taken its place",
+            LeftBecause::Removed if self.core.raft().is_reverted => {
+                "this sentinel's log went backwards, so it keeps the old files and rejoins"
+            }
+            LeftBecause::Removed => "an operator removed this node",
+            LeftBecause::Upgraded => "its configuration was imported",
+        };
+        tracing::warn!("leaving cluster {gid:016x}: {text}");
+        let raft = self.parts.raft.clone();
+        self.exchange(async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await });
+    }
+
+    fn rebuild(&self, member: Member, others: Vec<HostPort>, cause: RebuildCause) {
+        let (old, view) = (self.core.raft().gid, &self.parts.view);
+        // At equal rank, the smaller ID has precedence.
+        let gid = old.saturating_sub(u64::from(rand::random::<u32>()) + 1).max(1);
+        let (roles, reports, at) = (facts::roles(view), facts::reports(view), self.parts.clock.wall());
+        let lost: Vec<String> = others.iter().map(ToString::to_string).collect();
+        let is_automatic = cause == RebuildCause::Automatic;
+        tracing::warn!(
+            "{}rebuilding cluster {old:016x} as {gid:016x}, without the sentinels at {}",
+            if is_automatic { "automatic recovery: " } else { "" },
+            lost.join(", ")
+        );
+        let (raft, voters) = (self.parts.raft.clone(), self.core.raft().config.voters());
+        let begin = move |raft_id: NodeId, held: Held| {
+            // Entries may have arrived since the decision.
+            if held.config.voters() != voters || is_automatic && held.state.has_sync() {
+                return Err("the cluster's log has changed".to_owned());
+            }
+            let mut state = refounded((&held.state, held.applied), gid, raft_id, &member);
+            match cause {
+                RebuildCause::PartnerGone => {}
+                RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
+                RebuildCause::Automatic => recovery::resume(&mut state, &roles, &reports, at),
+            }
+            Ok(state)
+        };
+        self.exchange(async move {
+            match is_automatic {
+                true => raft.succeed(gid, others, begin).await,
+                false => raft.refound(gid, others, begin).await,
+            }
+        });
+    }
+
+    fn propose(&self, topic: Topic, commands: Vec<Command>) {
+        let (raft, inputs) = (self.parts.raft.clone(), self.inputs.clone());
+        let at = self.parts.clock.wall();
+        tokio::spawn(async move {
+            let applied = propose_all(&raft, commands, at).await;
+            inputs.input(Input::Proposed(topic, applied));
+        });
+    }
+
+    fn change(&self, change: ConfigChange, index: u64) {
+        let (raft, inputs) = (self.parts.raft.clone(), self.inputs.clone());
+        let text = change.describe(&raft.state());
+        tokio::spawn(async move {
+            let changed = match change {
+                ConfigChange::AddLearner(node) => raft.add_learner(node, index, STEP).await,
+                ConfigChange::Promote(node, out) => raft.promote(node, out, index, STEP).await,
+                ConfigChange::RemoveLearner(node) => {
+                    let removed = raft.remove(BTreeSet::from([node]), index, STEP).await;
+                    removed.map(|()| raft.status().config)
+                }
+                ConfigChange::Demote(node) => raft.demote(node, index, STEP).await,
+                ConfigChange::FinishJoint => raft.finish_joint(index, STEP).await,
+            };
+            match &changed {
+                Ok(config) => {
+                    tracing::info!("{text}");
+                    // The next one is decided on what the status says, which follows a moment later.
+                    let mut status = raft.watch();
+                    let shown = status.wait_for(|status| status.config.index >= config.index);
+                    let _ = tokio::time::timeout(SHOWN_WITHIN, shown).await;
+                }
+                Err(why) => tracing::debug!("A membership change failed ({text}): {why}"),
+            }
+            inputs.input(Input::Changed(changed.is_ok()));
+        });
+    }
+
+    fn remember_lines(&self, gid: u64) {
+        let facts = self.parts.facts.clone();
+        tokio::task::spawn_blocking(move || {
+            if let Err(why) = facts.put(LINES_FACT, format!("{gid:016x}").as_bytes()) {
+                // They are proposed once more after a restart, which changes nothing.
+                tracing::warn!("cannot record which cluster imported the configuration: {why}");
+            }
+        });
+    }
+
+    /// What operators and clients read.
+    fn show(&self) {
+        let (now, view) = (self.parts.clock.mono(), &self.parts.view);
+        view.members.store(Arc::new(self.core.shown(now)));
+        // Who enters a group has nothing of its log at first, and is still asked about the names of its settings.
+        let state = view.state.load();
+        let mut met = self.core.met(now);
+        met.retain(|name, _| state.groups.contains_key(name));
+        if **view.lone_met.load() != met {
+            view.lone_met.store(Arc::new(met));
+        }
+    }
+
+    /// Reasons that last are logged: when they change, then every minute.
+    fn say_reasons(&mut self) {
+        let now = self.parts.clock.mono().0;
+        let mut reasons: BTreeMap<Option<MasterName>, String> = self
+            .core
+            .reasons()
+            .map(|(name, reason)| (name.cloned(), reason.to_string()))
+            .collect();
+        // All these warnings have the same remedy, so one is enough.
+        if let Some(warning) = self.parts.view.members.load().warnings.first() {
+            let text = format!(
+                "{}: {}; {}. To fix it, {}",
+                warning.about, warning.what, warning.why, warning.remedy
+            );
+            reasons.entry(None).or_insert(text);
+        }
+        self.said.retain(|name, _| reasons.contains_key(name));
+        for (name, text) in reasons {
+            let (said, at, logged) = self
+                .said
+                .entry(name.clone())
+                .or_insert((text.clone(), now, false));
+            if *said != text {
+                (*said, *at, *logged) = (text.clone(), now, false);
+            }
+            let wait = if *logged { REPEAT_MS } else { QUIET_MS };
+            if now.saturating_sub(*at) >= wait {
+                (*at, *logged) = (now, true);
+                match name {
+                    Some(name) => tracing::warn!("failover is not enabled for {name}: {text}"),
+                    None => tracing::warn!("{text}"),
+                }
+            }
+        }
+    }
+}
+
+fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts> {
+    facts::raft_facts(&raft.status(), &raft.identity(), &raft.state(), raft.leads())
+}
+
+/// Never 0.
+fn random_gid() -> u64 {
+    rand::random::<u64>().max(1)
+}
+
+/// Asked once nothing changes any more: a Settle may have come after the core had looked.
+fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
+    if why == LeftBecause::HalfMade && !held.state.membership.settled.is_empty() {
+        return Err("failover is already enabled for a master".to_owned());
+    }
+    Ok(())
+}

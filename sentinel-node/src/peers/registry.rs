@@ -1,0 +1,629 @@
+//! The one task that knows who is connected: admits connections, keeps dialers, publishes routes and snapshots, and reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sentinel_core::membership::liveness::Liveness;
+use sentinel_core::time::MonoTime;
+use sentinel_proto::peer::{JoinAnswer, PeerBody, PeerHello, Statement};
+use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::views::view::PeerView;
+use sentinel_core::observe::infrastructure::{Infrastructure, Measured, Measurements};
+
+use super::rate_limit::Allowance;
+use super::warnings::Complaints;
+use super::eviction::one_too_many;
+use super::dial::Dialer;
+use super::link::{Link, Via};
+use super::ports::{LineIs, Met};
+use super::service::{Routes, Shared};
+use super::settings::Live;
+
+/// How often members, s_down and snapshots are looked at without a reason.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// An address that led to this node itself is not dialed again for so long: by then it may be somebody else's.
+const MYSELF_FOR_MS: u64 = 60_000;
+/// Connections dialed at the same time; those to members first.
+const MAX_DIALED: usize = 256;
+/// Incoming connections of one key: one, and others that do not know yet that they are dead.
+const MAX_OF_ONE_KEY: usize = 3;
+/// Incoming connections of proved keys that are not on the roll.
+const MAX_STRANGERS: usize = 128;
+/// Of these, of keys that presented no secret: anybody can make as many as they like.
+const MAX_UNKNOWN: usize = 64;
+
+/// Incoming connections of such keys that are admitted at once, and how often after that: each is news for the whole node.
+const UNKNOWN_AT_ONCE: u64 = 100;
+const UNKNOWN_EVERY_MS: u64 = 20;
+
+/// What the roster is told.
+#[derive(Debug)]
+pub(super) enum Note {
+    /// A connection is through the handshake and asks to be admitted.
+    Arrived {
+        link: Arc<Link>,
+        hello: PeerHello,
+        statement: Arc<Statement>,
+        verdict: oneshot::Sender<Verdict>,
+    },
+    /// It announces another address.
+    Hello { connection: u64, hello: PeerHello },
+    /// It says something else.
+    Stated {
+        connection: u64,
+        statement: Arc<Statement>,
+    },
+    /// It asks to be let in.
+    AskedJoin { connection: u64, gid: u64 },
+    Merge {
+        connection: u64,
+        message: sentinel_proto::peer::MergeMessage,
+    },
+    /// It answers that.
+    Backed {
+        connection: u64,
+        backing: sentinel_proto::peer::Backing,
+    },
+    JoinAnswer {
+        connection: u64,
+        gid: u64,
+        answer: JoinAnswer,
+    },
+    /// An admitted connection ended.
+    Gone { connection: u64, reason: String },
+    /// What a dialed address is.
+    Line(HostPort, LineIs),
+    /// Another process with our key is there; the text is for the log.
+    Copied(HostPort, String),
+    /// Something that this task reads elsewhere may have changed.
+    Look,
+}
+
+/// Answer to an arrival.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Welcome,
+    Duplicate,
+    Refuse(String),
+}
+
+/// An admitted connection.
+struct Connection {
+    link: Arc<Link>,
+    hello: PeerHello,
+    statement: Arc<Statement>,
+}
+
+/// Where a key is reached, as far as known.
+struct Place {
+    address: HostPort,
+    boot: u64,
+}
+
+pub(super) struct Roster {
+    shared: Arc<Shared>,
+    /// What peers were last told of ourselves.
+    told: Arc<Live>,
+    connections: BTreeMap<u64, Connection>,
+    /// Of keys that are connected or on the roll.
+    places: BTreeMap<PublicKey, Place>,
+    dialers: BTreeMap<HostPort, Dialer>,
+    /// What was last reported of dialed addresses.
+    lines: BTreeMap<HostPort, LineIs>,
+    /// Addresses that led to ourselves, and when.
+    own: BTreeMap<HostPort, MonoTime>,
+    liveness: Liveness,
+    complaints: Complaints,
+    unknown: Allowance,
+    /// What was last to be dialed, ourselves included.
+    wanted: Arc<BTreeSet<HostPort>>,
+}
+
+impl Roster {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            told: shared.live.load_full(),
+            connections: BTreeMap::new(),
+            places: BTreeMap::new(),
+            dialers: BTreeMap::new(),
+            lines: BTreeMap::new(),
+            own: BTreeMap::new(),
+            liveness: Liveness::default(),
+            complaints: Complaints::default(),
+            unknown: Allowance::new(UNKNOWN_AT_ONCE, UNKNOWN_EVERY_MS, shared.clock.mono()),
+            wanted: Arc::default(),
+            shared,
+        }
+    }
+
+    pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Note>) {
+        let mut look = crate::clock::ticks(LOOK_EVERY);
+        loop {
+            let changes = tokio::select! {
+                note = inbox.recv() => match note {
+                    Some(note) => self.on_note(note),
+                    None => return,
+                },
+                _ = look.tick() => true,
+            };
+            if changes {
+                self.look();
+            }
+        }
+    }
+
+    /// `true` = who is connected, or may be, changed.
+    fn on_note(&mut self, note: Note) -> bool {
+        match note {
+            Note::Arrived {
+                link,
+                hello,
+                statement,
+                verdict,
+            } => {
+                let answer = self.judge(&link, &hello);
+                let is_welcome = answer == Verdict::Welcome;
+                if is_welcome {
+                    self.arrived(Connection {
+                        link,
+                        hello,
+                        statement,
+                    });
+                }
+                let _ = verdict.send(answer);
+                return is_welcome;
+            }
+            Note::Hello { connection, hello } => self.announced(connection, hello),
+            Note::Stated {
+                connection,
+                statement,
+            } => self.stated(connection, statement),
+            Note::Backed { connection, backing } => {
+                if let Some(key) = self.key(connection) {
+                    self.shared.ports.backed(key, backing);
+                }
+            }
+            Note::Merge { connection, message } => {
+                if let Some(key) = self.key(connection) {
+                    self.shared.ports.merge(key, message);
+                }
+            }
+            Note::AskedJoin { connection, gid } => {
+                if let Some(key) = self.key(connection) {
+                    self.shared.ports.asked_join(key, gid);
+                }
+            }
+            Note::JoinAnswer {
+                connection,
+                gid,
+                answer,
+            } => {
+                if let Some(key) = self.key(connection) {
+                    self.shared.ports.join_answer(key, gid, answer);
+                }
+            }
+            Note::Gone { connection, reason } => {
+                self.gone(connection, &reason);
+                return true;
+            }
+            Note::Line(address, is) => return self.line(address, is),
+            Note::Copied(address, text) => {
+                self.complain(&address, &text);
+                self.shared.ports.copied(address);
+            }
+            Note::Look => return true,
+        }
+        false
+    }
+
+    fn key(&self, connection: u64) -> Option<PublicKey> {
+        self.connections.get(&connection).map(|c| c.link.key)
+    }
+
+    fn of_key<'a>(&'a self, key: &'a PublicKey) -> impl Iterator<Item = &'a Connection> {
+        self.connections.values().filter(move |c| c.link.key == *key)
+    }
+
+    fn judge(&mut self, link: &Link, hello: &PeerHello) -> Verdict {
+        let address = link.via.address(hello);
+        if let Some(place) = self.places.get(&link.key) {
+            let is_other = place.boot != link.boot && place.address != address;
+            if is_other && self.of_key(&link.key).any(|c| c.link.answers()) {
+                return Verdict::Refuse(format!(
+                    "the key {} is in use at {} and at {address}: one data directory is a copy of the other. Stop one of the \
+                     two and remove its data directory",
+                    link.key.fingerprint(),
+                    place.address
+                ));
+            }
+        }
+        let is_dialed = link.via.dialed().is_some();
+        if is_dialed && self.shared.dialed_link(&link.key, link.boot).is_some() {
+            return Verdict::Duplicate;
+        }
+        let is_unknown = !is_dialed && !link.secret && !self.shared.book.load().has(&link.key);
+        if is_unknown && !self.unknown.take(self.shared.clock.mono()) {
+            return Verdict::Refuse("too many non-member sentinels are connecting at once".to_owned());
+        }
+        Verdict::Welcome
+    }
+
+    fn arrived(&mut self, connection: Connection) {
+        let link = Arc::clone(&connection.link);
+        let key = link.key;
+        let address = link.via.address(&connection.hello);
+        let is_first = self.of_key(&key).next().is_none();
+        for old in self.of_key(&key).filter(|c| c.link.boot != link.boot) {
+            old.link.close("the peer restarted and reconnected");
+        }
+        // A dialed address is proven to accept connections; one guessed from an incoming connection does not replace it.
+        let is_known = self.places.get(&key).is_some_and(|place| place.boot == link.boot);
+        if is_first || !is_known || link.via.dialed().is_some() {
+            let place = Place {
+                address: address.clone(),
+                boot: link.boot,
+            };
+            self.places.insert(key, place);
+        }
+        match link.via.dialed() {
+            Some(dialed) => {
+                self.line(dialed.clone(), LineIs::Key(key));
+            }
+            // It is alive: dial it now instead of at the end of the present wait.
+            None => {
+                if let Some(dialer) = self.dialers.get(&address) {
+                    dialer.kick();
+                }
+            }
+        }
+        if is_first {
+            let myid = &connection.statement.myid;
+            tracing::info!(target: "sentinel::peers", "sentinel {myid} connected at {address}");
+        }
+        self.connections.insert(link.id, connection);
+        self.make_room(&key);
+        // Routes are published before the connection starts, so that nothing it brings finds it unknown.
+        self.publish_routes();
+        self.report(link.id);
+    }
+
+    /// Tells what a connection, as it is now, says about its key.
+    fn report(&self, connection: u64) {
+        let Some(Connection {
+            link,
+            hello,
+            statement,
+        }) = self.connections.get(&connection)
+        else {
+            return;
+        };
+        let is_dialed = link.via.dialed().is_some();
+        self.shared.ports.met(Met {
+            key: link.key,
+            boot: link.boot,
+            address: link.via.address(hello),
+            dialed: link.via.dialed().cloned(),
+            dialed_as: hello.dialed.clone().filter(|_| !is_dialed),
+            local_ip: link.local.map(|local| local.ip().to_canonical()),
+            secret: self.of_key(&link.key).any(|c| c.link.secret),
+            statement: Arc::clone(statement),
+        });
+    }
+
+    /// Ends what is too much: of this key, and of those who are not on the roll.
+    fn make_room(&self, key: &PublicKey) {
+        let is_incoming = |c: &&Connection| c.link.via.dialed().is_none() && c.link.is_open();
+        let of_key: Vec<&Connection> = self.of_key(key).filter(is_incoming).collect();
+        if of_key.len() > MAX_OF_ONE_KEY {
+            of_key[0].link.close("a newer connection has this key");
+        }
+        let book = self.shared.book.load();
+        for (total, all) in [(MAX_UNKNOWN, false), (MAX_STRANGERS, true)] {
+            let strangers = self.connections.values().filter(is_incoming);
+            let strangers = strangers.filter(|c| !book.has(&c.link.key) && (all || !c.link.secret));
+            let present: Vec<(u64, IpAddr)> = strangers
+                .filter_map(|c| Some((c.link.id, seen(&c.link)?)))
+                .collect();
+            let one = one_too_many(&present, total, total);
+            if let Some(connection) = one.and_then(|id| self.connections.get(&id)) {
+                connection
+                    .link
+                    .close("too many connections from non-member sentinels");
+            }
+        }
+    }
+
+    fn announced(&mut self, connection: u64, hello: PeerHello) {
+        let Some(known) = self.connections.get_mut(&connection) else {
+            return;
+        };
+        known.hello = hello;
+        let link = &known.link;
+        if known.hello.announce_host.is_some() || link.via.dialed().is_some() {
+            let place = Place {
+                address: link.via.address(&known.hello),
+                boot: link.boot,
+            };
+            self.places.insert(link.key, place);
+        }
+        self.report(connection);
+    }
+
+    /// The newest one of all connections counts for each of them: on others it may still be under way.
+    fn stated(&mut self, connection: u64, statement: Arc<Statement>) {
+        let Some(key) = self.key(connection) else {
+            return;
+        };
+        let mut is_new = false;
+        for one in self.connections.values_mut().filter(|c| c.link.key == key) {
+            is_new |= one.link.id == connection && one.statement != statement;
+            one.statement = Arc::clone(&statement);
+        }
+        if is_new {
+            self.shared.ports.stated(key, statement);
+        }
+    }
+
+    fn gone(&mut self, connection: u64, reason: &str) {
+        let Some(Connection { link, hello, .. }) = self.connections.remove(&connection) else {
+            return;
+        };
+        if self.of_key(&link.key).next().is_none() {
+            let address = match self.places.get(&link.key) {
+                Some(place) => place.address.clone(),
+                None => link.via.address(&hello),
+            };
+            tracing::info!(target: "sentinel::peers", "connection to the sentinel at {address} lost: {reason}");
+            self.shared.ports.lost(link.key, reason);
+        }
+    }
+
+    /// Reports what a dialed address is, if that is news. `true` = it is not to be dialed any more.
+    fn line(&mut self, address: HostPort, is: LineIs) -> bool {
+        if !self.dialers.contains_key(&address) || self.lines.get(&address) == Some(&is) {
+            return false;
+        }
+        let is_own = is == LineIs::Myself;
+        match &is {
+            LineIs::Myself => {
+                tracing::info!(target: "sentinel::peers", "{address} is this node itself");
+                self.own.insert(address.clone(), self.shared.clock.mono());
+            }
+            LineIs::Key(_) => self.complaints.clear(&address.to_string()),
+            LineIs::Refused(reason) => self.complain(&address, reason),
+            LineIs::Failed(_) => {}
+        }
+        self.lines.insert(address.clone(), is.clone());
+        let refusals = self.lines.iter().filter_map(|(address, is)| match is {
+            LineIs::Refused(why) => Some((address.clone(), why.clone())),
+            _ => None,
+        });
+        self.shared.view.refusals.store(Arc::new(refusals.collect()));
+        self.shared.ports.line(address, is);
+        is_own
+    }
+
+    fn complain(&mut self, address: &HostPort, text: &str) {
+        let now = self.shared.clock.mono();
+        if let Some(text) = self.complaints.say(now, &address.to_string(), text) {
+            tracing::warn!(target: "sentinel::peers", "{text}");
+        }
+    }
+
+    /// Brings everything that is derived up to date.
+    fn look(&mut self) {
+        self.tell_announced();
+        self.keep_dialers();
+        let book = self.shared.book.load();
+        let connections = &self.connections;
+        let is_connected = |key: &PublicKey| connections.values().any(|c| c.link.key == *key);
+        self.places.retain(|key, _| book.has(key) || is_connected(key));
+        drop(book);
+        self.publish_routes();
+        self.publish_peers();
+    }
+
+    /// Other sentinels learn at once where this one wants to be reached.
+    fn tell_announced(&mut self) {
+        let live = self.shared.live.load_full();
+        let is_same =
+            self.told.announce_host == live.announce_host && self.told.announce_port == live.announce_port;
+        self.told = live;
+        if is_same {
+            return;
+        }
+        for Connection { link, .. } in self.connections.values() {
+            link.tell(PeerBody::Hello(self.shared.hello(link.via.dialed())));
+        }
+    }
+
+    fn keep_dialers(&mut self) {
+        let now = self.shared.clock.mono();
+        let is_known = |since: &MonoTime| now.ms_since(*since) < MYSELF_FOR_MS;
+        // What it leads to then is told anew.
+        self.lines
+            .retain(|address, _| self.own.get(address).is_none_or(is_known));
+        self.own.retain(|_, since| is_known(since));
+        self.tell_own_again();
+        let targets = self.targets();
+        self.dialers.retain(|address, dialer| {
+            let wanted = targets.contains(address);
+            if !wanted {
+                dialer.stop();
+            }
+            wanted
+        });
+        self.lines
+            .retain(|address, _| targets.contains(address) || self.own.contains_key(address));
+        for address in &targets {
+            let shared = &self.shared;
+            self.dialers
+                .entry(address.clone())
+                .or_insert_with_key(|address| Dialer::start(Arc::clone(shared), address.clone()));
+        }
+        self.close_unwanted(&targets);
+    }
+
+    /// An address that is ours is not dialed again; who asks for it again is told at once.
+    fn tell_own_again(&mut self) {
+        let wanted = self.shared.targets.load_full();
+        if Arc::ptr_eq(&wanted, &self.wanted) {
+            return;
+        }
+        for address in wanted
+            .difference(&self.wanted)
+            .filter(|a| self.own.contains_key(*a))
+        {
+            self.shared.ports.line(address.clone(), LineIs::Myself);
+        }
+        self.wanted = wanted;
+    }
+
+    /// What is to be dialed, without ourselves.
+    fn targets(&self) -> BTreeSet<HostPort> {
+        let wanted = self.shared.targets.load();
+        let book = self.shared.book.load();
+        let members: BTreeSet<&HostPort> = book.fellows().map(|(_, member)| &member.address).collect();
+        let (first, others): (Vec<_>, Vec<_>) = wanted
+            .iter()
+            .filter(|address| !self.own.contains_key(*address))
+            .partition(|address| members.contains(address));
+        first
+            .into_iter()
+            .chain(others)
+            .take(MAX_DIALED)
+            .cloned()
+            .collect()
+    }
+
+    /// Connections to addresses that are not dialed any more; the last one that works to somebody on the roll stays.
+    fn close_unwanted(&self, targets: &BTreeSet<HostPort>) {
+        let book = self.shared.book.load();
+        let is_wanted = |link: &Link| link.via.dialed().is_none_or(|dialed| targets.contains(dialed));
+        for Connection { link, .. } in self.connections.values().filter(|c| !is_wanted(&c.link)) {
+            let has_other = self
+                .of_key(&link.key)
+                .any(|c| is_wanted(&c.link) && c.link.answers());
+            if has_other || !book.has(&link.key) {
+                link.close("the connection is no longer needed");
+            }
+        }
+    }
+
+    fn publish_routes(&self) {
+        let mut routes = Routes::new();
+        for Connection { link, .. } in self.connections.values().filter(|c| c.link.is_open()) {
+            routes.entry(link.key).or_default().push(Arc::clone(link));
+        }
+        for links in routes.values_mut() {
+            // Dialed ones first, then the latest: a connection of an earlier start may not know yet that it is dead.
+            links.sort_by_key(|l| (l.via.dialed().is_none(), std::cmp::Reverse(l.id)));
+        }
+        let published = self.shared.routes.load();
+        let ids = |routes: &Routes| routes.values().flatten().map(|l| l.id).collect::<Vec<_>>();
+        if ids(&published) != ids(&routes) {
+            self.shared.routes.store(Arc::new(routes));
+        }
+    }
+
+    fn publish_peers(&mut self) {
+        let now = self.shared.clock.mono();
+        let book = self.shared.book.load();
+        let routes = self.shared.routes.load();
+        let links = |key: &PublicKey| routes.get(key).map_or(&[][..], Vec::as_slice);
+        let heard = book.fellows().map(|(node, member)| {
+            let links = links(&member.key).iter();
+            (node, links.map(|l| l.last_heard()).max())
+        });
+        let sdown_after =
+            u64::try_from(self.shared.settings.timing.sdown_after.as_millis()).unwrap_or(u64::MAX);
+        let changes = self.liveness.step(now, sdown_after, &heard.collect());
+        let old = self.shared.view.peers.load();
+        let mut views: BTreeMap<NodeId, Arc<PeerView>> = BTreeMap::new();
+        let mut measured = Measurements::new();
+        for (node, member) in book.fellows() {
+            let links = links(&member.key);
+            let life = self.liveness.get(node);
+            let place = self.places.get(&member.key).map(|place| &place.address);
+            let last_opinions = links.iter().map(|l| l.last_opinions()).max();
+            let known_opinions = old.get(&node).map(|view| view.last_opinions);
+            let view = PeerView {
+                node,
+                myid: member.myid.clone(),
+                address: place.unwrap_or(&member.address).clone(),
+                connected: links.iter().any(|link| link.answers()),
+                ping_pending_since: links.first().and_then(|l| l.ping_pending_since()),
+                last_ok: life.map_or(now, |l| l.last_ok),
+                last_opinions: last_opinions.max(known_opinions).unwrap_or_default(),
+                sdown_since: life.and_then(|l| l.sdown_since),
+            };
+            views.insert(node, Arc::new(view));
+            measured.extend(
+                links
+                    .iter()
+                    .find(|link| link.answers())
+                    .map(|link| (node, link.measured())),
+            );
+        }
+        let key = |v: &PeerView| {
+            (
+                v.node,
+                v.myid.clone(),
+                v.address.clone(),
+                v.connected,
+                v.sdown_since,
+            )
+        };
+        let is_changed = show_measured(&self.shared, measured)
+            | old.values().map(|v| key(v)).ne(views.values().map(|v| key(v)));
+        let down: Vec<(SentinelId, HostPort, bool)> = changes
+            .into_iter()
+            .filter_map(|(node, down)| {
+                views
+                    .get(&node)
+                    .map(|v| (v.myid.clone(), v.address.clone(), down))
+            })
+            .collect();
+        self.shared.view.peers.store(Arc::new(views));
+        for (myid, address, down) in down {
+            self.shared.ports.sdown(&myid, &address, down);
+        }
+        if is_changed {
+            self.shared.ports.changed();
+        }
+    }
+}
+
+/// Publishes the other members' measurements with this node's own. Returns whether their summary has changed.
+fn show_measured(shared: &Shared, mut measured: Measurements) -> bool {
+    let own = Measured {
+        round_trip_us: None,
+        disk: shared.raft.get().map(|raft| raft.disk()),
+    };
+    measured.insert(shared.view.node(), own);
+    let summary = Infrastructure::of(&measured);
+    Infrastructure::of(&shared.view.measured.swap(Arc::new(measured))) != summary
+}
+
+impl Drop for Roster {
+    fn drop(&mut self) {
+        for dialer in self.dialers.values() {
+            dialer.stop();
+        }
+        for connection in self.connections.values() {
+            connection.link.close("shutting down");
+        }
+    }
+}
+
+/// Where an incoming connection comes from.
+fn seen(link: &Link) -> Option<IpAddr> {
+    match &link.via {
+        Via::Accepted(remote) => Some(remote.ip().to_canonical()),
+        Via::Dialed(_) => None,
+    }
+}

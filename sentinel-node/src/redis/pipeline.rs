@@ -1,0 +1,287 @@
+//! One connection whose replies come in the order of the questions, with messages between them.
+//!
+//! Both ends are served by one future ([`Dialogue::next`]), so there is no task beside that of the owner. A message on the
+//! channel of hellos always begins with the same bytes and is taken out before anything is decoded: it costs one copy, and
+//! one that is too long is dropped as it arrives, whatever its length.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use sentinel_core::observe::monitor::LinkFailure;
+use sentinel_proto::resp::{Frame, FrameDecoder, Limits, ProtocolError, encode_command};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+
+use super::hello::{MAX_PAYLOAD, payload};
+use crate::net::stream::Stream;
+
+/// What fits ROLE and INFO of a master with some ten thousand replicas.
+const LIMITS: Limits = Limits {
+    max_args: 64 * 1024,
+    max_bulk_bytes: 8 * 1024 * 1024,
+    max_inline_bytes: 64 * 1024,
+    max_depth: 8,
+    max_total: 16 * 1024 * 1024,
+};
+/// Bytes read at once, at most.
+const ROOM: usize = 16 * 1024;
+/// Room for more than a probe is not kept: a hello or a login needed it.
+const PROBE_BYTES: usize = 128;
+
+thread_local! {
+    /// Where all connections of a thread read to. With a buffer of its own each would keep the room for its longest answer.
+    static READ: RefCell<[u8; ROOM]> = const { RefCell::new([0; ROOM]) };
+}
+
+const PONG: &[u8] = b"+PONG\r\n";
+/// How a push on the channel of hellos begins.
+const HELLO: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
+/// Digits of the longest length, and its end.
+const LENGTH: usize = 12;
+
+/// Why a connection is of no use, for the judge and for the log.
+pub(crate) type Failure = (LinkFailure, String);
+
+/// What arrived.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Incoming {
+    /// The answer to the oldest question without one.
+    Reply(Frame),
+    /// What the server says by itself. Never an answer.
+    Push(Frame),
+    /// The text of a message on the channel of hellos.
+    Hello(String),
+}
+
+/// The connection.
+#[derive(Debug)]
+pub(crate) struct Dialogue {
+    stream: Stream,
+    incoming: Inbox,
+    output: BytesMut,
+    unflushed: bool,
+}
+
+/// Bytes that arrived, and where in them a value begins.
+#[derive(Debug, Default)]
+struct Inbox {
+    bytes: BytesMut,
+    /// What there is of a value that was begun and is not complete.
+    begun: Option<Box<FrameDecoder>>,
+    /// Bytes to be dropped.
+    skip: usize,
+}
+
+impl Dialogue {
+    pub(crate) fn new(stream: Stream) -> Self {
+        Self {
+            stream,
+            incoming: Inbox::default(),
+            output: BytesMut::new(),
+            unflushed: false,
+        }
+    }
+
+    /// The server's end of the connection.
+    pub(super) fn peer_ip(&self) -> Option<IpAddr> {
+        self.stream.peer_addr().map(|end| end.ip())
+    }
+
+    /// Our end of the connection.
+    pub(super) fn local_ip(&self) -> Option<IpAddr> {
+        self.stream.local_addr().map(|end| end.ip().to_canonical())
+    }
+
+    /// Asks something; it is sent by the next call of [`Self::next`].
+    pub(crate) fn say(&mut self, words: &[&str]) {
+        encode_command(words, &mut self.output);
+        self.unflushed = true;
+    }
+
+    /// The same, with the bytes of a request.
+    pub(crate) fn say_encoded(&mut self, request: &[u8]) {
+        self.output.extend_from_slice(request);
+        self.unflushed = true;
+    }
+
+    /// Asks something and waits for its answer; nothing else may be unanswered.
+    pub(crate) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
+        self.say(words);
+        self.answer().await
+    }
+
+    /// The reply to the oldest command that has had none.
+    pub(super) async fn answer(&mut self) -> Result<Frame, Failure> {
+        loop {
+            if let Incoming::Reply(reply) = self.next().await? {
+                return Ok(reply);
+            }
+        }
+    }
+
+    /// The next thing that arrives; meanwhile what was said is sent. Nothing is lost when it is dropped.
+    pub(crate) async fn next(&mut self) -> Result<Incoming, Failure> {
+        poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// See [`Self::next`].
+    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming, Failure>> {
+        let closed = |error: io::Error| (LinkFailure::Closed, error.to_string());
+        // Without room in the socket there may still be something to read.
+        if let Poll::Ready(Err(error)) = self.poll_send(cx) {
+            return Poll::Ready(Err(closed(error)));
+        }
+        loop {
+            match self.incoming.take() {
+                Ok(Some(incoming)) => return Poll::Ready(Ok(incoming)),
+                Ok(None) => {}
+                Err(error) => return Poll::Ready(Err((LinkFailure::Protocol, error.to_string()))),
+            }
+            if self.incoming.bytes.is_empty() {
+                self.incoming.bytes = BytesMut::new();
+            }
+            match ready!(self.poll_read(cx)) {
+                Ok(true) => {
+                    return Poll::Ready(Ok(Incoming::Reply(Frame::Simple(Bytes::from_static(b"PONG")))));
+                }
+                Ok(false) => {}
+                Err(error) => return Poll::Ready(Err(closed(error))),
+            }
+        }
+    }
+
+    /// Returns whether the next thing is a PONG. That is most of what ever comes, and is copied nowhere.
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        READ.with_borrow_mut(|room| {
+            let mut room = ReadBuf::new(room);
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room))?;
+            let read = room.filled();
+            if read.is_empty() {
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+            let after_pong = read
+                .strip_prefix(PONG)
+                .filter(|_| self.incoming.is_between_values());
+            self.incoming.bytes.extend_from_slice(after_pong.unwrap_or(read));
+            Poll::Ready(Ok(after_pong.is_some()))
+        })
+    }
+
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.output.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(cx, &self.output))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                length => self.output.advance(length),
+            }
+        }
+        if self.unflushed {
+            ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+            self.unflushed = false;
+            if self.output.try_reclaim(PROBE_BYTES) {
+                self.output = BytesMut::new();
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Inbox {
+    fn is_between_values(&self) -> bool {
+        self.bytes.is_empty() && self.begun.is_none() && self.skip == 0
+    }
+
+    fn take(&mut self) -> Result<Option<Incoming>, ProtocolError> {
+        loop {
+            let dropped = self.skip.min(self.bytes.len());
+            self.bytes.advance(dropped);
+            self.skip = self.skip.saturating_sub(dropped);
+            if self.bytes.is_empty() {
+                return Ok(None);
+            }
+            let begun = if self.begun.is_some() {
+                Begun::Other
+            } else {
+                Begun::of(&self.bytes)
+            };
+            match begun {
+                Begun::Unclear => return Ok(None),
+                Begun::Hello { header, length } if length > MAX_PAYLOAD => {
+                    self.bytes.advance(header);
+                    self.skip = length.saturating_add(2);
+                }
+                Begun::Hello { header, length } => {
+                    let whole = header.saturating_add(length).saturating_add(2);
+                    if self.bytes.len() < whole {
+                        return Ok(None);
+                    }
+                    let message = self.bytes.split_to(whole);
+                    let text = message.get(header..).and_then(|text| text.strip_suffix(b"\r\n"));
+                    let text = text.ok_or(ProtocolError::MalformedReply(b'$'))?;
+                    if let Ok(text) = std::str::from_utf8(text) {
+                        return Ok(Some(Incoming::Hello(text.to_owned())));
+                    }
+                }
+                Begun::Other => {
+                    let begun = self.begun.take();
+                    let mut decoder = begun.map_or_else(|| FrameDecoder::new(LIMITS), |begun| *begun);
+                    let frame = decoder.decode(&mut self.bytes)?;
+                    self.begun = frame.is_none().then(|| Box::new(decoder));
+                    return Ok(frame.map(|frame| match frame {
+                        Frame::Push(_) => payload(&frame).map_or(Incoming::Push(frame), Incoming::Hello),
+                        reply => Incoming::Reply(reply),
+                    }));
+                }
+            }
+        }
+    }
+}
+
+/// What some bytes are the beginning of.
+enum Begun {
+    /// A message on the channel of hellos: the bytes before its text, and those of its text.
+    Hello {
+        header: usize,
+        length: usize,
+    },
+    Other,
+    /// Too few to tell.
+    Unclear,
+}
+
+impl Begun {
+    fn of(bytes: &[u8]) -> Self {
+        let Some(rest) = bytes.strip_prefix(HELLO) else {
+            return if HELLO.starts_with(bytes) {
+                Self::Unclear
+            } else {
+                Self::Other
+            };
+        };
+        let Some(end) = rest.iter().take(LENGTH).position(|byte| *byte == b'\n') else {
+            return if rest.len() < LENGTH {
+                Self::Unclear
+            } else {
+                Self::Other
+            };
+        };
+        let digits = rest.get(..end).and_then(|line| line.strip_suffix(b"\r"));
+        let length = digits
+            .filter(|digits| digits.iter().all(u8::is_ascii_digit))
+            .and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
+        match length {
+            Some(length) => Self::Hello {
+                header: HELLO.len().saturating_add(end).saturating_add(1),
+                length,
+            },
+            None => Self::Other,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "pipeline_tests.rs"]
+mod tests;

@@ -1,0 +1,149 @@
+//! Says once why a server that is there cannot be watched: wrong credentials, no free client, no disk to save to, no
+//! descriptor of our own to connect with; and where credentials are not taken, though it is watched without.
+//!
+//! Sentinel shows such a server as down without a word. What is judged by it is decided in `sentinel_core::observe::monitor`.
+
+use sentinel_core::observe::monitor::{LinkFailure, PingAnswer};
+
+/// What a server complained of last, until it no longer does.
+#[derive(Debug, Default)]
+pub(super) struct Complaint {
+    said: Option<Box<str>>,
+    /// The same of the credentials, where the server serves all the same.
+    said_of_login: Option<Box<str>>,
+}
+
+impl Complaint {
+    /// A connection could not be used; the line to be logged, if that is news.
+    pub(super) fn of_connect(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
+        if failure == LinkFailure::OurFault {
+            return self.news(format!(
+                "is unreachable because of a fault of this host: {text}. It is not monitored, and not marked down"
+            ));
+        }
+        if text.contains("invalid peer certificate") {
+            return self.news(format!("has a certificate that this sentinel rejects: {text}. Check tls-ca-cert-file, and the supported certificates in docs/SECURITY.md"));
+        }
+        let remedy = match failure {
+            // With TLS 1.3 the alert arrives after the handshake.
+            _ if text.contains("received fatal alert") => {
+                ". Check that the server trusts the issuer of this sentinel's certificate"
+            }
+            LinkFailure::Auth => {
+                ". Check 'sentinel auth-user' and 'sentinel auth-pass'. Until then it is not monitored, \
+                 and not marked down"
+            }
+            LinkFailure::Protocol => "",
+            _ => return None,
+        };
+        let text = text.trim_end_matches('.');
+        self.news(format!("refuses this sentinel: {text}{remedy}"))
+    }
+
+    /// A connection was made; `refused`: what the server said against the credentials, and serves it all the same.
+    pub(super) fn of_login(&mut self, refused: Option<String>) -> Option<String> {
+        let is_news = self.said_of_login.as_deref() != refused.as_deref();
+        self.said_of_login = refused.map(Into::into);
+        let text = self.said_of_login.as_deref().filter(|_| is_news)?;
+        let first = text.split(". ").next().unwrap_or_default();
+        Some(format!(
+            "does not accept 'sentinel auth-pass', and is monitored without a password: {}",
+            first.trim_end_matches('.')
+        ))
+    }
+
+    /// PING was answered; the line to be logged, if that is news. A server that is busy or loads is waited for.
+    pub(super) fn of_ping(&mut self, ping: &PingAnswer) -> Option<String> {
+        let error = ping.as_ref().err().filter(|error| {
+            let code = error.split([' ', ':']).next().unwrap_or_default();
+            !matches!(code, "LOADING" | "BUSY" | "MASTERDOWN")
+        });
+        match error {
+            None => {
+                self.said = None;
+                None
+            }
+            Some(error) => {
+                let first = error.split(". ").next().unwrap_or_default();
+                self.news(format!("answers PING with an error: {first}"))
+            }
+        }
+    }
+
+    fn news(&mut self, line: String) -> Option<String> {
+        let is_news = self.said.as_deref() != Some(&line);
+        self.said = Some(line.as_str().into());
+        is_news.then_some(line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_complaint_is_said_once_until_it_is_over() {
+        let mut complaint = Complaint::default();
+        let refused = complaint.of_connect(LinkFailure::Auth, "WRONGPASS");
+        assert!(refused.is_some_and(|line| line.contains("WRONGPASS") && line.contains("auth-pass")));
+        assert_eq!(complaint.of_connect(LinkFailure::Auth, "WRONGPASS"), None);
+        assert!(
+            complaint
+                .of_connect(LinkFailure::Protocol, "max number of clients")
+                .is_some()
+        );
+        let misconf = Err("MISCONF cannot save. Look at the log.".to_owned());
+        let said = complaint.of_ping(&misconf);
+        assert_eq!(
+            said.as_deref(),
+            Some("answers PING with an error: MISCONF cannot save")
+        );
+        assert_eq!(complaint.of_ping(&misconf), None);
+        assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
+        assert!(complaint.of_ping(&misconf).is_some());
+    }
+
+    #[test]
+    fn credentials_that_are_not_taken_are_said_once_until_they_are() {
+        let mut complaint = Complaint::default();
+        let refused = || Some("ERR AUTH <password> called without any password. Are you sure?".to_owned());
+        let said = complaint.of_login(refused());
+        assert_eq!(
+            said.as_deref(),
+            Some(
+                "does not accept 'sentinel auth-pass', and is monitored without a password: ERR AUTH <password> called without any password"
+            )
+        );
+        assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
+        assert_eq!(complaint.of_login(refused()), None);
+        assert_eq!(complaint.of_login(None), None);
+        assert!(complaint.of_login(refused()).is_some());
+    }
+
+    #[test]
+    fn a_fault_of_this_host_is_said_once_with_its_remedy() {
+        let mut complaint = Complaint::default();
+        let text = "Too many open files (os error 24): raise the limit of open files";
+        let said = complaint.of_connect(LinkFailure::OurFault, text).unwrap();
+        assert!(
+            said.contains("raise the limit") && said.contains("not marked down"),
+            "{said}"
+        );
+        assert_eq!(complaint.of_connect(LinkFailure::OurFault, text), None);
+    }
+
+    #[test]
+    fn what_passes_by_itself_or_is_down_anyhow_is_not_complained_of() {
+        let mut complaint = Complaint::default();
+        for text in ["LOADING x", "BUSY x", "MASTERDOWN x"] {
+            assert_eq!(complaint.of_ping(&Err(text.to_owned())), None);
+        }
+        for failure in [
+            LinkFailure::Refused,
+            LinkFailure::Closed,
+            LinkFailure::ConnectTimeout,
+        ] {
+            assert_eq!(complaint.of_connect(failure, "x"), None);
+        }
+    }
+}

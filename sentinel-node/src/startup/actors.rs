@@ -1,0 +1,228 @@
+//! Starts all actors on their own thread, in an order in which each finds the recipients that it needs.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use actix::{Actor, AsyncContext, Context, Recipient, System};
+use anyhow::Context as _;
+use raft_store::{Applied, RaftHandle};
+use sentinel_core::engine::Engine;
+use sentinel_core::commit::State;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::actors::gateway::{Gateway, GatewayPorts};
+use crate::actors::messages::{EventSink, StateApplied, ToQuorum, ToSupervisor, Tuned};
+use crate::actors::monitor::{KillScriptPort, MonitorPorts};
+use crate::actors::peers::{PeerNews, PeersActor, PeersPorts};
+use crate::actors::quorum::{AskFailover, ExecutePort, ProposePort, Quorum, QuorumPorts};
+use crate::actors::supervisor::{Supervisor, SupervisorParts};
+use crate::actors::why::{self, AskWhy, WhyPort};
+use crate::clock::SharedClock;
+use crate::net::outgoing::Outgoing;
+use crate::peers::Peers;
+use crate::views::tuning::Tuning;
+use crate::views::view::NodeView;
+use crate::scripts::ReconfigSink;
+use crate::service::supervise::Pulse;
+
+/// What the actors are made of.
+pub(super) struct ActorParts {
+    /// Clock of the process.
+    pub(super) clock: SharedClock,
+    /// Main runtime.
+    pub(super) runtime: Handle,
+    /// Snapshots.
+    pub(super) view: Arc<NodeView>,
+    /// The log.
+    pub(super) raft: RaftHandle,
+    /// State at start.
+    pub(super) recovered: Arc<State>,
+    /// Everything applied since.
+    pub(super) applied: mpsc::Receiver<Applied>,
+    /// News of the other sentinels.
+    pub(super) news: PeerNews,
+    /// Connections to them.
+    pub(super) peers: Peers,
+    /// Events.
+    pub(super) events: EventSink,
+    /// Client-reconfig scripts.
+    pub(super) reconfigured: ReconfigSink,
+    /// Proposals.
+    pub(super) propose: ProposePort,
+    /// Operations on Redis servers.
+    pub(super) execute: ExecutePort,
+    /// Source address and TLS of links to Redis servers.
+    pub(super) outgoing: Outgoing,
+    /// `SCRIPT KILL`.
+    pub(super) kill_script: KillScriptPort,
+    /// Where hellos on the servers go, beside the quorum actor.
+    pub(super) members: crate::membership::Inputs,
+}
+
+/// The running actors.
+pub(super) struct Actors {
+    /// The quorum actor.
+    pub(super) quorum_actor: Recipient<ToQuorum>,
+    /// The same, for clients who want a failover.
+    pub(super) ask_failover: Recipient<AskFailover>,
+    ask_why: Recipient<AskWhy>,
+    /// The supervisor.
+    pub(super) supervisor: Recipient<ToSupervisor>,
+    system: System,
+    thread: JoinHandle<()>,
+}
+
+impl Actors {
+    /// Starts the thread; returns once all actors exist.
+    ///
+    /// # Errors
+    /// When the thread cannot be started.
+    pub(super) async fn start(parts: ActorParts) -> anyhow::Result<Self> {
+        let (ready, started) = oneshot::channel();
+        let body = move || {
+            let system = System::new();
+            system.block_on(async move {
+                // Dropping `ready` tells the starter that there are no actors.
+                if let Some(ports) = start_all(parts) {
+                    let _ = ready.send((ports, System::current()));
+                }
+            });
+            if let Err(error) = system.run() {
+                tracing::error!("the actors ended: {error}");
+            }
+        };
+        let thread = std::thread::Builder::new().name("actors".to_owned()).spawn(body);
+        let thread = thread.context("cannot start the actor thread")?;
+        let (ports, system) = started.await.context("the actors did not start")?;
+        let (quorum_actor, (ask_failover, ask_why), supervisor) = ports;
+        Ok(Self {
+            quorum_actor,
+            ask_failover,
+            ask_why,
+            supervisor,
+            system,
+            thread,
+        })
+    }
+
+    /// Answers why masters are not failed over.
+    #[must_use]
+    pub(super) fn explain(&self, view: &Arc<NodeView>) -> WhyPort {
+        why::port(self.ask_why.clone(), Arc::clone(view))
+    }
+
+    /// Asks their thread for a sign of life.
+    #[must_use]
+    pub(super) fn pulse(&self) -> Pulse {
+        let arbiter = self.system.arbiter().clone();
+        Box::new(move || {
+            let (beat, felt) = oneshot::channel();
+            // Without a thread to run it, `beat` is dropped: no answer.
+            arbiter.spawn(async move {
+                let _ = beat.send(());
+            });
+            felt
+        })
+    }
+
+    /// Stops them and waits for the thread.
+    pub(super) async fn stop(self) {
+        self.system.stop();
+        let joined = tokio::task::spawn_blocking(move || self.thread.join()).await;
+        if !matches!(joined, Ok(Ok(()))) {
+            tracing::error!("the actor thread panicked");
+        }
+    }
+}
+
+/// The supervisor starts its monitors from what was recovered, before the first entry is applied.
+fn announce(supervisor: &Recipient<StateApplied>, recovered: &Arc<State>) {
+    let initial = StateApplied {
+        index: recovered.last_applied,
+        state: Arc::clone(recovered),
+    };
+    let first = supervisor.send(initial);
+    actix::spawn(async move {
+        let _ = first.await;
+    });
+}
+
+async fn tell_times(tuning: Arc<Tuning>, actor: Recipient<Tuned>) {
+    let mut changes = tuning.changes();
+    while changes.changed().await.is_ok() {
+        // An actor that has ended needs no more news.
+        let _ = actor.send(Tuned(tuning.groups(), tuning.periods())).await;
+    }
+}
+
+type Inboxes = (
+    Recipient<ToQuorum>,
+    (Recipient<AskFailover>, Recipient<AskWhy>),
+    Recipient<ToSupervisor>,
+);
+
+/// `None` when the supervisor's closure did not run; actix runs it before `create` returns.
+fn start_all(parts: ActorParts) -> Option<Inboxes> {
+    let now = parts.clock.mono();
+    let (view, clock) = (Arc::clone(&parts.view), Arc::clone(&parts.clock));
+    let recovered = Arc::clone(&parts.recovered);
+    let mut inner = None;
+    let supervisor = Supervisor::create(|ctx: &mut Context<Supervisor>| {
+        let supervisor = ctx.address();
+        let quorum_ports = QuorumPorts {
+            peers: parts.peers.clone(),
+            propose: Arc::clone(&parts.propose),
+            execute: Arc::clone(&parts.execute),
+            supervisor: supervisor.recipient(),
+            events: Arc::clone(&parts.events),
+            crash: Arc::new(super::ports::crash),
+        };
+        let core = Engine::new(view.node(), Arc::clone(&recovered), now);
+        let quorum_actor = Quorum::new(core, Arc::clone(&clock), quorum_ports, Arc::clone(&view)).start();
+        let ports = Arc::new(MonitorPorts {
+            quorum_actor: quorum_actor.clone().recipient(),
+            events: Arc::clone(&parts.events),
+            kill_script: Arc::clone(&parts.kill_script),
+            names: view.names.clone(),
+        });
+        actix::spawn(tell_times(
+            Arc::clone(&view.tuning),
+            quorum_actor.clone().recipient(),
+        ));
+        let questions = (quorum_actor.clone().recipient(), quorum_actor.clone().recipient());
+        inner = Some((ports.quorum_actor.clone(), questions));
+        let links = quorum_actor.recipient();
+        Supervisor::new(SupervisorParts {
+            clock,
+            runtime: parts.runtime.clone(),
+            view: Arc::clone(&view),
+            hellos: super::ports::hellos(ports.quorum_actor.clone(), parts.members.clone()),
+            ports,
+            links,
+            outgoing: parts.outgoing.clone(),
+        })
+    });
+    let (quorum_actor, questions) = inner?;
+    announce(&supervisor.clone().recipient(), &recovered);
+    let ports = GatewayPorts {
+        supervisor: supervisor.clone().recipient(),
+        quorum_actor: quorum_actor.clone(),
+        events: Arc::clone(&parts.events),
+        reconfigured: parts.reconfigured,
+    };
+    Gateway::start_with(
+        &parts.runtime,
+        Arc::clone(&view),
+        ports,
+        &parts.raft,
+        recovered,
+        parts.applied,
+    );
+    let ports = PeersPorts {
+        quorum_actor: quorum_actor.clone(),
+        events: parts.events,
+    };
+    PeersActor::start_with(&parts.runtime, view, ports, parts.news);
+    Some((quorum_actor, questions, supervisor.recipient()))
+}

@@ -1,0 +1,165 @@
+//! Everything that outsiders connect to, started together: the client port, the admin port, the pid file.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio_rustls::rustls::ServerConfig;
+
+use crate::actors::why::WhyPort;
+use crate::admin;
+use crate::clients::{self, Bound, Context};
+use crate::config::{Config, os_text};
+use crate::net::outgoing::Outgoing;
+use crate::peers::SightPort;
+use crate::tls::Tls;
+
+/// Open listeners: bound before anything is written to disk, so that a second process on the same port changes nothing.
+#[derive(Debug)]
+pub(super) struct Listeners {
+    clients: Bound,
+    admin: AdminPort,
+    admin_runtime: Handle,
+    /// For the admin port; `None` = it speaks plain HTTP.
+    rules: Option<Arc<ArcSwap<ServerConfig>>>,
+}
+
+#[derive(Debug)]
+enum AdminPort {
+    Off,
+    Open(TcpListener),
+    /// Another process has it: it is opened once that is gone.
+    Taken(SocketAddr),
+}
+
+impl Listeners {
+    /// Opens the client ports, to be served by the runtime `clients`, and the admin port unless it is off.
+    ///
+    /// # Errors
+    /// Text for the log: the process cannot run without them.
+    pub(super) async fn open(
+        config: &Config,
+        tls: Option<&Tls>,
+        (clients, admin_runtime): (&Handle, &Handle),
+    ) -> Result<Self, String> {
+        let mut clients = Bound::on(clients);
+        let backlog = config.tcp_backlog;
+        if config.port != 0 {
+            clients.tcp(&config.bind, config.port, backlog, None)?;
+        }
+        if let (Some(tls), true) = (tls, config.tls.port != 0) {
+            clients.tcp(&config.bind, config.tls.port, backlog, Some(&tls.server()))?;
+        }
+        if let Some(path) = &config.unixsocket {
+            clients.unix(path, config.unixsocketperm, backlog)?;
+        }
+        if clients.is_empty() {
+            return Err(
+                "Configured to not listen anywhere, exiting. Set port or tls-port, and bind to an address."
+                    .to_owned(),
+            );
+        }
+        let admin = match config.admin_port() {
+            Some(port) => {
+                let address = SocketAddr::new(config.admin.bind, port);
+                let bound = admin_runtime.spawn(admin::bind(address)).await;
+                match bound.map_err(|error| error.to_string())? {
+                    Ok(listener) => AdminPort::Open(listener),
+                    // Nobody asked for this port: a stock file must not fail because something else has it.
+                    Err(reason) if config.admin.port.is_none() => {
+                        tracing::warn!("{reason}. Retrying until it is free");
+                        AdminPort::Taken(address)
+                    }
+                    Err(reason) => return Err(reason),
+                }
+            }
+            None => AdminPort::Off,
+        };
+        let rules = tls.and_then(Tls::admin);
+        Ok(Self {
+            clients,
+            admin,
+            admin_runtime: admin_runtime.clone(),
+            rules,
+        })
+    }
+
+    /// Starts serving; returns at once. Everything ends when `context.stop` is cancelled.
+    pub(super) fn serve(
+        self,
+        context: &Arc<Context>,
+        config: &Config,
+        recorded: Option<PrometheusHandle>,
+        (why, sight): (WhyPort, SightPort),
+        outgoing: Outgoing,
+    ) {
+        clients::serve(context, self.clients);
+        let admin = admin::Admin {
+            context: Arc::clone(context),
+            access: Arc::new(
+                admin::Access::new(&config.admin).with_open_metrics(super::upgrade::has_open_metrics(config)),
+            ),
+            recorded,
+            why,
+            sight,
+            surveyor: Arc::new(admin::Surveyor::new(outgoing)),
+        };
+        // The default admin port of release 1247ca4.
+        let is_default = config.admin.port.is_none() && config.admin_port().is_some();
+        if let Some(port) = config.main_port().checked_add(20_000).filter(|_| is_default) {
+            let (address, rules, admin) = (
+                SocketAddr::new(config.admin.bind, port),
+                self.rules.clone(),
+                admin.clone(),
+            );
+            self.admin_runtime.spawn(async move {
+                if let Ok(listener) = admin::bind(address).await {
+                    admin::serve(listener, rules, admin).await;
+                }
+            });
+        }
+        match self.admin {
+            AdminPort::Off => {}
+            AdminPort::Open(listener) => drop(
+                self.admin_runtime
+                    .spawn(admin::serve(listener, self.rules, admin)),
+            ),
+            AdminPort::Taken(address) => {
+                drop(
+                    self.admin_runtime
+                        .spawn(admin::serve_when_free(address, self.rules, admin)),
+                );
+            }
+        }
+    }
+}
+
+/// A pid file, removed when dropped.
+#[derive(Debug)]
+pub(super) struct PidFile(PathBuf);
+
+impl PidFile {
+    /// Writes it. As in Redis a failure is only logged.
+    #[must_use]
+    pub(super) fn write(path: &Path) -> Option<Self> {
+        match std::fs::write(path, format!("{}\n", std::process::id())) {
+            Ok(()) => Some(Self(path.to_path_buf())),
+            Err(error) => {
+                tracing::warn!("Failed to write PID file {}: {}", path.display(), os_text(&error));
+                None
+            }
+        }
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        tracing::info!("Removing the pid file.");
+        // It may have been removed by hand.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}

@@ -1,0 +1,283 @@
+//! What the actors call on the outside: events, operations on Redis servers, simulated failures, forced choices.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use actix::Recipient;
+use futures::FutureExt as _;
+use sentinel_core::reconcile::request;
+use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
+use sentinel_core::commit::disabled::standstill;
+use sentinel_proto::command::SimulatedFailure;
+use sentinel_proto::{HostPort, MasterName};
+use tokio::runtime::Handle;
+
+use crate::actors::messages::{EventSink, ToQuorum};
+use crate::actors::monitor::KillScriptPort;
+use crate::actors::quorum::{AskFailover, ExecutePort};
+use crate::clock::SharedClock;
+use crate::membership::Inputs;
+use crate::dns::Resolver;
+use crate::net::outgoing::Outgoing;
+use crate::pubsub::Hub;
+use crate::views::counters::Mailbox;
+use crate::views::view::NodeView;
+use crate::redis::hello::{HelloHeard, HelloNews, HelloSink};
+use crate::redis::link::LinkSettings;
+use crate::redis::survey::survey;
+use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
+use crate::changes::majority::Backing;
+use crate::changes::sync::SurveyPort;
+use crate::changes::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
+use sentinel_core::observe::monitor::{MonitorInput, ScriptKill};
+
+/// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
+#[must_use]
+pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSink {
+    let (hub, scripts, names) = (hub.clone(), scripts.clone(), names.clone());
+    Arc::new(move |event| {
+        let event = event.respelled(&|address| names.shown(address));
+        hub.publish(event.clone());
+        scripts.notify(&event);
+    })
+}
+
+/// New addresses to the client-reconfig scripts.
+#[must_use]
+pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
+    Arc::new(move |call| {
+        let (from, to) = (names.shown(&call.from), names.shown(&call.to));
+        scripts.reconfigure(&ClientReconfig { from, to, ..call });
+    })
+}
+
+/// Operations; what changes anything is sent only with a fresh authority and while its guard holds. They run where they are
+/// awaited, on the thread of the links: clients wait for each change of threads.
+#[must_use]
+pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
+    Arc::new(move |link, what, guard| {
+        let (backing, clock) = (backing.clone(), Arc::clone(&clock));
+        if guard.plan.is_none()
+            && !what.is_read()
+            && view.is_seeding.load(std::sync::atomic::Ordering::Acquire)
+        {
+            return std::future::ready(OperationResult::Denied(
+                "the configuration file is not applied yet".to_owned(),
+            ))
+            .boxed();
+        }
+        let what = spelled(what, &view, &guard.master, &link.address());
+        async move {
+            let (asked, master) = (what.clone(), guard.master.clone());
+            if matches!(what, Operation::PauseWrites { .. }) {
+                // Asked before clients wait, it serves the orders that follow, too.
+                backing.renew().await;
+            }
+            let (is_read, instance) = (what.is_read(), link.address());
+            let permit = move || match is_read {
+                true => std::future::ready(Ok(())).boxed(),
+                false => permit(backing.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
+            };
+            let result = link.operate(what, Box::new(permit)).await;
+            match &result {
+                // Said when it matters: after the promotion.
+                OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
+                OperationResult::Refused(why) => tracing::warn!("{master}: {asked:?} was refused: {why}"),
+                OperationResult::Unfit(why) => {
+                    tracing::warn!("{master}: {instance} was not reconfigured: {}", why.name());
+                }
+                OperationResult::Unreachable(why) | OperationResult::Unanswered(why) => {
+                    tracing::debug!("{master}: {asked:?}: {why}");
+                }
+                OperationResult::Done { .. } | OperationResult::Denied(_) => {}
+            }
+            result
+        }
+        .boxed()
+    })
+}
+
+/// `SCRIPT KILL`, for a server that says it is busy.
+#[must_use]
+pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
+    Arc::new(move |master, link| {
+        let backing = backing.clone();
+        let address = link.address();
+        let work = main.spawn(async move {
+            let permit = move || {
+                let (backing, master) = (backing.clone(), master.clone());
+                async move {
+                    backing.confirm().await?;
+                    // What this node has applied since it asked counts.
+                    standstill(&backing.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
+                }
+                .boxed()
+            };
+            let result = link.operate(Operation::KillScript, Box::new(permit)).await;
+            let outcome = ScriptKill::from(&result);
+            match (outcome, &result) {
+                (ScriptKill::Killed, _) => tracing::warn!("{address} is busy: its script was killed"),
+                (ScriptKill::AlreadyEnded, _) => tracing::info!("{address} was busy, but runs no script now"),
+                (
+                    _,
+                    OperationResult::Refused(why)
+                    | OperationResult::Unreachable(why)
+                    | OperationResult::Unanswered(why),
+                ) => {
+                    tracing::warn!("{address} is busy, and SCRIPT KILL did not help: {why}");
+                }
+                _ => tracing::debug!("{address} is busy: {result:?}"),
+            }
+            outcome
+        });
+        work.map(|outcome| MonitorInput::ScriptKill(outcome.unwrap_or(ScriptKill::NoAnswer)))
+            .boxed()
+    })
+}
+
+/// A master is named to its replicas as it is to clients, and a replica to its master as that one lists it.
+fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
+    let names = &view.names;
+    match &mut what {
+        Operation::HandOver { to, .. } => {
+            let info = view.instance(group, instance).and_then(|i| i.info_text.clone());
+            let listed = info.map(|text| text.report().replicas);
+            let same = |listed: &HostPort| names.same(listed, to);
+            let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
+            *to = listed.unwrap_or_else(|| names.shown(to));
+        }
+        Operation::Follow { master, .. }
+        | Operation::TakeBack { master, .. }
+        | Operation::StepDown { parking: master, .. } => *master = names.shown(master),
+        _ => {}
+    }
+    what
+}
+
+/// A Raft majority stands behind this node, and what it has applied since still wants the operation.
+async fn permit(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
+    match guard.ledger {
+        Some(_) => backing.confirm_afresh().await?,
+        None => backing.confirm().await?,
+    }
+    if guard.not_after.is_some_and(|until| clock.mono() > until) {
+        return Err("the command expired".to_owned());
+    }
+    let state = backing.state();
+    match standstill(&state, &guard.master) {
+        Some(why) => Err(why.to_string()),
+        None if guard.permits(&state) => Ok(()),
+        None => Err("the failover is no longer current".to_owned()),
+    }
+}
+
+/// Ends the process as if it had died: status 99, nothing is cleaned up.
+pub(super) fn crash(_: Crash) {
+    tracing::warn!("Sentinel CRASH because of SENTINEL simulate-failure");
+    crate::log::flush();
+    std::process::exit(99);
+}
+
+/// `SENTINEL SIMULATE-FAILURE`.
+#[must_use]
+pub(super) fn simulate(quorum_actor: Recipient<ToQuorum>) -> SimulatePort {
+    Arc::new(move |crashes: Vec<SimulatedFailure>| {
+        let armed: BTreeSet<Crash> = crashes
+            .into_iter()
+            .map(|crash| match crash {
+                SimulatedFailure::AfterElection | SimulatedFailure::AfterOpen => Crash::AfterOpen,
+                SimulatedFailure::AfterChoose => Crash::AfterChoose,
+                SimulatedFailure::AfterPromotion => Crash::AfterPromotion,
+                SimulatedFailure::AfterSwitch => Crash::AfterSwitch,
+            })
+            .collect();
+        if quorum_actor.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {
+            Mailbox::Quorum.was_full();
+        }
+    })
+}
+
+/// Hellos that classic sentinels publish to this node: about the group of that name.
+#[must_use]
+pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
+    Arc::new(move |hello| {
+        let input = GroupsInput::Hello(hello.master_name.clone(), hello);
+        if quorum_actor.try_send(ToQuorum(input)).is_err() {
+            Mailbox::Quorum.was_full();
+        }
+    })
+}
+
+/// Hellos on the watched servers: all to the membership, and those of classic sentinels (others have other fields) as being
+/// about the group for which the server is watched.
+#[must_use]
+pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
+    Arc::new(move |news| {
+        members.hello(&news);
+        let HelloNews::Heard(HelloHeard { master, payload, .. }) = news else {
+            return;
+        };
+        let Ok(hello) = payload.parse() else {
+            return;
+        };
+        let input = GroupsInput::Hello(master, hello);
+        if quorum_actor.try_send(ToQuorum(input)).is_err() {
+            Mailbox::Quorum.was_full();
+        }
+    })
+}
+
+/// `SENTINEL FAILOVER`: refused at once when nothing may be done about the master, or nobody could be promoted. The sentinel
+/// that was asked executes it, and asks the replicas before it says OK; one that does not watch the master names another.
+#[must_use]
+pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFailover>) -> ForcedChoicePort {
+    Arc::new(move |mut wish: Wish| {
+        wish.target = wish
+            .target
+            .map(|target| spelled_as_known(&view, &wish.master, target));
+        let checked = request::check(&view.state.load(), &wish.master);
+        let asked = checked.map(|()| quorum_actor.send(AskFailover(wish.clone())));
+        async move {
+            let answer = tokio::time::timeout(crate::deadlines::STEP, asked?).await;
+            let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
+            let Prospect { executor, target } = answer?;
+            if wish.accept_loss {
+                wish.target = wish.target.or(target.clone());
+            }
+            Ok(ForcedChoice {
+                executor,
+                wish,
+                target,
+            })
+        }
+        .boxed()
+    })
+}
+
+/// A replica may be named in any way that leads to it.
+fn spelled_as_known(view: &NodeView, master: &MasterName, target: HostPort) -> HostPort {
+    let state = view.state.load();
+    let mut replicas = state
+        .groups
+        .get(master)
+        .into_iter()
+        .flat_map(|g| g.replicas.keys().chain([&g.address]));
+    let known = replicas.find(|replica| view.names.same(replica, &target));
+    known.cloned().unwrap_or(target)
+}
+
+/// Surveys of a group's servers, over connections of their own.
+pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock) -> SurveyPort {
+    let (myid, outgoing, clock) = (view.myid.clone(), outgoing.clone(), Arc::clone(clock));
+    Arc::new(move |group| {
+        let each = group.servers().map(|address| {
+            let (settings, clock) = (
+                LinkSettings::new(address.clone(), &group.options, &myid, &outgoing),
+                Arc::clone(&clock),
+            );
+            async move { survey(&settings, || clock.wall()).await }
+        });
+        futures::future::join_all(each).boxed()
+    })
+}

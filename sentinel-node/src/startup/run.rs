@@ -1,0 +1,476 @@
+//! Wiring of the process: who is started in which order, and how it ends.
+//!
+//! Start: listeners (a second process on the same port changes nothing) -> data directory -> peers -> log -> actors ->
+//! clients -> the file's lines. Stop: clients and admin first, then the role of raft_leader is handed over, then the actors
+//! (nothing acts any more), then peers, then the log, which closes its files.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow};
+use raft_store::{Applied, DataDir, DirOptions, LocalFacts, RaftHandle, RaftSettings};
+use sentinel_core::membership::Local;
+use sentinel_core::commit::{Author, Signature, State};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::listeners::{Listeners, PidFile};
+use super::ports;
+use super::actors::{ActorParts, Actors};
+use crate::actors::peers::PeerBridge;
+use crate::clients::{ClientThread, Context, Settings};
+use crate::clock::{SharedClock, SystemClock};
+use crate::config::settings::lone_settings;
+use crate::config::{AuthClients, Config, ScriptPaths};
+use crate::membership::{Listener, Members, MembersParts};
+use crate::dns;
+use crate::net::outgoing::Outgoing;
+use crate::peers::{KeyPair, PeerSecret, PeerSettings, PeerTiming, Peers};
+use crate::pubsub::Hub;
+use crate::views::view::NodeView;
+use crate::views::{counters, freshness};
+use crate::scripts::Scripts;
+use crate::service::background;
+use crate::service::resign::resign;
+use crate::service::signals::stop_on_signals;
+use crate::service::supervise::{Pulse, Systemd};
+use crate::tls::Tls;
+use crate::changes::majority::Backing;
+use crate::changes::credentials::CredentialStore;
+use crate::changes::sync;
+use crate::changes::proposals::{MembersPort, Proposals, propose_port};
+use crate::changes::rewriter::{Requests, Rewriter};
+use crate::changes::rewriting::Source;
+use crate::changes::seeding;
+
+/// Applied entries that may wait for the actors; then the log waits.
+const APPLIED_QUEUE: usize = 1_024;
+
+/// Runs until stopped.
+///
+/// # Errors
+/// When the process cannot start: the text names what is wrong and what to do.
+pub fn run(config: Config) -> anyhow::Result<ExitCode> {
+    let mut settings = Settings::from_config(&config);
+    let read = settings.acl.read_file(&config);
+    read.map_err(|reason| anyhow!(reason))?;
+    // One thread: a heartbeat passes half a dozen tasks, and two workers spent more on waking each other than on those.
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("cannot start the runtime")?;
+    let clients = ClientThread::start("clients").context("cannot start the client thread")?;
+    let admin = ClientThread::start("admin").context("cannot start the admin thread")?;
+    let status = runtime.block_on(serve(config, settings, (clients.handle(), admin.handle())));
+    admin.stop();
+    clients.stop();
+    status
+}
+
+/// `runtimes`: those on which clients and the admin port are served.
+async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle)) -> anyhow::Result<ExitCode> {
+    let clock: SharedClock = Arc::new(SystemClock::start());
+    let stop = CancellationToken::new();
+    stop_on_signals(&stop)?;
+    let (tls, listeners) = open_listeners(&config, &clock, runtimes).await?;
+    let outgoing = outgoing(&config, tls.as_ref(), &stop)?;
+    let dir = open_dir(&config, &outgoing, &clock).await?;
+    let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
+    tracing::info!("Sentinel ID is {}", dir.myid());
+
+    let (facts, rewrites) = (dir.facts(), rewrites(&config, &dir).await?);
+    let settings = with_stored_credentials(settings, &dir).await?;
+    let view = start_view(&config, &dir, &clock).await?;
+    let hub = Hub::start(Arc::clone(&clock));
+    let scripts = start_scripts(&config, &view, &hub, &clock)?;
+    let outgoing = outgoing.with_names(view.names.clone());
+    let ((bridge, news), members) = (PeerBridge::new(), Members::new());
+    let settings_of_peers = peer_settings(&config, &settings, &dir, outgoing.clone())?;
+    let listener = Arc::new(Listener::new(members.inputs(), bridge));
+    let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
+    let base = lone_settings(&config, clock.wall());
+    let own = own(&config, &dir, &base).await?;
+    let (applied_in, applied) = mpsc::channel(APPLIED_QUEUE);
+    let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
+    view.state.store(Arc::clone(&recovered));
+
+    let backing = Backing::new(raft.clone());
+    let parts = ActorParts {
+        clock: Arc::clone(&clock),
+        runtime: Handle::current(),
+        view: Arc::clone(&view),
+        raft: raft.clone(),
+        recovered,
+        applied,
+        news,
+        peers: peers.clone(),
+        events: ports::events(&hub, &scripts, &view.names),
+        reconfigured: ports::reconfigured(scripts, view.names.clone()),
+        propose: propose_port(raft.clone(), backing.clone()),
+        execute: ports::execute(backing.clone(), Arc::clone(&view), Arc::clone(&clock)),
+        outgoing: outgoing.clone(),
+        kill_script: ports::kill_script(backing, Handle::current()),
+        members: members.inputs(),
+    };
+    let actors = Actors::start(parts).await?;
+    peers.serve_raft(Arc::new(raft.clone()));
+    let group = (own, raft.clone(), peers.clone());
+    let membership = members.start(members_parts(&config, group, &view, &clock, &actors, &facts));
+    let changes = membership.handle.clone().port();
+    let (control, surveys) = proposals(&actors, changes, &view, &raft, &clock, &outgoing);
+
+    let (clients, pulse) = (runtimes.0, ClientThread::pulse(runtimes.0, actors.pulse()));
+    let say_ready = watch_over(&config, pulse, &view, &stop);
+    let shared = (&clock, &stop);
+    let shown = (Arc::clone(&view), hub);
+    let (context, requests) = context(settings, rewrites, shown, control, &peers, shared, clients);
+    let asked = (actors.explain(&context.view), peers.sight_port());
+    listeners.serve(&context, &config, counters::install(), asked, outgoing.clone());
+    say_ready();
+    let rewriter = context.settings.rewriter.clone();
+    let lines = source(config, &raft, context, facts);
+    let [failure, fresh, disk] = watch_log(&raft, &view, &clock);
+    let seeding = tokio::spawn(seed(lines, requests, outgoing, clock)).abort_handle();
+    stop.cancelled().await;
+    membership.handle.finish_change().await;
+    rewriter.finish(&view).await;
+    let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
+    end(&tasks, actors, &peers, (&raft, &view), pidfile).await;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn with_stored_credentials(mut settings: Settings, dir: &DataDir) -> anyhow::Result<Settings> {
+    settings.credentials =
+        CredentialStore::open(dir.facts(), &mut settings.acl, &mut settings.parameters).await?;
+    Ok(settings)
+}
+
+async fn rewrites(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
+    let (config, facts, is_first_start) = (config.clone(), dir.facts(), dir.is_first_start());
+    if is_first_start {
+        // The start does not wait for a slow disk.
+        let facts = facts.clone();
+        tokio::task::spawn_blocking(move || crate::changes::rewriter::mark_new_directory(&facts));
+    }
+    Ok(tokio::task::spawn_blocking(move || {
+        crate::changes::rewriter::is_wanted(&config, &facts, is_first_start)
+    })
+    .await?)
+}
+
+fn watch_log(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
+    let failure = tokio::spawn(say_storage_failure(raft.clone()));
+    let fresh = tokio::spawn(freshness::keep(raft.clone(), Arc::clone(view), Arc::clone(clock)));
+    let disk = tokio::spawn(crate::service::disk::watch(raft.clone(), Arc::clone(view)));
+    [failure, fresh, disk].map(|task| task.abort_handle())
+}
+
+fn members_parts(
+    config: &Config,
+    (own, raft, peers): (Local, RaftHandle, Peers),
+    view: &Arc<NodeView>,
+    clock: &SharedClock,
+    actors: &Actors,
+    facts: &LocalFacts,
+) -> MembersParts {
+    MembersParts {
+        own,
+        raft,
+        peers,
+        view: Arc::clone(view),
+        clock: Arc::clone(clock),
+        supervisor: actors.supervisor.clone(),
+        facts: facts.clone(),
+        bound: bound(config),
+    }
+}
+
+async fn open_log(
+    dir: DataDir,
+    peers: &Peers,
+    applied: mpsc::Sender<Applied>,
+    base: State,
+) -> anyhow::Result<(RaftHandle, Arc<State>)> {
+    let transport = Arc::new(peers.transport());
+    let opened = RaftHandle::open(dir, RaftSettings::default(), transport, applied, base).await;
+    opened.map_err(anyhow::Error::from)
+}
+
+/// Tells systemd how things are, if it started this process. To be called once clients are served: what is returned.
+fn watch_over(
+    config: &Config,
+    pulse: Pulse,
+    view: &Arc<NodeView>,
+    stop: &CancellationToken,
+) -> impl FnOnce() + use<> {
+    let systemd = Systemd::from_environment(config.supervised);
+    let (view, stop) = (Arc::clone(view), stop.clone());
+    move || {
+        background::report(background::READY);
+        if let Some(systemd) = systemd {
+            systemd.say_ready();
+            tokio::spawn(systemd.watch(pulse, view, stop));
+        }
+    }
+}
+
+/// The others get the role of raft_leader first; nothing acts any more once the actors are gone; the log closes last.
+async fn end(
+    tasks: &[AbortHandle],
+    actors: Actors,
+    peers: &Peers,
+    (raft, view): (&RaftHandle, &NodeView),
+    pidfile: Option<PidFile>,
+) {
+    tracing::warn!("User requested shutdown...");
+    tasks.iter().for_each(AbortHandle::abort);
+    resign(raft, view).await;
+    actors.stop().await;
+    peers.stop();
+    raft.shutdown().await;
+    drop(pidfile);
+    tracing::warn!("Sentinel is now ready to exit, bye bye...");
+}
+
+/// Where the writes of clients go, and the task that surveys `sync` groups.
+fn proposals(
+    actors: &Actors,
+    members: MembersPort,
+    view: &Arc<NodeView>,
+    raft: &RaftHandle,
+    clock: &SharedClock,
+    outgoing: &Outgoing,
+) -> (Proposals, AbortHandle) {
+    let survey = ports::surveys(view, outgoing, clock);
+    let surveys = tokio::spawn(sync::watch(
+        raft.clone(),
+        Arc::clone(&survey),
+        actors.quorum_actor.clone(),
+    ));
+    let proposals = Proposals {
+        survey,
+        gone: crate::changes::reset::gone_port(view, outgoing),
+        raft: raft.clone(),
+        main: Handle::current(),
+        clock: Arc::clone(clock),
+        shown: view.shown(),
+        forced_choice: ports::forced_choice(Arc::clone(view), actors.ask_failover.clone()),
+        simulate: ports::simulate(actors.quorum_actor.clone()),
+        heard: ports::heard(actors.quorum_actor.clone()),
+        members,
+    };
+    (proposals, surveys.abort_handle())
+}
+
+fn start_scripts(
+    config: &Config,
+    view: &Arc<NodeView>,
+    hub: &Hub,
+    clock: &SharedClock,
+) -> anyhow::Result<Scripts> {
+    let (dir, view, hub, clock) = (
+        config.dir.clone(),
+        Arc::clone(view),
+        hub.clone(),
+        Arc::clone(clock),
+    );
+    Scripts::start(dir, view, hub, clock).context("cannot watch for script exits")
+}
+
+async fn open_listeners(
+    config: &Config,
+    clock: &SharedClock,
+    runtimes: (&Handle, &Handle),
+) -> anyhow::Result<(Option<Tls>, Listeners)> {
+    let tls = Tls::load(&config.tls, clock)?;
+    let opened = Listeners::open(config, tls.as_ref(), runtimes).await;
+    let listeners = opened.map_err(|reason| anyhow!(reason))?;
+    Ok((tls, listeners))
+}
+
+/// What clients read, empty but for what an earlier run found about host names. Nothing at the start waits for a lookup.
+async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyhow::Result<Arc<NodeView>> {
+    let sentinel = &config.sentinel;
+    let names = dns::start(dir.facts(), Arc::clone(clock)).await?;
+    names.set_policy(sentinel.resolve_hostnames, sentinel.announce_hostnames);
+    let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
+    view.is_seeding = true.into();
+    view.names = names;
+    view.freshness.pulse();
+    view.script_paths
+        .store(Arc::new(ScriptPaths::from_config(config)));
+    Ok(Arc::new(view))
+}
+
+async fn open_dir(config: &Config, outgoing: &Outgoing, clock: &SharedClock) -> anyhow::Result<DataDir> {
+    super::upgrade::refuse_beside_first_release(config, outgoing, clock).await?;
+    let path = config.data_dir();
+    let options = DirOptions {
+        myid: config.sentinel.myid.clone(),
+        accept_moved: config.sentinel.accept_moved_data,
+    };
+    let open = move || DataDir::open_or_repair(Path::new(&path), &options);
+    tokio::task::spawn_blocking(open)
+        .await?
+        .map_err(anyhow::Error::from)
+}
+
+/// How connections leave; also starts to watch the certificates, those of the listeners, too.
+fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> anyhow::Result<Outgoing> {
+    if let Some(tls) = tls {
+        tls.watch(stop).context("cannot watch for SIGHUP")?;
+    }
+    Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)))
+}
+
+pub(super) fn peer_secret(config: &Config) -> PeerSecret {
+    let sentinel = &config.sentinel;
+    PeerSecret::new(
+        sentinel.sentinel_user.clone(),
+        sentinel.sentinel_pass.clone(),
+        config.requirepass.clone(),
+    )
+}
+
+fn peer_settings(
+    config: &Config,
+    settings: &Settings,
+    dir: &DataDir,
+    outgoing: Outgoing,
+) -> anyhow::Result<PeerSettings> {
+    let (sentinel, login) = (&config.sentinel, settings.parameters.clone());
+    let secret = peer_secret(config).with_sentinel(login.sentinel_user, login.sentinel_pass);
+    Ok(PeerSettings {
+        key: KeyPair::from_seed(dir.secret_key())?,
+        // Not the counter of starts: a copied directory has that, too.
+        boot: rand::random(),
+        announce_host: sentinel.announce_ip.clone(),
+        announce_port: sentinel.announce_port.unwrap_or(config.announced_port()),
+        port: config.announced_port(),
+        secret,
+        outgoing,
+        tls_proves: config.tls.replication && config.tls.auth_clients != AuthClients::No,
+        timing: PeerTiming::default(),
+    })
+}
+
+/// What the membership core is to know of this node before anything else.
+async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Local> {
+    let facts = dir.facts();
+    let masters = config.masters.clone();
+    let recall = move || {
+        (
+            Members::recall_lines(&facts),
+            seeding::Remembered::new(&facts).first_options(&masters),
+        )
+    };
+    let (lines, file_options) = tokio::task::spawn_blocking(recall).await?;
+    let enough = config
+        .masters
+        .iter()
+        .filter(|master| master.options.odown_quorum == 1);
+    Ok(Local {
+        key: KeyPair::from_seed(dir.secret_key())?.public(),
+        myid: dir.myid().clone(),
+        watches: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
+        enough: enough.map(|master| master.name.clone()).collect(),
+        peers: config.sentinel.peers.clone(),
+        alone: config.sentinel.alone,
+        auto_recover: !config.sentinel.forbids_auto_recover,
+        has_sync: config.masters.iter().any(|master| master.options.is_sync),
+        settings: Arc::new(dir.lone_settings(base)?),
+        imported_by: lines,
+        file_options: Arc::new(file_options),
+    })
+}
+
+/// The addresses where this node listens; empty = everywhere.
+fn bound(config: &Config) -> Vec<IpAddr> {
+    let ips = config.bind.iter().map(|bind| bind.host.parse::<IpAddr>().ok());
+    let specific = ips.map(|ip| ip.filter(|ip| !ip.is_unspecified()));
+    specific.collect::<Option<_>>().unwrap_or_default()
+}
+
+/// What client connections share, and what they ask of the file's writer.
+fn context(
+    settings: Settings,
+    rewrites: bool,
+    (view, hub): (Arc<NodeView>, Hub),
+    control: Proposals,
+    peers: &Peers,
+    (clock, stop): (&SharedClock, &CancellationToken),
+    clients: &Handle,
+) -> (Arc<Context>, Option<Requests>) {
+    // The tables of clients and users belong to the thread that asks them most.
+    let _on = clients.enter();
+    let (rewriter, requests) = Rewriter::new(rewrites);
+    let settings = Settings { rewriter, ..settings };
+    let (control, acceptor) = (Arc::new(control), Arc::new(peers.clone()));
+    let context = Context::new(
+        view,
+        control,
+        hub,
+        acceptor,
+        Arc::clone(clock),
+        settings,
+        stop.clone(),
+    );
+    peers.check_users_of(context.acl.clone());
+    (Arc::new(context), requests)
+}
+
+fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: LocalFacts) -> Source {
+    Source {
+        config,
+        raft: raft.clone(),
+        view: Arc::clone(&context.view),
+        acl: context.acl.clone(),
+        parameters: Box::new(move || context.parameters.load_full()),
+        facts,
+    }
+}
+
+/// The file's lines go to the log; from then on the log's go to the file, if it is to be written.
+async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clock: SharedClock) {
+    let (myid, raft) = (lines.view.myid.clone(), lines.raft.clone());
+    let by = || Signature {
+        author: Author {
+            name: "sentinel.conf".to_owned(),
+            request: "an edited line, at the start".to_owned(),
+            ..Author::default()
+        },
+        sentinel: myid.clone(),
+        at: clock.wall(),
+    };
+    let via = (&myid, &outgoing);
+    let withheld = seeding::run(&lines.config, &lines.facts, &raft, via, &clock, by).await;
+    lines
+        .view
+        .is_seeding
+        .store(false, std::sync::atomic::Ordering::Release);
+    let facts = requests.is_none().then(|| lines.facts.clone());
+    let logins = seeding::correct_logins(lines.config.masters.clone(), &raft, via, by);
+    let rewriting = futures::future::OptionFuture::from(requests.map(|requests| lines.run(requests)));
+    tokio::join!(
+        rewriting,
+        logins,
+        seeding::apply_withheld(withheld, facts, &raft, via, by)
+    );
+}
+
+/// A node whose disk failed neither votes nor acts any more, but goes on observing and answering: it says so.
+async fn say_storage_failure(raft: RaftHandle) {
+    let mut status = raft.watch();
+    loop {
+        let failed = status.wait_for(|s| s.failed.is_some()).await;
+        let Some(why) = failed.ok().and_then(|status| status.failed.clone()) else {
+            return;
+        };
+        tracing::error!(
+            "The log cannot be written: {why}. This sentinel does not vote until the disk of 'dir' has been freed or repaired."
+        );
+        let _ = status.wait_for(|s| s.failed.is_none()).await;
+    }
+}

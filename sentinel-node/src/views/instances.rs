@@ -1,0 +1,305 @@
+//! From the snapshots to instance descriptions: MASTERS, MASTER, REPLICAS and address queries. SENTINELS: [`super::sentinels`].
+//!
+//! - Lists show the names that this node watches, as a sentinel that has no others in its file. Whoever asks for a name is
+//!   answered for all names of the group; the servers of one that is not watched here show `disconnected`.
+//! - A healthy, connected master shows exactly `master`.
+//! - `failover_in_progress` and `failover-state` only at the executing node: node-redis refuses a sentinel
+//!   that shows them.
+//! - An instance whose monitor has not published anything yet shows `disconnected`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, Guard};
+use sentinel_core::decide::groups::Reconf;
+use sentinel_core::commit::{Group, Phase, State};
+use sentinel_core::clients::stale_reads::Sighting;
+use sentinel_core::time::MonoTime;
+use sentinel_proto::info::ReportedRole as WireRole;
+use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, MasterDescription, ReplicaDescription};
+use sentinel_proto::{HostPort, MasterName, NodeId};
+
+use crate::config::ScriptKind;
+use crate::config::StaleReads;
+use crate::views::view::{GroupView, InstanceKey, InstanceView, LoneMet, NodeView, PeerView, ReportedRole};
+
+/// Redis's default `replica-priority`, shown until the first report.
+const DEFAULT_PRIORITY: i64 = 100;
+
+/// One consistent look at the snapshots, taken once per request.
+pub(crate) struct Reader<'a> {
+    pub(crate) view: &'a NodeView,
+    pub(crate) state: Guard<Arc<State>>,
+    /// This node's Raft identity.
+    pub(crate) me: NodeId,
+    pub(super) lone_met: Guard<Arc<LoneMet>>,
+    instances: Guard<Arc<BTreeMap<InstanceKey, Arc<ArcSwap<InstanceView>>>>>,
+    groups: Guard<Arc<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>>,
+    peers: Guard<Arc<BTreeMap<NodeId, Arc<PeerView>>>>,
+    pub(crate) now: MonoTime,
+    is_fresh: bool,
+    has_majority: bool,
+    stale_reads: StaleReads,
+}
+
+/// Whether clients may be given the master's address. `is_fresh` must have been read before `state`.
+pub(crate) fn may_name(
+    view: &NodeView,
+    (is_fresh, state): (bool, &State),
+    group: &Group,
+    stale_reads: StaleReads,
+    now: impl FnOnce() -> MonoTime,
+) -> bool {
+    let is_settled = state.membership.settled.contains(&group.name);
+    if is_settled && is_fresh {
+        return true;
+    }
+    let instances: BTreeMap<&HostPort, Arc<InstanceView>> = group
+        .servers()
+        .filter_map(|server| Some((server, view.instance(&group.name, server)?)))
+        .collect();
+    let see = |server: &HostPort| instances.get(server).map(|instance| sighting(instance));
+    // Until failover is enabled, the address comes from a file that may be out of date.
+    let is_outdated = !is_settled
+        && see(&group.address).is_some_and(|master| {
+            master.follows_another(&group.address) && (master.is_linked || stale_reads != StaleReads::Known)
+        });
+    // What the monitors last saw may predate a suspension.
+    let rule = match stale_reads {
+        StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
+        other => other,
+    };
+    !is_outdated && (is_fresh || state.is_lone() || rule.may_name(group, see, now()))
+}
+
+pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
+    Sighting {
+        answered_probe: view.answered_probe(),
+        is_up: view.connected && view.sdown_since.is_none(),
+        role: view.is_shown.then_some(view.role),
+        follows: view.follows.as_ref(),
+        is_linked: view.master_link_up,
+        no_hand_over_after: view.no_hand_over_after,
+        run_id: &view.run_id,
+    }
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(view: &'a NodeView, now: MonoTime, stale_reads: StaleReads) -> Self {
+        let is_fresh = view.freshness.is_fresh();
+        Self {
+            view,
+            is_fresh,
+            state: view.state.load(),
+            me: view.node(),
+            lone_met: view.lone_met.load(),
+            instances: view.instances.load(),
+            groups: view.groups.load(),
+            peers: view.peers.load(),
+            now,
+            has_majority: view.has_majority(),
+            stale_reads,
+        }
+    }
+
+    pub(crate) fn has_majority(&self) -> bool {
+        self.has_majority
+    }
+
+    /// A group by its name as it came over the wire.
+    pub(crate) fn group(&self, name: &str) -> Option<&Arc<Group>> {
+        self.state.groups.get(name)
+    }
+
+    /// The group that has this server, and its address as the log spells it.
+    pub(crate) fn of_server(&self, server: &HostPort) -> Option<(&Arc<Group>, HostPort)> {
+        self.state.groups.values().find_map(|group| {
+            let mut all = group.servers();
+            let address = all.find(|address| self.view.names.same(address, server))?;
+            Some((group, address.clone()))
+        })
+    }
+
+    /// The groups that this node shows in lists.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.state.groups.values().filter(|group| self.watches(group))
+    }
+
+    pub(crate) fn group_view(&self, group: &Group) -> Option<Arc<GroupView>> {
+        self.groups.get(&group.name).map(|cell| cell.load_full())
+    }
+
+    pub(crate) fn peer(&self, node: NodeId) -> Option<&Arc<PeerView>> {
+        self.peers.get(&node)
+    }
+
+    pub(crate) fn instance(&self, group: &Group, address: &HostPort) -> Option<Arc<InstanceView>> {
+        self.instances
+            .get(&(group.name.clone(), address.clone()))
+            .map(|cell| cell.load_full())
+    }
+
+    pub(super) fn age(&self, since: MonoTime) -> u64 {
+        self.now.ms_since(since)
+    }
+
+    /// Whether this node may name the group's master, see [`StaleReads::may_name`].
+    pub(crate) fn may_name(&self, group: &Group) -> bool {
+        may_name(
+            self.view,
+            (self.is_fresh, &self.state),
+            group,
+            self.stale_reads,
+            || self.now,
+        )
+    }
+
+    /// Whether a load balancer may send clients to the master. Unlike a client library, it does not check the server's role.
+    pub(crate) fn may_route(&self, group: &Group) -> bool {
+        self.may_name(group)
+            && (self.stale_reads != StaleReads::Known
+                || may_name(
+                    self.view,
+                    (self.is_fresh, &self.state),
+                    group,
+                    StaleReads::Auto,
+                    || self.now,
+                ))
+    }
+
+    /// An address as clients are told it.
+    pub(crate) fn shown(&self, address: &HostPort) -> HostPort {
+        self.view.names.shown(address)
+    }
+
+    fn summary(
+        &self,
+        kind: InstanceKind,
+        name: String,
+        group: &Group,
+        address: &HostPort,
+    ) -> InstanceSummary {
+        let view = self.instance(group, address);
+        let mut flags = Flags::of(kind);
+        flags.disconnected = view.as_ref().is_none_or(|view| !view.connected);
+        flags.s_down = view.as_ref().is_some_and(|view| view.sdown_since.is_some());
+        flags.script_kill_sent = view.as_ref().is_some_and(|view| view.script_kill_sent);
+        flags.master_reboot = view.as_ref().is_some_and(|view| view.rebooting);
+        let unanswered = view.as_ref().and_then(|view| view.unanswered());
+        InstanceSummary {
+            name,
+            address: self.shown(address),
+            run_id: view
+                .as_ref()
+                .map_or_else(String::new, |view| view.run_id.to_string()),
+            flags,
+            link_pending_commands: unanswered.map_or(0, |(_, count)| u64::from(count)),
+            link_refcount: 1,
+            last_ping_sent_ms: unanswered.map_or(0, |(since, _)| self.age(since)),
+            last_ok_ping_reply_ms: view.as_ref().map_or(0, |view| self.age(view.last_ok())),
+            last_ping_reply_ms: view.as_ref().map_or(0, |view| self.age(view.last_reply())),
+            s_down_ms: view
+                .as_ref()
+                .and_then(|view| view.sdown_since)
+                .map(|since| self.age(since)),
+            down_after_ms: group.options.down_after_ms,
+        }
+    }
+
+    /// The path that this node runs.
+    fn script(&self, kind: ScriptKind, group: &Group) -> Option<String> {
+        let paths = self.view.script_paths.load();
+        paths.path(kind, &group.name, &self.state)
+    }
+
+    pub(crate) fn master(&self, group: &Group) -> MasterDescription {
+        let view = self.instance(group, &group.address);
+        let soft = self.group_view(group).unwrap_or_default();
+        let mut summary = self.summary(
+            InstanceKind::Master,
+            group.name.to_string(),
+            group,
+            &group.address,
+        );
+        summary.flags.s_down |= !self.may_name(group);
+        let failover_state = soft.executing.map(|executing| executing.state);
+        summary.flags.o_down = soft.odown_since.is_some();
+        summary.flags.failover_in_progress = soft.executing.is_some();
+        summary.flags.force_failover = soft.executing.is_some_and(|executing| executing.forced);
+        summary.flags.coordinated_failover = soft.executing.is_some_and(|executing| executing.coordinated);
+        let (role_reported, role_reported_ms) = self.role(view.as_deref(), WireRole::Master);
+        MasterDescription {
+            summary,
+            failover_state,
+            o_down_ms: soft.odown_since.map(|since| self.age(since)),
+            info_refresh_ms: self.info_age(view.as_deref()),
+            role_reported,
+            role_reported_ms,
+            config_epoch: group.config_epoch,
+            durability: group.mode().field(),
+            num_replicas: group.replicas.len(),
+            num_other_sentinels: self.other_sentinels(group),
+            odown_quorum: group.options.odown_quorum,
+            failover_timeout_ms: group.options.failover_timeout_ms,
+            parallel_syncs: group.options.parallel_syncs,
+            notification_script: self.script(ScriptKind::Notification, group),
+            client_reconfig_script: self.script(ScriptKind::ClientReconfig, group),
+        }
+    }
+
+    /// Replicas that announce themselves (`replica-announced yes`), by address.
+    pub(crate) fn replicas(&self, group: &Group) -> Vec<ReplicaDescription> {
+        let announced = |address: &&HostPort| self.instance(group, address).is_none_or(|view| view.announced);
+        let addresses = group.replicas.keys().filter(announced);
+        addresses.map(|address| self.replica(group, address)).collect()
+    }
+
+    /// Whether this node is promoting the replica (flag `promoted`): only its executor shows a plan, as in Sentinel.
+    fn promotes(&self, group: &Group, address: &HostPort) -> bool {
+        let plan = group.plan.as_deref().filter(|plan| plan.executor == self.me);
+        plan.is_some_and(|plan| matches!(&plan.phase, Phase::Chosen { replica } if replica == address))
+    }
+
+    pub(crate) fn replica(&self, group: &Group, address: &HostPort) -> ReplicaDescription {
+        let view = self.instance(group, address);
+        let view = view.as_deref();
+        let mut summary = self.summary(
+            InstanceKind::Replica,
+            self.shown(address).to_string(),
+            group,
+            address,
+        );
+        let reconf = view.and_then(|view| view.reconf_flag);
+        summary.flags.promoted = self.promotes(group, address);
+        summary.flags.reconf_sent = reconf == Some(Reconf::Sent);
+        summary.flags.reconf_inprog = reconf == Some(Reconf::InProgress);
+        summary.flags.reconf_done = reconf == Some(Reconf::Done);
+        let (role_reported, role_reported_ms) = self.role(view, WireRole::Replica);
+        ReplicaDescription {
+            summary,
+            info_refresh_ms: self.info_age(view),
+            role_reported,
+            role_reported_ms,
+            master_link_down_ms: view.map_or(0, |view| view.master_link_down_ms),
+            master_link_up: view.is_some_and(|view| view.master_link_up),
+            master: view.and_then(|view| view.follows.clone()),
+            priority: view.map_or(DEFAULT_PRIORITY, |view| i64::from(view.priority)),
+            repl_offset: view.map_or(0, |view| view.offset()),
+            announced: true,
+        }
+    }
+
+    fn role(&self, view: Option<&InstanceView>, expected: WireRole) -> (WireRole, u64) {
+        view.map_or((expected, 0), |view| {
+            let role = match view.role {
+                ReportedRole::Master => WireRole::Master,
+                ReportedRole::Replica => WireRole::Replica,
+            };
+            (role, self.age(view.role_since))
+        })
+    }
+
+    fn info_age(&self, view: Option<&InstanceView>) -> u64 {
+        view.and_then(|view| view.info_at).map_or(0, |at| self.age(at))
+    }
+}

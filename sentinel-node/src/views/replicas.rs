@@ -1,0 +1,92 @@
+//! The replicas that may serve reads, for load balancers and proxies, and which of them the proxies use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use sentinel_core::deadlines::HOLD_LEASE_MS;
+use sentinel_core::proxy::replicas::{Report, is_in_service};
+use sentinel_core::commit::Group;
+use sentinel_proto::{HostPort, WallTime};
+use tokio::sync::watch;
+
+use super::instances::Reader;
+use crate::clock::Moment;
+
+const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
+
+/// What this sentinel's monitor sees of one server.
+#[derive(Debug, Default)]
+pub(crate) struct Replication {
+    pub(crate) is_alive: bool,
+    /// It replicates from the committed master, with a link that is up.
+    pub(crate) is_attached: bool,
+    /// In bytes.
+    pub(crate) lag: Option<u64>,
+}
+
+impl Reader<'_> {
+    pub(crate) fn replication(&self, group: &Group, server: &HostPort) -> Replication {
+        let Some(view) = self.instance(group, server) else {
+            return Replication::default();
+        };
+        let is_master = |address: &HostPort| self.view.names.same(address, &group.address);
+        Replication {
+            is_alive: view.connected && view.sdown_since.is_none(),
+            is_attached: view.master_link_up && view.follows.as_ref().is_some_and(is_master),
+            lag: self
+                .instance(group, &group.address)
+                .map(|master| master.offset().saturating_sub(view.offset())),
+        }
+    }
+
+    /// Answers a proxy's `SENTINEL READABLE`. It counts as using the replicas in the answer too.
+    pub(crate) fn readable(
+        &self,
+        group: &Group,
+        (client, used): (u64, &[HostPort]),
+        now: WallTime,
+    ) -> Report {
+        let (mut replicas, mut in_use) = (Vec::new(), Vec::new());
+        for replica in group.replicas.keys() {
+            let is_offered = self
+                .instance(group, replica)
+                .is_some_and(|view| view.announced && is_in_service(group, replica, &view.run_id, now));
+            let (address, seen) = (self.shown(replica), self.replication(group, replica));
+            if is_offered || used.contains(&address) {
+                in_use.push(replica.clone());
+            }
+            if is_offered {
+                replicas.push((address, seen.lag.filter(|_| seen.is_alive && seen.is_attached)));
+            }
+        }
+        self.view
+            .replica_users
+            .0
+            .send_modify(|users| drop(users.insert(client, (in_use, Moment::now()))));
+        Report {
+            config_epoch: group.config_epoch,
+            has_majority: self.has_majority(),
+            replicas,
+        }
+    }
+}
+
+/// The replicas of each proxy and the time of its last request, by client ID.
+#[derive(Debug, Default)]
+pub struct ReplicaUsers(watch::Sender<BTreeMap<u64, (Vec<HostPort>, Moment)>>);
+
+impl ReplicaUsers {
+    /// Waits until the proxies have left a replica, or have had the time to.
+    pub(crate) async fn left(&self, replica: &HostPort) {
+        let uses =
+            |(replicas, at): &(Vec<HostPort>, Moment)| replicas.contains(replica) && at.elapsed() < LEASE;
+        let mut users = self.0.subscribe();
+        let left = async { drop(users.wait_for(|users| !users.values().any(uses)).await) };
+        let _ = tokio::time::timeout(LEASE, left).await;
+    }
+
+    /// A client has disconnected.
+    pub(crate) fn forget(&self, client: u64) {
+        self.0.send_if_modified(|users| users.remove(&client).is_some());
+    }
+}

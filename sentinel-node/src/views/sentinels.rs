@@ -1,0 +1,170 @@
+//! The sentinels of one name, as SENTINELS, INFO, CKQUORUM and MASTER show and count them.
+//!
+//! | Who | is shown |
+//! |---|---|
+//! | members that watch the name | with what the connection to them says |
+//! | `known-sentinel`s of it that a member's file names and that did not come yet | `s_down`, `disconnected` |
+//! | trusted sentinels that watch the name and are no members yet | connected |
+
+use sentinel_core::commit::{Group, Member};
+use sentinel_core::time::MonoTime;
+use sentinel_core::observe::delegation::watches_here;
+use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, SentinelDescription};
+use sentinel_proto::{HostPort, NodeId, SentinelId};
+
+use super::instances::Reader;
+
+/// Another sentinel of a name.
+enum Other<'a> {
+    Member(NodeId, &'a Member),
+    Expected(&'a SentinelId, &'a HostPort),
+    Met(&'a SentinelId, &'a HostPort),
+}
+
+impl Reader<'_> {
+    /// Whether this node watches the name. If not, its users do not find it in lists.
+    pub(crate) fn watches(&self, group: &Group) -> bool {
+        watches_here(&self.state, self.me, &group.name)
+    }
+
+    fn others<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = Other<'a>> {
+        let (state, me, myid) = (&**self.state, self.me, &self.view.myid);
+        let name = &group.name;
+        let members = state.members.iter().filter(move |(node, _)| **node != me);
+        let members = members.filter(move |(node, _)| state.watches(**node, name));
+        let expected = state.membership.expected_for(name);
+        let met: &[_] = self.lone_met.get(name).map_or(&[], Vec::as_slice);
+        let is_met = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
+        let expected = expected.filter_map(move |e| {
+            let id = e.myid.as_ref().filter(|id| *id != myid && !is_met(id))?;
+            Some(Other::Expected(id, &e.address))
+        });
+        // They may have become members since that was written.
+        let is_new = move |(id, _): &&(SentinelId, HostPort)| !state.members.values().any(|m| m.myid == *id);
+        let met = met.iter().filter(is_new);
+        members
+            .map(|(node, member)| Other::Member(*node, member))
+            .chain(expected)
+            .chain(met.map(|(id, address)| Other::Met(id, address)))
+    }
+
+    /// Sentinels of the name other than this node, those that are expected among them.
+    pub(crate) fn other_sentinels(&self, group: &Group) -> usize {
+        self.others(group).count()
+    }
+
+    /// Sentinels of the name that are there: this node, and the others that are not subjectively down.
+    pub(crate) fn usable_sentinels(&self, group: &Group) -> usize {
+        let usable = |other: &Other<'_>| match other {
+            Other::Member(node, _) => self.is_up(*node) && !self.view.is_stalled(*node),
+            Other::Expected(..) => false,
+            Other::Met(..) => true,
+        };
+        let others = self.others(group).filter(usable).count();
+        others.saturating_add(usize::from(self.watches(group) && !self.view.is_stalled(self.me)))
+    }
+
+    /// Members that are not subjectively down, this node included, whatever they watch.
+    pub(crate) fn usable_members(&self) -> usize {
+        let members = self.state.members.keys();
+        let others = members
+            .filter(|node| **node != self.me && self.is_up(**node))
+            .count();
+        others.saturating_add(1)
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.peer(node).is_none_or(|peer| peer.sdown_since.is_none())
+    }
+
+    /// Every sentinel of the name but this node.
+    pub(crate) fn sentinels(&self, group: &Group) -> Vec<SentinelDescription> {
+        self.others(group)
+            .map(|other| match other {
+                Other::Member(node, member) => self.member(group, node, member),
+                Other::Expected(id, address) => {
+                    // Nothing was heard of it since this process started.
+                    let never_ms = Some(self.age(MonoTime::default()));
+                    self.stranger(group, id, address, never_ms)
+                }
+                Other::Met(id, address) => self.stranger(group, id, address, None),
+            })
+            .collect()
+    }
+
+    fn member(&self, group: &Group, node: NodeId, member: &Member) -> SentinelDescription {
+        let plan = group.plan.as_deref();
+        let executor = plan.and_then(|plan| self.state.members.get(&plan.executor));
+        let soft = self.group_view(group).unwrap_or_default();
+        let peer = self.peer(node);
+        let opinion = soft.opinions.get(&node);
+        let mut flags = Flags::of(InstanceKind::Sentinel);
+        flags.disconnected = peer.is_none_or(|peer| !peer.connected);
+        flags.master_down =
+            opinion.is_some_and(|(opinion, _)| opinion.down && opinion.address == group.address);
+        let pending = peer.and_then(|peer| {
+            // Over no connection nothing is sent; as in Sentinel it counts as asked since it was lost.
+            let lost = (!peer.connected).then_some(peer.last_ok);
+            peer.ping_pending_since.or(lost)
+        });
+        let last_ok_ms = peer.map_or(0, |peer| self.age(peer.last_ok));
+        let both =
+            |other: &&std::sync::Arc<Group>| self.watches(other) && self.state.watches(node, &other.name);
+        let shared = self.state.groups.values().filter(both).count();
+        SentinelDescription {
+            summary: InstanceSummary {
+                name: member.myid.to_string(),
+                address: self.shown(&member.address),
+                run_id: member.myid.to_string(),
+                flags,
+                link_pending_commands: u64::from(pending.is_some()),
+                link_refcount: u64::try_from(shared.max(1)).unwrap_or(u64::MAX),
+                last_ping_sent_ms: pending.map_or(0, |since| self.age(since)),
+                last_ok_ping_reply_ms: last_ok_ms,
+                last_ping_reply_ms: last_ok_ms,
+                s_down_ms: peer
+                    .and_then(|peer| peer.sdown_since)
+                    .map(|since| self.age(since)),
+                down_after_ms: group.options.down_after_ms,
+            },
+            last_hello_ms: peer.map_or(0, |peer| self.age(peer.last_opinions)),
+            voted_executor: executor.map(|member| member.myid.to_string()),
+            voted_epoch: plan.map_or(0, |plan| plan.failover_epoch),
+        }
+    }
+
+    /// One that is no member. `down_ms`: for how long it has been away; `None` = it is there.
+    fn stranger(
+        &self,
+        group: &Group,
+        id: &SentinelId,
+        address: &HostPort,
+        down_ms: Option<u64>,
+    ) -> SentinelDescription {
+        let mut flags = Flags::of(InstanceKind::Sentinel);
+        flags.disconnected = down_ms.is_some();
+        let silent_ms = down_ms.unwrap_or(0);
+        SentinelDescription {
+            summary: InstanceSummary {
+                name: id.to_string(),
+                address: self.shown(address),
+                run_id: id.to_string(),
+                flags,
+                link_pending_commands: 0,
+                link_refcount: 1,
+                last_ping_sent_ms: 0,
+                last_ok_ping_reply_ms: silent_ms,
+                last_ping_reply_ms: silent_ms,
+                s_down_ms: down_ms,
+                down_after_ms: group.options.down_after_ms,
+            },
+            last_hello_ms: silent_ms,
+            voted_executor: None,
+            voted_epoch: 0,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "sentinels_tests.rs"]
+mod tests;
