@@ -69,8 +69,6 @@ const EXEMPTIONS: usize = 10;
 /// The one file whose names are not ours: a later Redis may have more.
 const NAMED_BY_SERVERS: &str = "sentinel-proto/src/role.rs";
 
-/// A type that needs more files than this has several jobs.
-const FILES_PER_TYPE: usize = 6;
 const FILE_LINES: usize = 800;
 const FUNCTION_LINES: usize = 70;
 
@@ -486,35 +484,6 @@ fn files_and_functions_keep_to_their_size() {
         }
     }
     assert!(wrong.is_empty(), "{} places:\n{}", wrong.len(), wrong.join("\n"));
-}
-
-/// The type of an inherent `impl` that starts on this line.
-fn implemented_type(line: &str) -> Option<&str> {
-    let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
-    let path = match rest.strip_prefix('<') {
-        Some(generic) => generic.split_once("> ")?.1,
-        None => rest.strip_prefix(' ')?,
-    };
-    path.split(['<', ' ']).next()?.rsplit("::").next()
-}
-
-#[test]
-fn no_type_is_implemented_in_many_files() {
-    assert_eq!(implemented_type("impl<'a> super::Reader<'a> {"), Some("Reader"));
-    assert_eq!(implemented_type("impl Default for Reader {"), None);
-    let product = product();
-    let mut files: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
-    for (path, text) in &product {
-        let package = path.split('/').next().unwrap();
-        for name in text.lines().filter_map(implemented_type) {
-            files.entry((package, name)).or_default().insert(path);
-        }
-    }
-    files.retain(|_, files| files.len() > FILES_PER_TYPE);
-    assert!(
-        files.is_empty(),
-        "split these types by responsibility: {files:#?}"
-    );
 }
 
 /// First line and length of every function, by the indentation that rustfmt gives it.

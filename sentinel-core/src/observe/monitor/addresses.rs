@@ -1,53 +1,85 @@
 //! Bringing the addresses that the instance reports into the spelling of the log.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
-use super::core::MonitorCore;
-use super::types::{Listing, MonitorEffect};
+use super::server::Server;
+use super::types::{Assignment, Listing, MonitorEffect};
 use crate::model::hostnames::{Names, Spelling};
 
-impl MonitorCore {
+#[derive(Debug, Default)]
+pub(super) struct Addresses {
+    names: Arc<Names>,
+    listed: Option<Box<Listing>>,
+    /// The server's replicas and its master, exactly as it reports them.
+    listed_raw: Vec<HostPort>,
+    followed_raw: Option<HostPort>,
+    /// Host names that were reported in this step, and must be looked up.
+    reported_hosts: BTreeSet<String>,
+    /// The last report had such a name.
+    reports_a_host: bool,
+}
+
+impl Addresses {
+    pub(super) fn names(&self) -> &Arc<Names> { &self.names }
+
+    pub(super) fn followed_raw(&self) -> Option<&HostPort> { self.followed_raw.as_ref() }
+
+    pub(super) fn listed_raw(&self) -> &[HostPort] { &self.listed_raw }
+
+    pub(super) fn lists_replicas(&self) -> bool { self.listed.is_some() && !self.listed_raw.is_empty() }
+
+    pub(super) fn reports_a_host(&self) -> bool { self.reports_a_host }
+
+    pub(super) fn request_lookups(&mut self, effects: &mut Vec<MonitorEffect>) {
+        while let Some(host) = self.reported_hosts.pop_first() {
+            effects.push(MonitorEffect::LookUp(host));
+        }
+    }
+
+    /// Makes the next listing count as a change.
+    pub(super) fn forget_listing(&mut self) { self.listed = None; }
+
+    /// Forgets a listing with a replica that the log has just removed, because only a new report may bring it back.
+    /// Returns whether it did.
+    pub(super) fn forget_removed(&mut self, old: &Assignment, new: &Assignment) -> bool {
+        let is_removed = |server: &HostPort| old.group.contains(server) && !new.group.contains(server);
+        let forgets = self.listed.take_if(|listing| listing.replicas.iter().any(is_removed)).is_some();
+        if forgets {
+            self.listed_raw = Vec::new();
+        }
+        forgets
+    }
+
     /// What names resolve to changed: what was reported may be another address of the group now.
-    pub(super) fn take_names(&mut self, names: Arc<Names>, effects: &mut Vec<MonitorEffect>) {
+    pub(super) fn take_names(&mut self, server: &mut Server, names: Arc<Names>, effects: &mut Vec<MonitorEffect>) {
         self.names = names;
-        let follows = self.followed_raw.clone().and_then(|raw| self.spelled(&raw));
-        if let Some(report) = &mut self.facts.report {
+        let follows = self.followed_raw.clone().and_then(|raw| self.spelled(server, &raw));
+        if let Some(report) = &mut server.facts.report {
             report.follows = follows;
         }
         let listed = std::mem::take(&mut self.listed_raw);
-        self.list(listed, effects);
-    }
-
-    /// The names in use, to notice that there are newer ones.
-    #[must_use]
-    pub fn names(&self) -> &Arc<Names> {
-        &self.names
-    }
-
-    /// The master that the instance follows, as it says it.
-    #[must_use]
-    pub fn followed_raw(&self) -> Option<&HostPort> {
-        self.followed_raw.as_ref()
+        self.list(server, listed, effects);
     }
 
     /// The master that is followed; `None` for a master, and while its name has not been looked up.
-    pub(super) fn followed(&mut self, follows: Option<HostPort>) -> Option<HostPort> {
-        self.followed_raw = follows;
+    pub(super) fn followed(&mut self, server: &Server, follows: Option<HostPort>) -> Option<HostPort> {
+        (self.followed_raw, self.reports_a_host) = (follows, false);
         let raw = self.followed_raw.clone()?;
-        self.report_host(&raw);
-        self.spelled(&raw)
+        self.report_host(server, &raw);
+        self.spelled(server, &raw)
     }
 
-    /// A parked server is shown as a replica of itself, in whichever way it was parked.
-    fn spelled(&self, address: &HostPort) -> Option<HostPort> {
+    /// A parked server is shown as a replica of itself, server: &Server, in whichever way it was parked.
+    fn spelled(&self, server: &Server, address: &HostPort) -> Option<HostPort> {
         if *address == HostPort::nowhere() {
-            return Some(self.facts.address.clone());
+            return Some(server.facts.address.clone());
         }
-        match self.names.spelling(address, &*self.assignment.group) {
+        match self.names.spelling(address, &*server.assignment.group) {
             Spelling::Known(known) => Some(known.clone()),
             Spelling::New => Some(address.clone()),
             Spelling::Undecided => None,
@@ -55,8 +87,8 @@ impl MonitorCore {
     }
 
     /// A name that is not one of the log's has to be looked up for its own sake.
-    fn report_host(&mut self, address: &HostPort) {
-        if address.ip().is_none() && !self.assignment.group.contains(address) {
+    fn report_host(&mut self, server: &Server, address: &HostPort) {
+        if address.ip().is_none() && !server.assignment.group.contains(address) {
             self.reports_a_host = true;
             self.reported_hosts.insert(address.host.to_string());
         }
@@ -64,13 +96,13 @@ impl MonitorCore {
 
     /// The replicas that a master lists. One whose name does not resolve (yet) is left out: it might be one that is
     /// known already.
-    pub(super) fn list(&mut self, mut replicas: Vec<HostPort>, effects: &mut Vec<MonitorEffect>) {
+    pub(super) fn list(&mut self, server: &Server, mut replicas: Vec<HostPort>, effects: &mut Vec<MonitorEffect>) {
         replicas.sort();
         replicas.dedup();
-        if self.assignment.role != ReportedRole::Master {
+        if server.assignment.role != ReportedRole::Master {
             return;
         }
-        replicas.iter().for_each(|replica| self.report_host(replica));
+        replicas.iter().for_each(|replica| self.report_host(server, replica));
         // What it is compared with is as before, too: who changes that has them listed anew.
         if replicas == self.listed_raw && self.listed.is_some() {
             return;
@@ -78,14 +110,14 @@ impl MonitorCore {
         let mut listed: Vec<HostPort> = Vec::with_capacity(replicas.len());
         let mut misnamed = None;
         for replica in &replicas {
-            let Some(spelled) = self.spelled(replica) else {
+            let Some(spelled) = self.spelled(server, replica) else {
                 continue;
             };
-            if self.is_misnamed(&spelled) {
+            if self.is_misnamed(server, &spelled) {
                 misnamed = Some(replica.clone());
                 continue;
             }
-            let is_known = self.assignment.group.contains(&spelled);
+            let is_known = server.assignment.group.contains(&spelled);
             let resolves = || self.names.ips(&spelled.host).is_some_and(|ips| !ips.is_empty());
             let again = listed
                 .iter()
@@ -95,7 +127,7 @@ impl MonitorCore {
             }
         }
         listed.sort();
-        let aliases = self.aliases(&replicas);
+        let aliases = self.aliases(server, &replicas);
         self.listed_raw = replicas;
         let listing = Listing {
             replicas: listed,
@@ -111,8 +143,8 @@ impl MonitorCore {
     }
 
     /// Whether a listed address leads to the master itself. Behind a mesh's proxy, every replica seems to connect from loopback.
-    fn is_misnamed(&self, replica: &HostPort) -> bool {
-        let master = &self.assignment.master_address;
+    fn is_misnamed(&self, server: &Server, replica: &HostPort) -> bool {
+        let master = &server.assignment.master_address;
         let is_elsewhere = |ips: Vec<IpAddr>| !ips.is_empty() && !ips.iter().any(IpAddr::is_loopback);
         replica == master
             || replica.is_loopback()
@@ -122,9 +154,9 @@ impl MonitorCore {
 
     /// Replicas of the log that are this master, or one and the same server, under other names. Of several names for a
     /// replica that which the master uses stays, else an IP.
-    fn aliases(&self, listed: &[HostPort]) -> Vec<HostPort> {
-        let own = &self.assignment.master_address;
-        let mut known: Vec<&HostPort> = self.assignment.group.iter().filter(|a| *a != own).collect();
+    fn aliases(&self, server: &Server, listed: &[HostPort]) -> Vec<HostPort> {
+        let own = &server.assignment.master_address;
+        let mut known: Vec<&HostPort> = server.assignment.group.iter().filter(|a| *a != own).collect();
         known.sort_by_key(|a| (!listed.contains(a), a.ip().is_none()));
         let mut kept = vec![own];
         let mut aliases = Vec::new();
@@ -141,6 +173,7 @@ impl MonitorCore {
         }
         aliases
     }
+
 }
 
 #[cfg(test)]
@@ -148,7 +181,7 @@ mod tests {
     use sentinel_proto::info::InstanceReport;
     use sentinel_proto::types::MasterName;
 
-    use super::super::types::{Assignment, Attention, MonitorInput};
+    use super::super::{Attention, MonitorCore, MonitorInput};
     use super::*;
     use crate::time::MonoTime;
 

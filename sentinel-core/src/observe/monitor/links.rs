@@ -1,12 +1,13 @@
 //! The probe link comes and goes: when it is made again, and what its failing says of the server.
 
-use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::Event;
 use sentinel_proto::info::ReportedRole;
 
-use super::core::{Link, MonitorCore};
+use super::server::Server;
+use super::unanswered::Unanswered;
+use crate::observe::infrastructure::{RoundTrip, coarse_ms};
 use super::crash::{CrashEvidence, Limit};
-use super::types::{LinkFailure, MAX_PROBE_PERIOD_MS, MonitorEffect, Schedule};
+use super::types::{LinkFailure, MAX_PROBE_PERIOD_MS, MonitorEffect};
 use crate::time::MonoTime;
 
 /// Pause between connects to an instance that went away less than a minute ago.
@@ -28,19 +29,54 @@ pub(super) fn refusal_period_ms(crash_down_after_ms: u64) -> u64 {
 /// A link whose probe is late. Either the link is dead or the server is slow, so it stays open while another is tried.
 /// A slow server answers here first: a new link needs several replies before its first PING.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Overdue {
+struct Overdue {
     generation: u64,
     sent: MonoTime,
 }
 
-impl MonitorCore {
-    pub(super) fn doubt_link(&mut self, now: MonoTime) {
-        let (generation, limit_ms) = (self.generation, self.overdue_after_ms());
-        if let Some(sent) = self.in_flight.take_if(|sent| now >= sent.plus(limit_ms)) {
-            self.observe(EvidenceClass::Hung, now);
-            self.facts.connected = false;
-            self.overdue = Some(Overdue { generation, sent });
-            self.link = Link::Waiting { retry_at: now };
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Waiting { retry_at: MonoTime },
+    Connecting,
+    /// `in_flight` is when the unanswered probe was sent.
+    Up { in_flight: Option<MonoTime> },
+}
+
+#[derive(Debug)]
+pub(super) struct Link {
+    state: State,
+    generation: u64,
+    /// The highest generation so far. An overdue link that replies takes its own generation back.
+    newest_generation: u64,
+    overdue: Option<Overdue>,
+    /// Failures since a probe was last answered.
+    failures: u32,
+    /// `-cmd-link-reconnection` was published since the link was last up.
+    is_failure_published: bool,
+    round_trip: RoundTrip,
+    crash: CrashEvidence,
+    unanswered: Unanswered,
+}
+
+impl Link {
+    pub(super) fn new(now: MonoTime) -> Self {
+        Self { state: State::Waiting { retry_at: now }, generation: 0, newest_generation: 0, overdue: None, failures: 0, is_failure_published: false, round_trip: RoundTrip::default(), crash: CrashEvidence::None, unanswered: Unanswered::default() }
+    }
+
+    pub(super) fn generation(&self) -> u64 { self.generation }
+
+    pub(super) fn unanswered(&self) -> &Unanswered { &self.unanswered }
+
+    pub(super) fn is_up(&self) -> bool { matches!(self.state, State::Up { .. }) }
+
+    pub(super) fn is_connecting(&self) -> bool { self.state == State::Connecting }
+
+    pub(super) fn has_failed(&self) -> bool { self.failures > 0 }
+
+    pub(super) fn in_flight(&self) -> Option<MonoTime> {
+        match self.state {
+            State::Up { in_flight } => in_flight,
+            State::Waiting { .. } | State::Connecting => None,
         }
     }
 
@@ -49,30 +85,79 @@ impl MonitorCore {
         generation == self.overdue.map_or(self.generation, |link| link.generation)
     }
 
-    /// The overdue link has answered. Returns when its probe was sent.
-    pub(super) fn keep_overdue_link(&mut self) -> Option<MonoTime> {
-        let Overdue { generation, sent } = self.overdue.take()?;
-        (self.link, self.generation, self.facts.connected) = (Link::Up, generation, true);
-        (self.blind_since, self.said_failing) = (None, false);
+
+    /// When to reconnect, to probe, or to give up on a probe.
+    pub(super) fn due_at(&self, next_probe: MonoTime, overdue_ms: u64, now: MonoTime) -> Option<MonoTime> {
+        Some(match self.state {
+            State::Waiting { retry_at } => retry_at,
+            State::Connecting => return None,
+            State::Up { in_flight: None } => next_probe,
+            State::Up { in_flight: Some(sent) } if next_probe <= now => sent.plus(overdue_ms),
+            // The timer is set for the next probe already, so that the reply need not move it.
+            State::Up { in_flight: Some(sent) } => sent.plus(overdue_ms).min(next_probe),
+        })
+    }
+
+    pub(super) fn reset_evidence(&mut self, now: MonoTime) {
+        self.crash = CrashEvidence::None;
+        self.unanswered.begin_again(now);
+    }
+
+    pub(super) fn reconnect_soon(&mut self, now: MonoTime) {
+        if let State::Waiting { retry_at } = &mut self.state {
+            *retry_at = (*retry_at).min(now.plus(RECONNECT_MS));
+        }
+    }
+
+    pub(super) fn send_probe(&mut self, with_role: bool, now: MonoTime) -> MonitorEffect {
+        self.state = State::Up { in_flight: Some(now) };
+        self.unanswered.asked(u32::from(with_role), now);
+        MonitorEffect::SendProbe { generation: self.generation, with_role }
+    }
+
+    /// A probe was answered, on the current link or on the overdue one, which then stays. Returns when the probe was sent.
+    pub(super) fn replied(&mut self, server: &mut Server, is_acceptable: bool, now: MonoTime) -> Option<MonoTime> {
+        self.failures = 0;
+        self.unanswered.answered(is_acceptable);
+        let sent = if let Some(sent) = self.in_flight() {
+            self.round_trip.measured(now.ms_since(sent));
+            server.facts.round_trip_ms = coarse_ms(self.round_trip.get());
+            sent
+        } else {
+            let Overdue { generation, sent } = self.overdue.take()?;
+            (self.generation, self.is_failure_published, server.facts.connected) = (generation, false, true);
+            sent
+        };
+        self.state = State::Up { in_flight: None };
         Some(sent)
     }
 
-    pub(super) fn connect(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+    /// Sets the link aside if its probe is late, and returns whether it did.
+    pub(super) fn give_up_if_overdue(&mut self, overdue_ms: u64, now: MonoTime) -> bool {
+        let Some(sent) = self.in_flight().filter(|sent| now >= sent.plus(overdue_ms)) else {
+            return false;
+        };
+        self.overdue = Some(Overdue { generation: self.generation, sent });
+        self.state = State::Waiting { retry_at: now };
+        true
+    }
+
+    pub(super) fn connect_if_due(&mut self, server: &Server, overdue_ms: u64, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+        if !matches!(self.state, State::Waiting { retry_at } if retry_at <= now) { return; }
         // After the verdict, an answer could be too old to say anything about the server.
-        let is_down = self.facts.sdown_since.is_some();
-        let down_after_ms = self.assignment.down_after_ms;
+        let is_down = server.facts.sdown_since.is_some();
+        let down_after_ms = server.assignment.down_after_ms;
         let is_too_old = |link: &mut Overdue| is_down && now.ms_since(link.sent) >= down_after_ms;
         if self.overdue.take_if(is_too_old).is_some() {
             effects.push(MonitorEffect::Disconnect);
         }
-        self.link = Link::Connecting;
+        self.state = State::Connecting;
         self.unanswered.connecting(now);
         self.newest_generation = self.newest_generation.saturating_add(1);
         self.generation = self.newest_generation;
-        let usual_ms = self.overdue_after_ms().clamp(100, 2_000);
-        let timeout_ms = self
-            .crash
-            .connecting(self.crash_limit(), now)
+        let usual_ms = overdue_ms.clamp(100, 2_000);
+        let timeout_ms = self.crash
+            .connecting(crash_limit(server), now)
             .map_or(usual_ms, |ms| ms.min(usual_ms));
         effects.push(MonitorEffect::Connect {
             generation: self.generation,
@@ -80,120 +165,71 @@ impl MonitorCore {
         });
     }
 
-    fn crash_limit(&self) -> Limit {
-        Limit {
-            crash_down_after_ms: self.assignment.crash_down_after_ms,
-            round_trip_ms: self.facts.round_trip_ms,
-        }
-    }
-
     /// Our own promotion closes connections too, so a close counts only once a replica has streamed from this master.
-    pub(super) fn weigh_crash(&mut self, failure: LinkFailure, now: MonoTime) {
-        let has_replicas = self.facts.role() == Some(ReportedRole::Master)
-            && self.listed.is_some()
-            && !self.listed_raw.is_empty();
-        if self.link != Link::Up {
-            self.crash.failed(failure, self.crash_limit(), now);
-        } else if failure == LinkFailure::Closed && has_replicas && self.assignment.crash_down_after_ms > 0 {
+    pub(super) fn weigh_crash(&mut self, server: &mut Server, lists_replicas: bool, failure: LinkFailure, now: MonoTime) {
+        let has_replicas = server.facts.role() == Some(ReportedRole::Master) && lists_replicas;
+        if !self.is_up() {
+            self.crash.failed(failure, crash_limit(server), now);
+        } else if failure == LinkFailure::Closed && has_replicas && server.assignment.crash_down_after_ms > 0 {
             self.crash = CrashEvidence::Closed;
         }
-        self.facts.has_vanished = self.crash == CrashEvidence::Complete;
+        server.facts.has_vanished = self.crash == CrashEvidence::Complete;
     }
 
-    pub(super) fn link_up(&mut self, now: MonoTime) {
-        (self.crash, self.facts.has_vanished) = (CrashEvidence::None, false);
-        self.see_again(now);
-        self.overdue = None;
-        self.link = Link::Up;
+    pub(super) fn connected(&mut self, server: &mut Server) {
+        self.state = State::Up { in_flight: None };
+        (self.crash, self.overdue, self.is_failure_published) = (CrashEvidence::None, None, false);
+        (server.facts.connected, server.facts.has_vanished) = (true, false);
         self.unanswered.connected();
-        self.facts.connected = true;
-        self.said_failing = false;
-        self.in_flight = None;
-        self.role_refused = false;
-        self.forget_process();
-        self.wants_all = true;
-        self.schedule = Schedule {
-            next_probe: now,
-            next_info: now,
-        };
     }
 
-    pub(super) fn link_failed(&mut self, failure: LinkFailure, now: MonoTime) {
-        let was_up = self.link == Link::Up;
-        self.facts.connected = false;
-        self.in_flight = None;
-        if failure == LinkFailure::OurFault {
-            self.go_blind(now);
-        } else {
-            self.see_again(now);
-            if !was_up || failure != LinkFailure::Closed {
-                self.observe(failure.class(), now);
-            }
-        }
-        if was_up && failure == LinkFailure::Closed {
-            self.last_sign = now;
-        }
-        if failure == LinkFailure::Refused {
-            self.facts.refused_count = self.facts.refused_count.saturating_add(1);
-        }
-        if failure == LinkFailure::Auth {
-            self.pending_since = None;
-            self.last_reply = now;
-        }
+    pub(super) fn failed(&mut self, server: &mut Server, failure: LinkFailure, now: MonoTime) {
+        server.facts.connected = false;
         self.failures = self.failures.saturating_add(1);
         let pause = match failure {
-            // The first try after a loss is made at once: a restarted or killed link costs no detection time.
-            LinkFailure::Closed if was_up && self.failures <= 1 => 0,
+            // The first attempt after a loss is immediate, so that a closed link costs no detection time.
+            LinkFailure::Closed if self.is_up() && self.failures <= 1 => 0,
             LinkFailure::Auth => RECONNECT_AUTH_MS,
-            _ => self.reconnect_ms(now),
+            _ => reconnect_ms(server, now),
         };
-        self.link = Link::Waiting {
-            retry_at: now.plus(pause),
-        };
+        self.state = State::Waiting { retry_at: now.plus(pause) };
     }
 
     /// Sentinel's debug event, once until the link is up again.
-    pub(super) fn announce_failure(&mut self, failure: LinkFailure, effects: &mut Vec<MonitorEffect>) {
-        if let Some(reason) = failure.at_once().filter(|_| !self.said_failing) {
-            self.said_failing = true;
-            let event = Event::link_failed(&self.instance_ref(), false, reason);
+    pub(super) fn announce_failure(&mut self, server: &Server, failure: LinkFailure, effects: &mut Vec<MonitorEffect>) {
+        if let Some(reason) = failure.at_once().filter(|_| !self.is_failure_published) {
+            self.is_failure_published = true;
+            let event = Event::link_failed(&server.instance_ref(), false, reason);
             effects.push(MonitorEffect::Event(event));
         }
     }
 
-    fn reconnect_ms(&self, now: MonoTime) -> u64 {
-        let is_master = self.assignment.role == ReportedRole::Master;
-        if self.conditions().many_are_away && !self.is_attentive() {
+}
+
+    fn crash_limit(server: &Server) -> Limit {
+        Limit {
+            crash_down_after_ms: server.assignment.crash_down_after_ms,
+            round_trip_ms: server.facts.round_trip_ms,
+        }
+    }
+
+    fn reconnect_ms(server: &Server, now: MonoTime) -> u64 {
+        let is_master = server.assignment.role == ReportedRole::Master;
+        if server.assignment.conditions.many_are_away && !server.assignment.is_attentive() {
             match (
-                is_master && self.facts.sdown_since.is_none(),
-                self.assignment.crash_down_after_ms,
+                is_master && server.facts.sdown_since.is_none(),
+                server.assignment.crash_down_after_ms,
             ) {
                 (false, _) => return MAX_PROBE_PERIOD_MS,
                 // It may be back before it is called down.
-                (true, 0) => return self.period_ms().max(RECONNECT_MS),
+                (true, 0) => return server.assignment.period_ms().max(RECONNECT_MS),
                 // Its verdict counts the refusals.
                 (true, _) => {}
             }
         }
-        if now.ms_since(self.facts.last_ok) > RECONNECT_SLOW_AFTER_MS {
+        if now.ms_since(server.facts.last_ok) > RECONNECT_SLOW_AFTER_MS {
             return RECONNECT_SLOW_MS;
         }
-        refusal_period_ms(self.assignment.crash_down_after_ms)
+        refusal_period_ms(server.assignment.crash_down_after_ms)
     }
 
-    /// No connection can be made by fault of this host. Of a server that is down already nothing is learned at all.
-    fn go_blind(&mut self, now: MonoTime) {
-        if self.facts.sdown_since.is_none() && self.blind_since.is_none() {
-            self.blind_since = Some(now);
-            self.observe(LinkFailure::OurFault.class(), now);
-        }
-    }
-
-    /// The time in which it could not be asked is not silence.
-    fn see_again(&mut self, now: MonoTime) {
-        if let Some(since) = self.blind_since.take() {
-            self.observe(EvidenceClass::Unknown, now);
-            self.forgive(now.ms_since(since), now);
-        }
-    }
-}

@@ -2,14 +2,9 @@
 
 use sentinel_proto::info::ReportedRole;
 
-use super::core::MonitorCore;
-use super::types::{Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
-use crate::model::instance::Shown;
-use crate::model::instance::{ReplicationLink, Report};
+use super::types::{Assignment, Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
 use crate::time::MonoTime;
 
-/// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
-const INFO_WATCH_PERIOD_MS: u64 = 1_000;
 
 /// Probes are sent at multiples of an eighth of their period, but of no less ...
 const MIN_GRID_MS: u64 = 5;
@@ -23,8 +18,6 @@ pub const CROWD: usize = 32;
 /// in memory is most of what a probe costs. They take some 5 ms; with 16 a node needed a sixth more.
 const TOGETHER: u32 = 128;
 
-/// A sparing node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
-const SPARING_INFO_PERIODS: u64 = 5;
 
 /// A healthy instance is asked for its role, and the others are told of it, this often at most: it is no news that nothing changed,
 /// and they reckon with reports that are two seconds old. Somewhat less than the second between two probes of a replica, which would
@@ -113,65 +106,39 @@ impl Slots {
     }
 }
 
-impl MonitorCore {
-    pub(super) fn conditions(&self) -> &Conditions {
-        &self.assignment.conditions
-    }
-
+impl Assignment {
     pub(super) fn is_attentive(&self) -> bool {
-        self.assignment.attention > Attention::Calm
+        self.attention > Attention::Calm
     }
 
     pub(super) fn period_ms(&self) -> u64 {
-        let down_after_ms = self.assignment.down_after_ms;
-        let period = match self.assignment.role {
+        let down_after_ms = self.down_after_ms;
+        let period = match self.role {
             ReportedRole::Master => probe_period_ms(down_after_ms),
             // As in Sentinel. Nobody waits for the verdict on a replica: once its master is suspect it is asked often.
             ReportedRole::Replica => down_after_ms.clamp(1, MAX_PROBE_PERIOD_MS),
         };
-        let period = period.min(self.conditions().periods.probe_ms);
+        let period = period.min(self.conditions.periods.probe_ms);
         match self.is_attentive() {
             true => period.min(SUSPECT_PROBE_PERIOD_MS),
             // What is said of replicas rests on reports of the last second or two.
-            false if self.conditions().is_sparing => {
+            false if self.conditions.is_sparing => {
                 period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period))
             }
             false => period,
         }
     }
 
-    /// The master answers as a process that the log does not have: whether that may stay is judged by what it shows, which has to
-    /// be as new as what the others show.
-    pub(super) fn is_new_master(&self) -> bool {
-        let recorded = self.assignment.lineage.servers.get(&self.facts.address);
-        let is_other = recorded.is_some_and(|r| !r.run_id.is_empty() && r.run_id != self.facts.run_id);
-        self.assignment.role == ReportedRole::Master && is_other
-    }
-
-    /// The first replica of a master without a backlog begins a new replication id, which the log has to know before the master is
-    /// lost: else nobody can tell that it was of this group.
-    fn is_about_to_change_its_id(&self) -> bool {
-        let shown = self.facts.shown.as_ref();
-        let has_none = shown.is_some_and(|shown| shown.has_backlog == Some(false));
-        self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
-    }
-
-    /// When to ask for INFO after it was asked for at `now`.
-    pub(super) fn next_info(&self, now: MonoTime) -> MonoTime {
-        self.info_within(self.info_period_ms(), now)
-    }
-
     /// When to ask for it at the latest after the periods have changed. That happens to all at once, and would have them asked at once
     /// from then on.
-    pub(super) fn retimed_info(&self, now: MonoTime) -> MonoTime {
-        let period_ms = self.info_period_ms();
-        let tenths = u64::from((self.assignment.number / TOGETHER).wrapping_mul(3) % 8);
+    pub(super) fn retimed_info(&self, period_ms: u64, now: MonoTime) -> MonoTime {
+        let tenths = u64::from((self.number / TOGETHER).wrapping_mul(3) % 8);
         let sooner_ms = (period_ms / 10).saturating_mul(tenths);
         let sooner_ms = if self.has_a_slot() { sooner_ms } else { 0 };
         self.info_within(period_ms.saturating_sub(sooner_ms), now)
     }
 
-    fn info_within(&self, ms: u64, now: MonoTime) -> MonoTime {
+    pub(super) fn info_within(&self, ms: u64, now: MonoTime) -> MonoTime {
         match self.has_a_slot() {
             true => self.slots().with_a_probe(ms, now),
             false => now.plus(ms),
@@ -179,45 +146,23 @@ impl MonitorCore {
     }
 
     pub(super) fn has_a_slot(&self) -> bool {
-        self.conditions().is_crowded && !self.is_attentive()
+        self.conditions.is_crowded && !self.is_attentive()
     }
 
     pub(super) fn slots(&self) -> Slots {
         let period_ms = self.period_ms();
-        let grid = match self.conditions().is_sparing {
+        let grid = match self.conditions.is_sparing {
             true => (period_ms / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
             false => (period_ms / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
         };
         let count = period_ms.checked_div(grid).filter(|_| self.has_a_slot());
         let count = count.unwrap_or(1).max(1);
-        let slot = u64::from(self.assignment.number / TOGETHER).checked_rem(count);
+        let slot = u64::from(self.number / TOGETHER).checked_rem(count);
         Slots {
             period_ms,
             apart_ms: if self.has_a_slot() { period_ms } else { grid },
             phase_ms: slot.unwrap_or(0).saturating_mul(grid),
         }
-    }
-
-    /// Whether time alone asks for all sections of INFO.
-    pub(super) fn is_all_due(&self, now: MonoTime) -> bool {
-        let usual_ms = self.conditions().periods.info_ms;
-        // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
-        let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
-        let can_wait = self.conditions().is_sparing && self.facts.shown.as_deref().is_some_and(is_filled);
-        // Candidates may be compared by their keys.
-        let uncounted = self
-            .facts
-            .shown
-            .as_deref()
-            .filter(|shown| self.is_attentive() && shown.has_grown());
-        let period_ms = match (self.is_attentive() || self.role_refused, can_wait) {
-            _ if uncounted.is_some_and(|shown| !shown.is_linked) => return true,
-            _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
-            (true, _) => usual_ms,
-            (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
-            (false, false) => return true,
-        };
-        self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
     }
 
     /// How long nobody needs to hear again that all goes on as it was. A slot comes early after a probe that was late.
@@ -228,47 +173,4 @@ impl MonitorCore {
         }
     }
 
-    /// Whether a probe is to ask for the role.
-    pub(super) fn wants_role(&self, now: MonoTime) -> bool {
-        let is_recent = |report: &&Report| now.ms_since(report.at) < self.repeat_ms();
-        let recent = self.facts.report.as_ref().filter(is_recent);
-        let is_settled = recent.is_some_and(|report| {
-            let as_given = report.role == self.assignment.role;
-            as_given && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
-        });
-        let is_calm = !self.is_attentive() && self.silence_start().is_none() && is_settled;
-        !self.role_refused && !is_calm
-    }
-
-    pub(super) fn info_period_ms(&self) -> u64 {
-        let replica = self.assignment.role == ReportedRole::Replica;
-        let link_down = replica
-            && self
-                .facts
-                .report
-                .as_ref()
-                .is_none_or(|r| r.link != ReplicationLink::Up);
-        // Where it stands does not change without a master, and ROLE tells when it has one again.
-        let has_said_where = self.facts.is_shown
-            && self
-                .facts
-                .shown
-                .as_ref()
-                .is_some_and(|s| !s.is_linked && !s.is_loading);
-        let link_down = link_down && !(self.conditions().many_are_away && has_said_where);
-        if self.is_attentive() && replica || self.assignment.attention == Attention::Coordinated {
-            SUSPECT_PROBE_PERIOD_MS
-        } else if link_down
-            || self.role_refused
-            || !self.facts.is_identified()
-            || self.is_new_master()
-            || self.is_about_to_change_its_id()
-        {
-            INFO_WATCH_PERIOD_MS
-        } else if self.conditions().is_sparing {
-            self.conditions().periods.info_ms.saturating_mul(2)
-        } else {
-            self.conditions().periods.info_ms
-        }
-    }
 }

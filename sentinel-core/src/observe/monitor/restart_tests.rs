@@ -161,12 +161,12 @@ fn a_refused_connect_is_said_once_until_the_link_is_up_again() {
     let generation = 0;
     let failure = LinkFailure::Refused;
     give(&mut core, MonitorInput::LinkFailed { generation, failure });
-    let generation = core.generation;
+    let generation = core.generation();
     assert_eq!(
         give(&mut core, MonitorInput::LinkFailed { generation, failure }),
         1
     );
-    let generation = core.generation;
+    let generation = core.generation();
     give(&mut core, MonitorInput::LinkUp { generation });
     assert_eq!(
         give(&mut core, MonitorInput::LinkFailed { generation, failure }),

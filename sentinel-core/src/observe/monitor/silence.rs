@@ -1,137 +1,110 @@
-//! How long an instance has been silent, and what of it is this process's own fault.
+//! Measures how long a server has given no acceptable reply, and records the class of its last reply or failure.
 
 use sentinel_proto::EvidenceClass;
 
-use super::core::{Link, MonitorCore};
-use super::types::{MonitorEffect, ScriptKill};
+use super::server::Server;
+use super::types::LinkFailure;
+use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
 
-/// Being woken this much later than asked means that this process did not run, or has more to do than it can.
-pub(super) const STALL_MS: u64 = 50;
-/// A probe and its answer pass the queues of this process (link, socket, mailbox) this many times, a timer once.
-const PASSES: u64 = 4;
-
-impl MonitorCore {
-    /// A process that did not run has no right to blame others: silence is moved by the gap.
-    pub(super) fn forgive_stall(&mut self, now: MonoTime, timer: bool) {
-        let Some(expected) = self
-            .expected_wake
-            .filter(|_| timer || self.expected_wake < Some(now))
-        else {
-            return;
-        };
-        self.forgive_gap(now.ms_since(expected), now);
-    }
-
-    /// Woken so much later than asked, this process was not busy but stopped.
-    pub(super) fn stopped_ms(&self) -> u64 {
-        self.assignment.down_after_ms / 2
-    }
-
-    /// It was woken at `now`, so many milliseconds later than asked.
-    pub(super) fn forgive_gap(&mut self, gap: u64, now: MonoTime) {
-        let late = gap >= STALL_MS.max(self.period_ms() / 4);
-        let stopped = gap >= self.stopped_ms();
-        // A refusal is an answer, however late it is read: hundreds of verdicts do not go and come with this node's load.
-        let has_answered = self.conditions().many_are_away && self.facts.class == EvidenceClass::Refused;
-        let late = late && (stopped || !has_answered);
-        let lag = if late && !stopped { gap } else { 0 };
-        self.lag_ms = lag.max(self.lag_ms / 2);
-        if !late {
-            return;
-        }
-        // Of a short delay only the delay is forgiven. In a long one nobody knows when it began: at worst right after
-        // the last step, while this monitor was waiting for something.
-        let lost = if stopped {
-            now.ms_since(self.last_step)
-        } else {
-            gap
-        };
-        self.forgive(lost, now);
-    }
-
-    /// So long it was not the instance that was silent.
-    pub(super) fn forgive(&mut self, lost: u64, now: MonoTime) {
-        let shift = |t: MonoTime| t.plus(lost).min(now);
-        self.pending_since = self.pending_since.map(shift);
-        self.facts.last_ok = shift(self.facts.last_ok);
-        self.facts.class_since = shift(self.facts.class_since);
-        self.facts.silent_since = self.facts.silent_since.map(shift);
-    }
-
-    /// How long an answer may still lie in the queues of this process: nobody is called down, and no link given up,
-    /// before. At most another down-after, and 0 unless wake-ups were late just now.
-    pub(super) fn own_delay_ms(&self) -> u64 {
-        let lag = if self.lag_ms < STALL_MS { 0 } else { self.lag_ms };
-        lag.saturating_mul(PASSES).min(self.assignment.down_after_ms)
-    }
-
-    /// Since when nothing acceptable came, if something is awaited or the link is broken. Wrong credentials are our fault:
-    /// neither the time in which they were refused nor the moment in which they are put right is silence.
-    pub(super) fn silence_start(&self) -> Option<MonoTime> {
-        if self.blind_since.is_some() {
-            return None;
-        }
-        let broken = self.link != Link::Up && self.facts.class != EvidenceClass::Auth;
-        self.pending_since
-            .or_else(|| broken.then_some(self.facts.last_ok.max(self.last_sign)))
-    }
-
-    /// Whether an answer is late, and may be here already without having been read: a process that gets little time
-    /// finds its timer and the answer at the same moment. Whoever runs the timer reads what has arrived first.
-    #[must_use]
-    pub fn is_answer_overdue(&self, now: MonoTime) -> bool {
-        let asked = match self.link {
-            Link::Up => self.in_flight,
-            Link::Connecting => self.silence_start(),
-            Link::Waiting { .. } => None,
-        };
-        asked.is_some_and(|at| now.ms_since(at) >= self.suspicion_ms())
-    }
-
-    /// Makes it suspect once it was silent for long enough. It stays so until it answers: who is suspect is asked more often, and is
-    /// suspect sooner for that, so that the two would follow each other round and round.
-    pub(super) fn update_silence(&mut self, now: MonoTime) {
-        let suspicion = self.suspicion_ms();
-        let is_known = self.failures > 0 || self.facts.sdown_since.is_some();
-        let before = self.facts.silent_since;
-        self.facts.silent_since = self
-            .silence_start()
-            .filter(|since| is_known || before == Some(*since) || now.ms_since(*since) >= suspicion);
-    }
+#[derive(Debug)]
+pub(super) struct Silence {
+    /// When the oldest probe without an acceptable reply was sent. It survives reconnects.
+    pending_since: Option<MonoTime>,
+    /// Since when a fault of this host has prevented connecting. Nothing is learned about the server meanwhile.
+    local_fault_since: Option<MonoTime>,
+    last_reply: MonoTime,
+    /// When the server last showed that it exists without an acceptable reply: it refused our credentials, or closed the link.
+    last_sign: MonoTime,
 }
 
-/// The pause before an unsent or unanswered `SCRIPT KILL` is tried again.
-const KILL_RETRY_MS: u64 = 1_000;
+impl Silence {
+    pub(super) fn new(now: MonoTime) -> Self { Self { pending_since: None, local_fault_since: None, last_reply: now, last_sign: now } }
 
-/// A server that answers `-BUSY` gets one `SCRIPT KILL` after `down-after-milliseconds`, as under Redis Sentinel. The verdict waits
-/// longer ([`super::sdown`]), so a script that can be killed costs no failover.
-impl MonitorCore {
-    pub(super) fn kill_script(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        if self.kill_script_at().is_some_and(|at| at <= now) {
-            self.facts.script_kill_sent = true;
-            effects.push(MonitorEffect::KillScript);
+    pub(super) fn last_reply(&self) -> MonoTime { self.last_reply }
+
+    pub(super) fn restart(&mut self, now: MonoTime) { (self.pending_since, self.last_reply) = (self.pending_since.map(|_| now), now); }
+
+    pub(super) fn probe_sent(&mut self, now: MonoTime) { self.pending_since.get_or_insert(now); }
+
+    pub(super) fn replied(&mut self, facts: &mut InstanceFacts, class: EvidenceClass, now: MonoTime) {
+        self.last_reply = now;
+        self.observe(facts, class, now);
+        if matches!(class, EvidenceClass::Alive | EvidenceClass::Loading | EvidenceClass::Auth) {
+            self.pending_since = None;
         }
     }
 
-    /// When it is to be sent; `None` = not as things are.
-    pub(super) fn kill_script_at(&self) -> Option<MonoTime> {
-        let is_busy = self.facts.class == EvidenceClass::Busy;
-        let may_be = is_busy && !self.facts.script_kill_sent && !self.conditions().in_tilt;
-        let since = self.facts.silent_since.filter(|_| may_be)?;
-        let at = since.plus(self.assignment.down_after_ms);
-        Some(at.max(self.kill_not_before))
+    pub(super) fn observe(&mut self, facts: &mut InstanceFacts, class: EvidenceClass, now: MonoTime) {
+        // Between two refusals nothing was asked: what comes after the last one starts a new silence.
+        if [class, facts.class].contains(&EvidenceClass::Auth) {
+            self.last_sign = now;
+        }
+        if facts.class != class {
+            facts.class = class;
+            facts.class_since = now;
+        }
+        if class != EvidenceClass::Refused {
+            facts.refused_count = 0;
+        }
     }
 
-    /// The answer to [`MonitorEffect::KillScript`].
-    pub(super) fn script_kill(&mut self, outcome: ScriptKill, now: MonoTime) {
-        match outcome {
-            ScriptKill::Killed | ScriptKill::AlreadyEnded => {}
-            ScriptKill::Refused => self.facts.is_unkillable = self.facts.script_kill_sent,
-            ScriptKill::NoAnswer => {
-                self.facts.script_kill_sent = false;
-                self.kill_not_before = now.plus(KILL_RETRY_MS);
+
+    pub(super) fn link_failed(&mut self, facts: &mut InstanceFacts, failure: LinkFailure, was_up: bool, now: MonoTime) {
+        if failure == LinkFailure::OurFault {
+            // A server that is already down stays down.
+            if facts.sdown_since.is_none() && self.local_fault_since.is_none() {
+                self.local_fault_since = Some(now);
+                self.observe(facts, failure.class(), now);
             }
+            return;
         }
+        self.end_local_fault(facts, now);
+        match failure {
+            LinkFailure::Closed if was_up => self.last_sign = now,
+            LinkFailure::Auth => self.replied(facts, failure.class(), now),
+            _ => self.observe(facts, failure.class(), now),
+        }
+        if failure == LinkFailure::Refused {
+            facts.refused_count = facts.refused_count.saturating_add(1);
+        }
+    }
+
+    /// The time in which this host could not connect is not the server's silence.
+    pub(super) fn end_local_fault(&mut self, facts: &mut InstanceFacts, now: MonoTime) {
+        if let Some(since) = self.local_fault_since.take() {
+            self.observe(facts, EvidenceClass::Unknown, now);
+            self.discount(facts, now.ms_since(since), now);
+        }
+    }
+
+    /// An older link still works, so it does not matter that this host cannot make a new one.
+    pub(super) fn ignore_local_fault(&mut self) { self.local_fault_since = None; }
+
+    /// Takes `lost_ms` off the silence.
+    pub(super) fn discount(&mut self, facts: &mut InstanceFacts, lost_ms: u64, now: MonoTime) {
+        let shift = |at: MonoTime| at.plus(lost_ms).min(now);
+        self.pending_since = self.pending_since.map(shift);
+        facts.last_ok = shift(facts.last_ok);
+        facts.class_since = shift(facts.class_since);
+        facts.silent_since = facts.silent_since.map(shift);
+    }
+
+    /// When the silence began, if a reply is awaited or the link is broken. Wrong credentials are our fault, and never count.
+    pub(super) fn start(&self, facts: &InstanceFacts, is_link_up: bool) -> Option<MonoTime> {
+        if self.local_fault_since.is_some() {
+            return None;
+        }
+        let is_broken = !is_link_up && facts.class != EvidenceClass::Auth;
+        self.pending_since.or_else(|| is_broken.then_some(facts.last_ok.max(self.last_sign)))
+    }
+
+    /// Marks the server as suspect after enough silence. It stays so until it replies, because suspicion changes the probe period,
+    /// which changes the threshold, so the state would oscillate.
+    pub(super) fn update(&self, server: &mut Server, link: &super::links::Link, now: MonoTime) {
+        let (threshold_ms, facts) = (server.suspicion_ms(), &mut server.facts);
+        let is_certain = link.has_failed() || facts.sdown_since.is_some();
+        facts.silent_since = self.start(facts, link.is_up())
+            .filter(|since| is_certain || facts.silent_since == Some(*since) || now.ms_since(*since) >= threshold_ms);
     }
 }

@@ -177,7 +177,7 @@ impl World {
 
     fn lose_link(&mut self, mode: Mode) {
         self.mode = mode;
-        let generation = self.core.generation;
+        let generation = self.core.generation();
         self.give(MonitorInput::LinkFailed {
             generation,
             failure: LinkFailure::Closed,
@@ -339,7 +339,7 @@ fn the_time_of_wrong_credentials_is_no_silence_when_they_are_put_right() {
     ] {
         let mut world = World::new(assignment(1_000));
         let cut = |world: &mut World| {
-            let (generation, failure) = (world.core.generation, LinkFailure::Closed);
+            let (generation, failure) = (world.core.generation(), LinkFailure::Closed);
             world.give(MonitorInput::LinkFailed { generation, failure });
         };
         world.mode = refusal;
@@ -558,7 +558,7 @@ fn an_offset_that_is_not_said_makes_no_report_stale() {
 fn a_stall_while_connecting_is_not_silence_either() {
     let mut world = World::new(assignment(1_000));
     world.run(3_000);
-    let generation = world.core.generation;
+    let generation = world.core.generation();
     world.give(MonitorInput::LinkFailed {
         generation,
         failure: LinkFailure::Closed,
@@ -627,7 +627,7 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
         assignment.number = 20 * n;
         assignment.conditions.is_crowded = true;
         let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
-        core.role_refused = true;
+        core.schedule.is_role_refused() = true;
         let first = core.slots().next_probe(START);
         assert!(first.ms_since(START) <= 400 && first.0 % 50 == 0, "{first:?}");
         assert_eq!(

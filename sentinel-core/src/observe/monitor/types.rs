@@ -13,7 +13,6 @@ use super::periods::Conditions;
 use crate::model::history::Lineage;
 use crate::model::hostnames::Names;
 use crate::operation::OperationResult;
-use crate::time::MonoTime;
 
 /// Probes are at most this far apart, in milliseconds (Sentinel's ping period).
 pub(super) const MAX_PROBE_PERIOD_MS: u64 = 1_000;
@@ -278,9 +277,3 @@ pub enum MonitorEffect {
     LookUp(String),
 }
 
-/// When something is next due.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Schedule {
-    pub(super) next_probe: MonoTime,
-    pub(super) next_info: MonoTime,
-}

@@ -1,0 +1,143 @@
+//! When the next probe and the next `INFO` are due, and how much they ask for.
+
+use sentinel_proto::info::ReportedRole;
+
+use super::server::Server;
+use super::types::{Attention, MonitorEffect, SUSPECT_PROBE_PERIOD_MS};
+use crate::model::instance::{ReplicationLink, Report, Shown};
+use crate::time::MonoTime;
+
+/// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
+const INFO_WATCH_PERIOD_MS: u64 = 1_000;
+/// A sparing node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
+const SPARING_INFO_PERIODS: u64 = 5;
+
+#[derive(Debug)]
+pub(super) struct Schedule {
+    next_probe: MonoTime,
+    next_info: MonoTime,
+    /// When all sections of `INFO` last arrived.
+    info_at: Option<MonoTime>,
+    /// The next `INFO` asks for all sections: the process may have changed, or a decision depends on this server's data.
+    wants_all: bool,
+    /// The server refuses `ROLE`, so `INFO` replaces it.
+    role_refused: bool,
+}
+
+impl Schedule {
+    pub(super) fn new(now: MonoTime) -> Self {
+        Self { next_probe: now, next_info: now, info_at: None, wants_all: true, role_refused: false }
+    }
+
+    pub(super) fn next_probe(&self) -> MonoTime { self.next_probe }
+
+    pub(super) fn next_info(&self) -> MonoTime { self.next_info }
+
+    pub(super) fn info_at(&self) -> Option<MonoTime> { self.info_at }
+
+    pub(super) fn is_role_refused(&self) -> bool { self.role_refused }
+
+    pub(super) fn set_role_refused(&mut self, is_refused: bool) { self.role_refused = is_refused; }
+
+    pub(super) fn want_full_info(&mut self) { self.wants_all = true; }
+
+    pub(super) fn ask_info(&mut self, now: MonoTime) { self.next_info = now; }
+
+    pub(super) fn ask_full_info(&mut self, now: MonoTime) { (self.wants_all, self.next_info) = (true, now); }
+
+    pub(super) fn ask_everything(&mut self, now: MonoTime) {
+        self.next_probe = now;
+        self.ask_full_info(now);
+    }
+
+    pub(super) fn full_info_arrived(&mut self, now: MonoTime) { (self.info_at, self.wants_all) = (Some(now), false); }
+
+    pub(super) fn periods_changed(&mut self, server: &Server, now: MonoTime) {
+        let at = server.assignment.retimed_info(self.info_period_ms(server), now);
+        self.next_info = self.next_info.min(at);
+    }
+
+    pub(super) fn process_changed(&mut self, server: &Server, now: MonoTime) {
+        self.next_info = self.next_info.min(now.plus(self.info_period_ms(server)));
+    }
+
+    pub(super) fn probe_sent(&mut self, server: &Server, now: MonoTime) {
+        self.next_probe = server.assignment.slots().next_probe(now);
+    }
+
+    /// The request for `INFO`, if it is due.
+    pub(super) fn take_info(&mut self, server: &Server, now: MonoTime) -> Option<MonitorEffect> {
+        if self.next_info > now {
+            return None;
+        }
+        // What may be done about a promoted replica depends on whether clients write to it.
+        let is_promoted = server.assignment.role == ReportedRole::Replica && server.facts.role() == Some(ReportedRole::Master);
+        let full = self.is_all_due(server, now) || self.wants_all || !server.facts.is_identified() || is_promoted || server.is_new_master();
+        self.next_info = server.assignment.info_within(self.info_period_ms(server), now);
+        Some(MonitorEffect::SendInfo { full })
+    }
+
+    /// Whether time alone asks for all sections of INFO.
+    fn is_all_due(&self, server: &Server, now: MonoTime) -> bool {
+        let usual_ms = server.assignment.conditions.periods.info_ms;
+        // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
+        let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
+        let can_wait = server.assignment.conditions.is_sparing && server.facts.shown.as_deref().is_some_and(is_filled);
+        // Candidates may be compared by their keys.
+        let uncounted = server.facts
+            .shown
+            .as_deref()
+            .filter(|shown| server.assignment.is_attentive() && shown.has_grown());
+        let period_ms = match (server.assignment.is_attentive() || self.role_refused, can_wait) {
+            _ if uncounted.is_some_and(|shown| !shown.is_linked) => return true,
+            _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
+            (true, _) => usual_ms,
+            (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
+            (false, false) => return true,
+        };
+        self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
+    }
+
+    /// Whether a probe is to ask for the role.
+    pub(super) fn wants_role(&self, server: &Server, is_silent: bool, now: MonoTime) -> bool {
+        let is_recent = |report: &&Report| now.ms_since(report.at) < server.assignment.repeat_ms();
+        let recent = server.facts.report.as_ref().filter(is_recent);
+        let is_steady = recent.is_some_and(|report| {
+            let as_given = report.role == server.assignment.role;
+            as_given && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
+        });
+        let is_calm = !server.assignment.is_attentive() && !is_silent && is_steady;
+        !self.is_role_refused() && !is_calm
+    }
+
+    fn info_period_ms(&self, server: &Server) -> u64 {
+        let replica = server.assignment.role == ReportedRole::Replica;
+        let link_down = replica
+            && server.facts
+                .report
+                .as_ref()
+                .is_none_or(|r| r.link != ReplicationLink::Up);
+        // Where it stands does not change without a master, and ROLE tells when it has one again.
+        let has_said_where = server.facts.is_shown
+            && server.facts
+                .shown
+                .as_ref()
+                .is_some_and(|s| !s.is_linked && !s.is_loading);
+        let link_down = link_down && !(server.assignment.conditions.many_are_away && has_said_where);
+        if server.assignment.is_attentive() && replica || server.assignment.attention == Attention::Coordinated {
+            SUSPECT_PROBE_PERIOD_MS
+        } else if link_down
+            || self.role_refused
+            || !server.facts.is_identified()
+            || server.is_new_master()
+            || server.is_about_to_change_its_id()
+        {
+            INFO_WATCH_PERIOD_MS
+        } else if server.assignment.conditions.is_sparing {
+            server.assignment.conditions.periods.info_ms.saturating_mul(2)
+        } else {
+            server.assignment.conditions.periods.info_ms
+        }
+    }
+
+}

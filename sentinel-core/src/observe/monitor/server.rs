@@ -1,0 +1,115 @@
+//! The monitored server: what the log assigns to it, and what is known of the process that answers at its address.
+
+use std::sync::Arc;
+
+use sentinel_proto::event::InstanceRef;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
+
+use super::types::Assignment;
+use crate::model::instance::{InstanceFacts, Shown};
+use crate::time::MonoTime;
+
+#[derive(Debug)]
+pub(super) struct Server {
+    pub(super) facts: InstanceFacts,
+    pub(super) assignment: Assignment,
+}
+
+impl Server {
+    pub(super) fn instance_ref(&self) -> InstanceRef {
+        let Assignment {
+            master,
+            master_address,
+            role,
+            ..
+        } = &self.assignment;
+        match role {
+            ReportedRole::Master => InstanceRef::master(master, &self.facts.address),
+            ReportedRole::Replica => InstanceRef::replica(&self.facts.address, master, master_address),
+        }
+    }
+
+    /// A probe that is unanswered for this long makes the instance suspect.
+    pub(super) fn suspicion_ms(&self) -> u64 {
+        let usual_ms = self.assignment.period_ms().saturating_add(self.facts.round_trip_ms);
+        usual_ms.clamp(50, self.assignment.down_after_ms.max(50))
+    }
+
+    /// The master answers as a process that the log does not have: whether that may stay is judged by what it shows, which has to
+    /// be as new as what the others show.
+    pub(super) fn is_new_master(&self) -> bool {
+        let recorded = self.assignment.lineage.servers.get(&self.facts.address);
+        let is_other = recorded.is_some_and(|r| !r.run_id.is_empty() && r.run_id != self.facts.run_id);
+        self.assignment.role == ReportedRole::Master && is_other
+    }
+
+    /// The first replica of a master without a backlog begins a new replication id, which the log has to know before the master is
+    /// lost: else nobody can tell that it was of this group.
+    pub(super) fn is_about_to_change_its_id(&self) -> bool {
+        let shown = self.facts.shown.as_ref();
+        let has_none = shown.is_some_and(|shown| shown.has_backlog == Some(false));
+        self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
+    }
+
+
+    /// A server is never judged by what was seen of it in another role or config epoch.
+    pub(super) fn reset_evidence(&mut self, now: MonoTime) {
+        let facts = &mut self.facts;
+        (facts.sdown_since, facts.silent_since, facts.rebooting_since) = (None, None, None);
+        (facts.last_ok, facts.class_since) = (now, now);
+        (facts.refused_count, facts.has_vanished) = (0, false);
+        (facts.script_kill_sent, facts.is_unkillable) = (false, false);
+        if let Some(report) = &mut facts.report {
+            report.role_since = now;
+        }
+    }
+
+    /// Each new connection may lead to another process.
+    pub(super) fn forget_process(&mut self) {
+        let shown = self.facts.shown.as_mut().filter(|_| self.facts.is_shown);
+        if let Some((shown, report)) = shown.zip(self.facts.report.as_ref()) {
+            Arc::make_mut(shown).memory.answered_at = report.at;
+        }
+        self.facts.is_shown = false;
+    }
+
+
+    /// The address now leads to another server.
+    pub(super) fn forget(&mut self) {
+        (self.facts.shown, self.facts.is_shown, self.facts.report) = (None, false, None);
+        self.facts.run_id = smol_str::SmolStr::default();
+    }
+
+    /// An operation's reply comes over another connection, and may be from before or after a restart. `INFO replication`
+    /// has no `run_id`, but a master's offset never falls.
+    pub(super) fn is_of_another_process(&self, info: &InstanceReport) -> bool {
+        let offset = info
+            .master_repl_offset
+            .and_then(|offset| u64::try_from(offset).ok());
+        let shown = self.facts.shown.as_ref().filter(|_| self.facts.is_shown);
+        let was_further = |shown: &Arc<Shown>| {
+            shown.role == ReportedRole::Master
+                && offset < shown.offset
+                && info.replid.as_ref() != Some(&shown.id)
+        };
+        let run_ids = info.run_id.as_ref().zip(shown);
+        run_ids.is_some_and(|(run_id, shown)| *run_id != shown.run_id)
+            || info.role == Some(ReportedRole::Master) && offset.is_some() && shown.is_some_and(was_further)
+    }
+
+    /// Reuses the allocations of strings that have not changed.
+    pub(super) fn share_texts(&self, info: &mut InstanceReport) {
+        let Some(shown) = &self.facts.shown else { return };
+        for (said, known) in [
+            (&mut info.run_id, &shown.run_id),
+            (&mut info.replid, &shown.id),
+            (&mut info.config_file, &shown.config_file),
+            (&mut info.executable, &shown.executable),
+        ] {
+            if let Some(said) = said.as_mut().filter(|said| *said == known) {
+                said.clone_from(known);
+            }
+        }
+    }
+
+}
