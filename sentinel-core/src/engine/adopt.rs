@@ -60,7 +60,7 @@ impl super::Engine {
             let (opinions, executor) = (soft.opinions.len(), self.executor.group(name));
             match before {
                 Some(before) if other_gid => {
-                    soft.go_over(group, before.address == group.address, now);
+                    soft.change_cluster(group, before.address == group.address, now);
                     executor.forget_plan();
                 }
                 _ if soft.incarnation != group.incarnation => {
@@ -76,7 +76,7 @@ impl super::Engine {
                     .replicas
                     .retain(|server| group.has_server(server) || !before.has_server(server));
             }
-            soft.looked_at = None;
+            soft.evaluation.invalidate();
             soft.follow(group, now);
             executor.follow(group, soft, now);
             if soft.opinions.len() < opinions {
@@ -119,107 +119,3 @@ impl super::Engine {
     }
 }
 
-impl GroupSoft {
-    /// A group that is new: nothing of a former one of this name is true of it.
-    fn begin(&mut self, group: &Group, now: MonoTime) {
-        *self = Self {
-            incarnation: group.incarnation,
-            closed_plans: closed_plans(group),
-            config_epoch: group.config_epoch,
-            config_since: now,
-            ..Self::default()
-        };
-    }
-
-    /// The same master in another group of sentinels.
-    fn go_over(&mut self, group: &Group, same_address: bool, now: MonoTime) {
-        let before = std::mem::take(self);
-        *self = Self {
-            instances: before.instances,
-            attention: before.attention,
-            foreign: before.foreign,
-            plan_proposed: before.plan_proposed,
-            executing: before.executing,
-            ..Self::default()
-        };
-        self.begin_epoch(group, now);
-        self.incarnation = group.incarnation;
-        self.closed_plans = closed_plans(group);
-        if same_address {
-            // Whether it is still down is counted anew, and said if not.
-            self.odown_since = before.odown_since;
-            self.odown_at = before.odown_at;
-            self.first_down = before.first_down;
-            // Its monitor goes on, and tells only what changes; the new log may not have them yet.
-            self.listed = before.listed;
-        }
-    }
-
-    /// Opinions and ODOWN were about the former address: a new master is never judged by them.
-    fn begin_epoch(&mut self, group: &Group, now: MonoTime) {
-        self.config_epoch = group.config_epoch;
-        self.config_since = now;
-        self.opinions.clear();
-        self.odown_since = None;
-        self.reached_since = None;
-        self.first_down = None;
-        self.hold = None;
-        self.held = HeldClock::default();
-        self.listed = None;
-        self.redis_sentinel = None;
-        self.no_good_announced = false;
-        // Links and lags were those of the former master.
-        self.surveyed
-            .1
-            .retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
-    }
-
-    /// What changed of a known group.
-    fn follow(&mut self, group: &Group, now: MonoTime) {
-        if self.config_epoch != group.config_epoch {
-            self.begin_epoch(group, now);
-        }
-        if self.closed_plans != closed_plans(group) {
-            self.closed_plans = closed_plans(group);
-            self.back_off(group, now);
-        }
-    }
-
-    /// A plan was closed. A master that was well again is no failure, and the next suspicion is a new one; unless that is how the plan
-    /// right before it ended, too: then who opens them and who closes them disagree, and would fill the log.
-    fn back_off(&mut self, group: &Group, now: MonoTime) {
-        let mut outcomes = group.history.iter().rev().map(|closed| &closed.outcome);
-        let is_prompt = self.not_before.is_some_and(|at| now.ms_since(at) < PROMPT_MS);
-        let failed = match outcomes.next() {
-            Some(last @ PlanOutcome::MasterReturned) => is_prompt && outcomes.next() == Some(last),
-            last => last.is_some_and(|outcome| !outcome.switched()),
-        };
-        self.failures = if failed {
-            self.failures.saturating_add(1)
-        } else {
-            0
-        };
-        self.not_before = Some(if failed {
-            now.plus(backoff_ms(self.failures))
-        } else {
-            now
-        });
-    }
-}
-
-/// A plan that is over so soon after it could be opened is about the same suspicion as the one before.
-const PROMPT_MS: u64 = 250;
-
-fn closed_plans(group: &Group) -> u64 {
-    group
-        .history
-        .back()
-        .map_or(0, |closed| closed.plan.failover_epoch)
-}
-
-/// 0.1 s doubling to 5 s.
-fn backoff_ms(failures: u32) -> u64 {
-    100u64
-        .saturating_mul(1 << failures.saturating_sub(1).min(6))
-        .min(5_000)
-}

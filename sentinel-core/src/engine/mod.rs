@@ -421,7 +421,7 @@ impl Engine {
 
 impl GroupSoft {
     fn forget_instance(&mut self, instance: &HostPort) {
-        self.looked_at = None;
+        self.evaluation.invalidate();
         self.instances.remove(instance);
     }
 
@@ -430,7 +430,7 @@ impl GroupSoft {
         let before = self.instances.insert(Arc::clone(&facts));
         let repeats = before.is_some_and(|before| facts.repeats(&before));
         if !repeats {
-            self.looked_at = None;
+            self.evaluation.invalidate();
         }
         !repeats
     }

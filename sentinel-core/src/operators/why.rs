@@ -136,7 +136,7 @@ impl GroupsCore {
     pub fn explain(&self, name: &MasterName, now: MonoTime, wall: WallTime) -> Option<Explanation> {
         let group = self.state.groups.get(name)?;
         let soft = self.groups.get(name)?;
-        let stage = match (&group.plan, soft.odown_since) {
+        let stage = match (&group.plan, soft.odown.since()) {
             (Some(plan), _) if !matches!(plan.phase, Phase::Switched { .. }) => Stage::FailingOver,
             (_, Some(_)) => Stage::Down,
             _ if soft.opinions.values().any(|(o, _)| o.down) => Stage::Suspect,
@@ -167,7 +167,7 @@ impl GroupsCore {
             stage,
             master_answers: master
                 .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
-            agreeing: soft.agreeing,
+            agreeing: soft.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
             forecast,
             obstacle: rules,
@@ -229,7 +229,7 @@ impl GroupsCore {
         let watchers = self.state.members.keys().copied();
         let watchers = watchers.filter(|node| counts(&self.state, self.me, *node, name) && is_there(*node));
         let present = u32::try_from(watchers.count()).unwrap_or(u32::MAX);
-        if present < odown_quorum && soft.odown_since.is_none() {
+        if present < odown_quorum && soft.odown.since().is_none() {
             return Some(Obstacle::TooFewSentinels {
                 present,
                 odown_quorum,
@@ -251,8 +251,8 @@ impl GroupsCore {
             round_trip_ms: self.infrastructure.round_trip_ms,
         };
         // What the raft_leader waits for at this moment is said as it said it; others ask the same rules.
-        let said = soft.hold.clone().filter(|_| soft.odown_since.is_some());
-        let odown_since = subject.odown_since.unwrap_or(now);
+        let said = soft.hold.clone().filter(|_| soft.odown.since().is_some());
+        let odown_since = subject.odown.since().unwrap_or(now);
         let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
         Some(match said.or_else(asked)? {
             Hold::Unproven(blocker)
@@ -282,7 +282,7 @@ impl GroupsCore {
         match hold {
             Hold::MasterRests => rests(&group.address),
             Hold::ReplicaRests(replica) => rests(replica),
-            Hold::Backoff => soft.not_before.map(|at| at.ms_since(now)),
+            Hold::Backoff => soft.backoff.not_before().map(|at| at.ms_since(now)),
             Hold::Reports => Some(REPORT_PATIENCE_MS),
             Hold::Awaiting(_) | Hold::AwaitingElsewhere => {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
@@ -307,7 +307,7 @@ fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
     let mut soft = soft.clone();
     // Reports have been waited for, and what the replicas hold since.
     let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&soft);
-    soft.odown_since = Some(MonoTime(now.0.saturating_sub(patience)));
+    soft.odown.assume_since(MonoTime(now.0.saturating_sub(patience)));
     // ... and every sentinel has noticed.
     for (_, (opinion, at)) in &mut soft.opinions {
         (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);

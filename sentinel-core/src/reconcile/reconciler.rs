@@ -102,7 +102,7 @@ impl Executor {
         time: (MonoTime, WallTime),
         effects: &mut Vec<GroupsEffect>,
     ) -> Option<MonoTime> {
-        let opened_with = node.groups.get_mut(name)?.opened_with.take();
+        let opened_with = node.groups.get_mut(name)?.own_plan.opened_with.take();
         let (mut cx, procedure) = self.context(node, name, time, effects)?;
         if opened_with.is_some() {
             cx.work.candidates.proposed = opened_with;
@@ -118,14 +118,14 @@ impl Executor {
         hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
         let executing = plan.map(|plan| executing(plan, &cx.work.tenure));
-        if executing != cx.soft.executing {
+        if executing != cx.soft.own_plan.executing {
             cx.effects.push(GroupsEffect::Changed(name.clone()));
         }
         if executing.is_none() {
             repair::replicas::clear_flags(&mut cx);
         }
         let wake = cx.work.wake;
-        node.groups.get_mut(name)?.executing = executing;
+        node.groups.get_mut(name)?.own_plan.executing = executing;
         wake
     }
 

@@ -117,7 +117,7 @@ pub(super) enum Origin {
 impl Tenure {
     pub(super) fn new(cx: &super::context::Context<'_>, plan: &Plan) -> Self {
         // The process that proposed a plan has seen all of it, however late it was committed.
-        let is_proposer = cx.soft.plan_proposed == Some(plan.failover_epoch);
+        let is_proposer = cx.soft.own_plan.proposed == Some(plan.failover_epoch);
         let age_ms = plan.age_ms(cx.wall);
         let is_resumed = !is_proposer && age_ms > cx.now.ms_since(cx.node.started);
         let just_ms = if plan.cause.revokes() {

@@ -300,7 +300,7 @@ impl Quorum {
                 continue;
             };
             let view = Arc::new(GroupView {
-                odown_since: soft.odown_since,
+                odown_since: soft.odown.since(),
                 hold: soft.hold.as_ref().map(ToString::to_string),
                 executing: soft.executing(),
                 opinions: soft.opinions.clone(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sentinel_proto::types::{HostPort, WallTime};
 use smol_str::SmolStr;
 
-use super::types::GroupSoft;
+use super::GroupSoft;
 use crate::decide::data::GroupView;
 use crate::decide::data::selection::{Criteria, Selection, select};
 use crate::model::instance::{InstanceFacts, Instances, Shown};

@@ -13,6 +13,10 @@ pub(crate) mod position_batch;
 mod delay;
 pub(crate) mod proposal;
 pub(crate) mod tilt;
+mod backoff;
+mod observations;
+mod odown_state;
+mod published;
 mod types;
 
 pub use self::core::GroupsCore;
@@ -21,4 +25,5 @@ pub(crate) use delay::HeldClock;
 pub use delay::Hold;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;
-pub use types::{Executing, GroupSoft, GroupsEffect, GroupsInput, Reconf, Times};
+pub use observations::GroupSoft;
+pub use types::{Executing, GroupsEffect, GroupsInput, Reconf, Times};

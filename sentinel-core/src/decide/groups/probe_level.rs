@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{MasterName, NodeId};
 
-use super::types::{GroupSoft, GroupsEffect};
+use super::{GroupSoft, GroupsEffect};
 use crate::observe::monitor::Attention;
 use crate::commit::{Group, Phase, PlanCause};
 use crate::time::MonoTime;
@@ -158,20 +158,20 @@ pub(crate) fn attend(
     let is_silent = own.is_some_and(|f| f.silent_since.is_some() || f.sdown_since.is_some());
     let others = soft.opinions.values().any(|(o, _)| o.down);
     // Only who has not judged yet is told: in these milliseconds a failover is waited for.
-    let is_late = own.is_some_and(|f| f.sdown_since.is_none()) || soft.attention == Attention::Agreed;
+    let is_late = own.is_some_and(|f| f.sdown_since.is_none()) || soft.probing.level == Attention::Agreed;
     let is_coordinated = group
         .plan
         .as_ref()
         .is_some_and(|plan| plan.cause == PlanCause::Coordinated);
-    soft.attention = match is_silent || is_replaced || others || group.plan.is_some() {
+    soft.probing.level = match is_silent || is_replaced || others || group.plan.is_some() {
         false => Attention::Calm,
-        true if is_late && soft.reached_since.is_some() => Attention::Agreed,
+        true if is_late && soft.odown.reached_since().is_some() => Attention::Agreed,
         true if is_coordinated && !is_switched(group) => Attention::Coordinated,
         true => Attention::Suspect,
     };
     let is_to_act = match &group.plan {
         Some(plan) => plan.executor == me && !is_switched(group),
-        None => leads && soft.is_suspect() && (soft.reached_since.is_some() || soft.odown_since.is_some()),
+        None => leads && soft.is_suspect() && (soft.odown.reached_since().is_some() || soft.odown.since().is_some()),
     };
     // What its monitor told last of a new master may be that it is a replica.
     let is_new = is_switched(group) && !is_other;
@@ -181,15 +181,34 @@ pub(crate) fn attend(
         (false, false) => Claim::Suspicion,
     };
     let name = &group.name;
-    let told = attended.ask(name, soft.attention, claim, now);
+    let told = attended.ask(name, soft.probing.level, claim, now);
     effects.extend(told.map(|told| GroupsEffect::Attention(name.clone(), told)));
-    soft.is_put_off = soft.is_suspect() && !attended.told.contains_key(name);
-    soft.turn = match (attended.waiting.contains_key(name), soft.turn) {
+    soft.probing.is_put_off = soft.is_suspect() && !attended.told.contains_key(name);
+    soft.probing.turn = match (attended.waiting.contains_key(name), soft.probing.turn) {
         (true, _) => Turn::Awaited,
         (false, Turn::Awaited) => Turn::Since(now),
         (false, _) if claim != Claim::Failover => Turn::AtOnce,
         (false, same) => same,
     };
+}
+
+/// How fast one group should be probed, and whether it has had to wait for that.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Probing {
+    level: Attention,
+    /// The group is suspect, but too many others are probed fast already.
+    is_put_off: bool,
+    turn: Turn,
+}
+
+impl Probing {
+    pub(crate) fn level(&self) -> Attention { self.level }
+
+    pub(crate) fn is_put_off(&self) -> bool { self.is_put_off }
+
+    pub(crate) fn turn(&self) -> Turn { self.turn }
+
+    pub(super) fn for_new_cluster(self) -> Self { Self { level: self.level, ..Self::default() } }
 }
 
 fn is_switched(group: &Group) -> bool {

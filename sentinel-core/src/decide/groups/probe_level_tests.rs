@@ -131,7 +131,7 @@ fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
             START,
             &mut effects,
         );
-        (effects.len(), soft.is_put_off)
+        (effects.len(), soft.probing.is_put_off())
     };
     assert_eq!(tells(|facts| facts.silent_since = Some(START)), (0, true));
     assert_eq!(tells(|facts| facts.run_id = "restarted".into()), (1, false));

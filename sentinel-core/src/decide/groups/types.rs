@@ -1,6 +1,6 @@
 //! Inputs, effects and the soft state of a group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sentinel_proto::event::Event;
@@ -8,14 +8,10 @@ use sentinel_proto::hello::Hello;
 use sentinel_proto::peer::{Digest, Opinion};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 
-use super::probe_level::Turn;
-use super::timeline::Chronicle;
-use super::proposal::{Proposer, Proposing};
+use super::proposal::Proposer;
 use super::tilt::TiltTimes;
-use crate::decide::groups::{HeldClock, Hold};
-use crate::model::instance::{InstanceFacts, Instances, Progress};
+use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{Attention, Listing};
-use crate::observe::odown::Opinions;
 use crate::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
 use crate::commit::{Command, State};
 use crate::time::MonoTime;
@@ -180,84 +176,3 @@ pub enum Reconf {
     Done,
 }
 
-/// What this node has observed of one group, and concluded from it.
-#[derive(Debug, Clone, Default)]
-pub struct GroupSoft {
-    /// Identity of the group: a new one forgets everything.
-    pub incarnation: u64,
-    /// Config epoch that the rest is about.
-    pub config_epoch: u64,
-    /// When it was applied here: reports from before do not count.
-    pub(crate) config_since: MonoTime,
-    /// Facts of this node's monitors.
-    pub instances: Instances,
-    pub(crate) listed: Option<(HostPort, Listing)>,
-
-    /// Last opinion of each sentinel, this one included.
-    pub opinions: Opinions,
-    /// Since when objectively down.
-    pub odown_since: Option<MonoTime>,
-    /// Why nothing is done about it.
-    pub hold: Option<Hold>,
-    /// When this node's opinion was formed, unless facts are newer.
-    pub(crate) looked_at: Option<MonoTime>,
-    /// Another sentinel says that the master is down, and has to hear what this one sees.
-    pub(crate) is_asked: bool,
-    pub(crate) first_down: Option<WallTime>,
-    pub(crate) odown_at: Option<WallTime>,
-    pub(crate) reached_since: Option<MonoTime>,
-    pub(crate) attention: Attention,
-    /// It is suspect, and gets no closer looks for now: too many are.
-    pub(crate) is_put_off: bool,
-    pub(crate) turn: Turn,
-    pub(crate) proposing: Proposing,
-    pub(crate) failures: u32,
-    pub(crate) not_before: Option<MonoTime>,
-    pub(crate) closed_plans: u64,
-    pub(crate) no_good_announced: bool,
-    /// The servers that were last said to be awaited.
-    pub(crate) awaited_announced: Vec<HostPort>,
-    pub(crate) agreeing: u32,
-    /// Classic sentinels that were warned of.
-    pub(crate) foreign: BTreeSet<SentinelId>,
-    /// What they have said in this config epoch.
-    pub(crate) redis_sentinel: Option<Box<crate::decide::data::RedisSentinel>>,
-    /// Since when the lineage in the log is behind.
-    pub(crate) lineage_since: Option<MonoTime>,
-    /// Unrelated servers, and when to publish `+foreign-instance` for each; `None` once that is done.
-    pub(crate) unrelated: BTreeMap<HostPort, Option<MonoTime>>,
-    /// For how long a candidate has been held, as far as that is not in the log.
-    pub(crate) held: HeldClock,
-    /// Since when a master that others follow has served without these, which the log has in its in-sync set.
-    pub(crate) away: BTreeMap<HostPort, MonoTime>,
-
-    /// See [`GroupsInput::Surveyed`].
-    pub surveyed: (bool, Vec<crate::observe::preflight::Finding>),
-    /// The state that `+durability` last named.
-    pub(crate) durability_announced: Option<&'static str>,
-    /// The failover epoch of the last plan that this process proposed.
-    pub(crate) plan_proposed: Option<u64>,
-    /// The candidate proposed with it, until the executor takes it over.
-    pub(crate) opened_with: Option<(u64, Box<super::candidates::Candidate>)>,
-    pub(crate) executing: Option<Executing>,
-    /// What it saw of the failovers.
-    pub chronicle: Chronicle,
-}
-
-impl GroupSoft {
-    /// The failover that this node executes for the group.
-    #[must_use]
-    pub fn executing(&self) -> Option<Executing> {
-        self.executing
-    }
-
-    /// The servers that data rule 5 has found to be unrelated.
-    pub fn unrelated(&self) -> impl Iterator<Item = &HostPort> {
-        self.unrelated.keys()
-    }
-
-    /// Something is suspected, or a plan is open.
-    pub(crate) fn is_suspect(&self) -> bool {
-        self.attention > Attention::Calm
-    }
-}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::MasterName;
 
-use super::types::GroupSoft;
+use super::GroupSoft;
 use crate::model::instance::InstanceFacts;
 
 /// More than this are many, until half of them are left.

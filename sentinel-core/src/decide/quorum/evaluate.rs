@@ -39,7 +39,7 @@ impl GroupsCore {
             let repeats = same.is_some_and(|(_, at)| now.ms_since(*at) <= OPINION_TTL_MS);
             self.refresh
                 .replaces(from, &opinion, before.map(|(before, _)| before));
-            group.is_asked |= opinion.down && !had_it_down;
+            if opinion.down && !had_it_down { group.evaluation.ask(); }
             if !repeats || group.is_attended() {
                 touched.push(name);
             }
@@ -74,11 +74,10 @@ impl GroupsCore {
             .is_to_look(me, now)
             .then(|| own_opinion(group, soft, tilt, now, wall));
         if let Some(opinion) = opinion.flatten().filter(|_| watches) {
-            soft.looked_at = Some(now);
             let before = soft.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh
                 .replaces(me, &opinion, before.as_ref().map(|(before, _)| before));
-            let contradicts = std::mem::take(&mut soft.is_asked) && !opinion.down;
+            let contradicts = soft.evaluation.complete(now) && !opinion.down;
             if contradicts || before.is_none_or(|(before, _)| differs(&before, &opinion)) {
                 changed.push(opinion);
                 effects.push(GroupsEffect::Changed(name.clone()));
@@ -132,15 +131,15 @@ impl GroupSoft {
 
     /// It is suspect, and looked at with all that is said of it, also what is no news.
     pub(crate) fn is_attended(&self) -> bool {
-        self.is_suspect() && !self.is_put_off
+        self.is_suspect() && !self.probing.is_put_off()
     }
 
     /// When time alone may change something, if that is soon.
     pub(crate) fn next_look(&self, leads: bool, is_at_rest: bool, now: MonoTime) -> Option<MonoTime> {
         let times = [
-            (leads && self.odown_since.is_some() && !self.is_put_off).then(|| now.plus(50)),
-            self.not_before,
-            self.reached_since.map(|t| t.plus(OUTVOTED_MS)),
+            (leads && self.odown.since().is_some() && !self.probing.is_put_off()).then(|| now.plus(50)),
+            self.backoff.not_before(),
+            self.odown.reached_since().map(|t| t.plus(OUTVOTED_MS)),
         ];
         let times = times.into_iter().flatten().filter(|_| self.is_suspect());
         // Where something is under way, the rest is looked at once a second.
@@ -159,8 +158,7 @@ impl GroupSoft {
         } else {
             OPINION_REFRESH_MS / 2
         };
-        let is_recent = |at| now.ms_since(at) < rest_ms;
-        self.is_asked || !self.opinions.contains_key(&me) || !self.looked_at.is_some_and(is_recent)
+self.evaluation.is_due(rest_ms, now) || !self.opinions.contains_key(&me)
     }
 }
 
@@ -191,14 +189,9 @@ fn judge(
     let replicas = soft.replicas(group);
     let plausible = crash_is_plausible(&replicas, MonoTime(now.0.saturating_sub(FRESH_REPORT_MS)));
     let count = tally(&soft.opinions, subject, plausible, now);
-    soft.agreeing = count.agreeing;
-    // A suspicion that passed is not where the next failover began.
-    let is_suspected = soft.opinions.values().any(|(o, _)| o.down);
-    soft.first_down = is_suspected.then(|| soft.first_down.unwrap_or(wall));
-    soft.reached_since = count.reached.then(|| soft.reached_since.unwrap_or(now));
+soft.odown.count(&count, soft.opinions.values().any(|(o, _)| o.down), now, wall);
     let mine = me.is_none_or(|me| soft.opinions.get(&me).is_some_and(|(o, _)| o.down));
-    let outvoted = soft
-        .reached_since
+    let outvoted = soft.odown.reached_since()
         .is_some_and(|since| now.ms_since(since) >= OUTVOTED_MS);
     // A committed plan says so too: a node that is slower than the failover still shows what it is about.
     let committed = open::committed_agreement(group);
@@ -208,22 +201,19 @@ fn judge(
         .opinions
         .values()
         .any(|(o, _)| o.config_epoch > group.config_epoch);
-    if odown == soft.odown_since.is_some() || !odown && overtaken {
+    if odown == soft.odown.since().is_some() || !odown && overtaken {
         return;
     }
     let master = InstanceRef::master(&group.name, &group.address);
     if odown {
-        soft.odown_since = Some(now);
-        soft.odown_at = Some(wall);
+soft.odown.begin(now, wall);
         let agreeing = count.agreeing.max(committed.unwrap_or(0));
         let agreeing = usize::try_from(agreeing).unwrap_or(usize::MAX);
         let event = Event::odown(&master, agreeing, group.options.odown_quorum);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));
     } else {
-        soft.odown_since = None;
-        soft.first_down = None;
-        soft.no_good_announced = false;
-        soft.awaited_announced.clear();
+soft.odown.end();
+soft.published.odown_ended();
         soft.hold = None;
         let event = Event::about(EventName::OdownEnd, &master);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));

@@ -12,8 +12,6 @@ use sentinel_proto::types::MasterName;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::GroupsEffect;
 
-/// Foreign sentinels warned of per group.
-const MAX_WARNINGS: usize = 64;
 
 /// Takes a hello about this group. Returns whether it announces a new master, which must be judged at once:
 /// writes to the old one are lost until the switch.
@@ -35,11 +33,11 @@ pub(crate) fn heard(
         && sentinel.announced.as_ref() != Some(&hello.master);
     if is_switch {
         sentinel.announced = Some(hello.master.clone());
-        soft.looked_at = None;
+        soft.evaluation.invalidate();
     }
     // The text of an event is split at spaces.
     let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
-    if clean && soft.foreign.len() < MAX_WARNINGS && soft.foreign.insert(hello.id.clone()) {
+    if clean && soft.published.note_foreign_sentinel(&hello.id) {
         let sentinel = InstanceRef::sentinel(&hello.id, &hello.address, name, &group.address);
         effects.push(GroupsEffect::Event(Event::foreign_sentinel(&sentinel)));
     }

@@ -47,7 +47,7 @@ pub(super) fn record(
 
 /// What the log should say, if that is something else.
 fn news(group: &Group, soft: &mut GroupSoft, now: MonoTime) -> Option<u64> {
-    let is_down = soft.odown_since.is_some();
+    let is_down = soft.odown.since().is_some();
     let holds = matches!(soft.hold, Some(Hold::Awaiting(_) | Hold::AwaitingElsewhere));
     let is_parked = group.lineage.parked.is_some();
     let is_held = group.plan.is_none() && (is_parked || is_down && holds);

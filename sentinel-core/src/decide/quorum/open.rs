@@ -8,7 +8,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::evaluate::set_hold;
 use super::connecting_replicas::{is_attaching, is_dialling, is_waking};
-use super::reporting::{announce, evidence, steps_before};
+use super::reporting::{announce, evidence};
 use crate::decide::data::GroupView;
 use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::data::restart::{Verdict, verdict};
@@ -49,7 +49,7 @@ pub(crate) fn consider(
     let Some(soft) = core.groups.get_mut(name) else {
         return;
     };
-    let Some(odown_since) = soft.odown_since else {
+    let Some(odown_since) = soft.odown.since() else {
         return;
     };
     if let Some(hold) = bar {
@@ -78,7 +78,7 @@ pub(crate) fn consider(
     };
     set_hold(soft, None, name, effects);
     if let Some(replica) = selection.as_ref().and_then(|s| s.chosen.as_ref()) {
-        soft.opened_with = Some((failover_epoch, Candidate::of(replica, &soft.instances)));
+        soft.own_plan.opened_with = Some((failover_epoch, Candidate::of(replica, &soft.instances)));
     }
     let command = Command::OpenFailover {
         master: name.clone(),
@@ -86,16 +86,16 @@ pub(crate) fn consider(
         failover_epoch,
         executor,
         cause: PlanCause::ObjectivelyDown {
-            agreeing: soft.agreeing,
+            agreeing: soft.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
         },
         evidence: evidence(soft, &core.state.members, now),
-        before: steps_before(soft),
+        before: soft.odown.steps(),
         choice: selection.and_then(|selection| soft.for_the_plan(group, selection)),
         at: wall,
     };
     core.proposed_epoch = failover_epoch;
-    soft.plan_proposed = Some(failover_epoch);
+    soft.own_plan.proposed = Some(failover_epoch);
     soft.propose(name, command, now, effects);
 }
 
@@ -195,7 +195,7 @@ fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: M
     }
     let since = match master {
         Some(facts) => facts.silent_since.map(|since| since.plus(noticed_ms)),
-        None => soft.odown_since,
+        None => soft.odown.since(),
     };
     let is_new = |at: &MonoTime| since.is_none_or(|since| *at > since);
     let hears = |o: &Opinion| !o.down && o.class == EvidenceClass::Alive && o.silent_ms.is_none();
@@ -273,11 +273,11 @@ pub(crate) fn decide(
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> Result<Decision, Hold> {
-    if soft.not_before.is_some_and(|t| t > now) {
+    if soft.backoff.not_before().is_some_and(|t| t > now) {
         return Err(Hold::Backoff);
     }
     // Reports are waited for from when they were asked for.
-    let odown_since = match soft.turn {
+    let odown_since = match soft.probing.turn() {
         Turn::AtOnce => odown_since,
         Turn::Awaited => return Err(Hold::Reports),
         Turn::Since(since) => odown_since.max(since),
@@ -404,7 +404,7 @@ fn is_early(
         f.connected && lost && f.shown.as_ref().is_some_and(|shown| shown.is_linked)
     };
     // Who has had to wait for its turn is judged by a node that is busy.
-    let patience_ms = if soft.turn == Turn::AtOnce {
+    let patience_ms = if soft.probing.turn() == Turn::AtOnce {
         REPORT_PATIENCE_MS
     } else {
         TURN_MS
@@ -430,7 +430,7 @@ fn held_by_others(soft: &GroupSoft, group: &Group, counts: impl Fn(NodeId) -> bo
 
 /// Whether a candidate that this node sees is held for the sake of what may come back.
 pub(crate) fn holds(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> bool {
-    let may_be = soft.odown_since.is_some() && group.plan.is_none();
+    let may_be = soft.odown.since().is_some() && group.plan.is_none();
     if may_be && witness(group, soft, now).is_some() {
         return true;
     }

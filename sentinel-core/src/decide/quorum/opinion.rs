@@ -45,7 +45,7 @@ pub(super) fn own_opinion(
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
     // This only withdraws the objection of rule 6. The others still need their quorum.
-    let is_cut_off = soft.reached_since.is_some()
+    let is_cut_off = soft.odown.reached_since().is_some()
         && is_cut_off(facts, &soft.replicas(group), group.options.down_after_ms, now);
     Some(Opinion {
         master: group.name.clone(),

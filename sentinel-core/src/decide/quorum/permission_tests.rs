@@ -74,7 +74,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
             }
             let soft = &world.core.groups()[&name()];
             let why = crate::commit::disabled::standstill(&world.state, &name());
-            if soft.odown_since.is_some() {
+            if soft.odown.since().is_some() {
                 assert_eq!(
                     soft.hold,
                     why.map(Hold::NotSettled),

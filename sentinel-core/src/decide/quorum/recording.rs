@@ -29,11 +29,11 @@ pub(super) fn record(
         return;
     };
     let master = soft.instances.get(&group.address).filter(|m| m.is_well());
-    let serves = soft.odown_since.is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
+    let serves = soft.odown.since().is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
     note_away(group, soft, records && serves, now);
-    let since = soft.lineage_since.take().unwrap_or(now);
+    let since = soft.recording.behind_since.take().unwrap_or(now);
     // A failover that is about to be proposed goes first.
-    if !records || soft.odown_since.is_some() && soft.hold.is_none() {
+    if !records || soft.odown.since().is_some() && soft.hold.is_none() {
         return;
     }
     let view = soft.view(group, now, wall);
@@ -64,9 +64,9 @@ pub(super) fn record(
     };
     let is_urgent =
         !group.lineage.line.is_empty() && (!branches.is_empty() || servers.iter().any(changes_role));
-    soft.lineage_since = Some(since);
+    soft.recording.behind_since = Some(since);
     if soft.proposing.busy(now).is_none() && (is_urgent || now.ms_since(since) >= GATHER_MS) {
-        soft.lineage_since = Some(now);
+        soft.recording.behind_since = Some(now);
         let (master, address) = (name.clone(), group.address.clone());
         soft.propose(
             name,
@@ -84,8 +84,7 @@ pub(super) fn record(
 
 /// The new records of replicas that have been away for too long.
 fn out_of_sync(group: &Group, soft: &GroupSoft, now: MonoTime) -> impl Iterator<Item = (HostPort, Record)> {
-    let left = soft
-        .away
+    let left = soft.recording.unlinked
         .iter()
         .filter(move |(_, since)| now.ms_since(**since) >= LEAVE_MS);
     left.filter_map(|(server, _)| {
@@ -97,8 +96,8 @@ fn out_of_sync(group: &Group, soft: &GroupSoft, now: MonoTime) -> impl Iterator<
 
 /// When time alone makes a record or a warning due.
 pub(super) fn next_due(soft: &GroupSoft) -> Option<MonoTime> {
-    let gathered = soft.lineage_since.map(|since| since.plus(GATHER_MS));
-    let left = soft.away.values().map(|since| since.plus(LEAVE_MS));
+    let gathered = soft.recording.behind_since.map(|since| since.plus(GATHER_MS));
+    let left = soft.recording.unlinked.values().map(|since| since.plus(LEAVE_MS));
     gathered
         .into_iter()
         .chain(left)
@@ -118,7 +117,7 @@ fn note_away(group: &Group, soft: &mut GroupSoft, serves: bool, now: MonoTime) {
             && **server != group.address
             && !soft.instances.get(server).is_some_and(is_linked)
     });
-    soft.away = away
-        .map(|(server, _)| (server.clone(), soft.away.get(server).copied().unwrap_or(now)))
+    soft.recording.unlinked = away
+        .map(|(server, _)| (server.clone(), soft.recording.unlinked.get(server).copied().unwrap_or(now)))
         .collect();
 }

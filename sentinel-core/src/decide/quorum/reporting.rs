@@ -7,24 +7,13 @@ use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
 use crate::commit::{EvidenceNote, Group, Step};
 use crate::time::MonoTime;
 
-/// What came before the plan, and when.
-pub(super) fn steps_before(soft: &GroupSoft) -> Vec<(Step, WallTime)> {
-    let steps = [
-        (Step::FirstDown, soft.first_down),
-        (Step::ObjectivelyDown, soft.odown_at),
-    ];
-    let known = steps.into_iter().filter_map(|(step, at)| Some((step, at?)));
-    known.collect()
-}
-
 /// Says what an operator should know of a hold, once for each ODOWN and reason.
 pub(super) fn announce(hold: &Hold, soft: &mut GroupSoft, group: &Group, effects: &mut Vec<GroupsEffect>) {
     match hold {
         Hold::NoGoodReplica | Hold::ReplicaRests(_) | Hold::Unproven(_) => {
             announce_no_good_replica(soft, &group.name, group, effects)
         }
-        Hold::Awaiting(servers) if soft.awaited_announced != *servers => {
-            soft.awaited_announced.clone_from(servers);
+        Hold::Awaiting(servers) if soft.published.note_awaited(servers) => {
             let master = InstanceRef::master(&group.name, &group.address);
             let event = Event::data_awaited(&master, servers, group.options.data_grace_ms);
             effects.push(GroupsEffect::Event(event));
@@ -40,7 +29,7 @@ fn announce_no_good_replica(
     group: &Group,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    if !std::mem::replace(&mut soft.no_good_announced, true) {
+    if soft.published.note_no_good_replica() {
         let master = InstanceRef::master(name, &group.address);
         let event = Event::about(EventName::FailoverAbortNoGoodSlave, &master);
         effects.push(GroupsEffect::Event(event));

@@ -66,7 +66,7 @@ pub(crate) fn announce(
     let level = guarantee
         .as_ref()
         .map_or("async", |guarantee| guarantee.level.name());
-    if soft.durability_announced.replace(level).unwrap_or("async") != level {
+    if soft.published.note_durability(level) {
         let findings = guarantee.iter().flat_map(|guarantee| &guarantee.findings);
         let causes: String = findings
             .map(|found| format!("; {}: {} ({})", found.about, found.what, found.remedy))
@@ -196,7 +196,7 @@ pub(crate) fn guarantee(
             .any(|server| server.to_string() == about && view.shown(server).is_none())
     };
     findings.retain(|found| found.what != NO_CONNECTION || !is_lost(&found.about));
-    let is_down = soft.odown_since.is_some() && !group.is_replacing_master();
+    let is_down = soft.odown.since().is_some() && !group.is_replacing_master();
     let blocker = is_down.then(|| sync::forecast(&view, ledger).err()).flatten();
     findings.extend(without_master(&view, group, ledger, blocker.as_ref()));
     if !group.is_replacing_master() {

@@ -211,7 +211,7 @@ fn what_ends_by_itself_says_when() {
     world.see_master_down();
     world.hear(2, |_| {});
     let soft = world.core.core.groups.get_mut(&name()).unwrap();
-    (soft.not_before, soft.hold) = (Some(world.now.plus(700)), Some(Hold::Backoff));
+    (soft.backoff.not_before(), soft.hold) = (Some(world.now.plus(700)), Some(Hold::Backoff));
     let explained = world.explain();
     assert_eq!(explained.until_ms, Some(700));
     assert!(

@@ -76,7 +76,7 @@ fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
 /// Replicas with data that are not promoted yet, because an unreachable server may have more. They try to reach the master once a
 /// second, and would copy it before any sentinel could see that it came back with less.
 fn exposed<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
-    if !cx.group.options.data_park || cx.soft.odown_since.is_none() {
+    if !cx.group.options.data_park || cx.soft.odown.since().is_none() {
         return Vec::new();
     }
     let (view, master) = (cx.view(), &cx.group.address);

@@ -126,7 +126,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     let failures: Vec<HostPort> = plan.failed.iter().chain(replaced).cloned().collect();
     let mut selection = cx.select(&failures, started);
     // The log distinguishes replicas that were never sent a promotion: if one of those becomes a master, it was promoted manually.
-    let is_own = plan.executor_generation <= 1 && cx.soft.plan_proposed == Some(plan.failover_epoch);
+    let is_own = plan.executor_generation <= 1 && cx.soft.own_plan.proposed == Some(plan.failover_epoch);
     let untouched = replaced
         .filter(|_| is_own && !cx.work.tenure.has_sent && failed.is_some_and(|failed| !failed.is_unfit));
     for Refusal { replica, reason } in &mut selection.refused {
