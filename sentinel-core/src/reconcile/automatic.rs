@@ -1,97 +1,38 @@
 //! An automatic failover: the master is objectively down.
 //!
-//! ```text
-//! Selecting --Choose--> Promoting --Switch--> Reconfiguring --> Close
-//!     |                   |   ^
-//!     | no replica, or    |   | the master is down again
-//!     | the master is     v   |
-//!     | back           RollingBack
-//!     v                   |
-//!   Close <---------------'
-//! ```
-//!
 //! The plan may be committed seconds after it was proposed. If the master has recovered by then, it stays the master.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::NodeId;
 
-use super::context::{Context, Flow, Input, LOOK_AGAIN_MS, Stop};
+use super::context::{Context, Flow, Reply, LOOK_AGAIN_MS, Stop};
+use super::procedure::Strategy;
 use super::steps::promote::{Comparison, Promotion};
-use super::steps::reconfigure::Reconfiguration;
 use super::steps::{rollback, select, switch};
 use super::work::Origin;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::deadlines::ANSWERING_MS;
 use crate::model::instance::InstanceFacts;
 use crate::decide::quorum::{is_just_back, is_seen_serving, witness};
-use crate::commit::{Phase, Plan, PlanOutcome};
+use crate::commit::{Plan, PlanOutcome};
 
-#[derive(Debug, Default)]
-pub(super) struct Automatic(State);
+#[derive(Debug)]
+pub(super) struct Automatic { promotion: Promotion }
 
-#[derive(Debug, Default)]
-enum State {
-    #[default]
-    Selecting,
-    Promoting(Box<Promotion>),
-    RollingBack(Box<Promotion>, PlanOutcome),
-    Reconfiguring(Reconfiguration),
-}
-
-impl Automatic {
-    pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
-        match (&mut self.0, input) {
-            (state, Input::Look) => *state = std::mem::take(state).follow(cx, plan).act(cx, plan),
-            (State::Selecting, Input::Reply(_)) => {}
-            (State::Promoting(promotion), Input::Reply(reply)) => promotion.take(cx, reply, false),
-            (State::RollingBack(promotion, _), Input::Reply(reply)) => promotion.take(cx, reply, true),
-            (State::Reconfiguring(reconfiguration), Input::Reply(reply)) => {
-                reconfiguration.take(cx, plan, reply)
-            }
-        }
-    }
-}
-
-impl State {
-    /// The transitions that the log makes.
-    fn follow(self, cx: &Context<'_>, plan: &Plan) -> Self {
-        match (self, &plan.phase) {
-            (Self::Selecting, Phase::Chosen { replica } | Phase::Switched { replica }) => {
-                Self::Promoting(Box::new(Promotion::first(cx, replica))).follow(cx, plan)
-            }
-            (Self::Promoting(old) | Self::RollingBack(old, _), Phase::Chosen { replica })
-                if old.replica != *replica =>
-            {
-                Self::Promoting(Box::new(Promotion::new(cx, replica)))
-            }
-            (Self::Promoting(promotion) | Self::RollingBack(promotion, _), Phase::Switched { .. }) => {
-                Self::Reconfiguring(Reconfiguration::new(cx, promotion.loss, None))
-            }
-            (same, _) => same,
-        }
+impl Strategy for Automatic {
+    fn select(cx: &mut Context<'_>, plan: &Plan) {
+        if has_recovered(cx, plan) { cx.close(plan, PlanOutcome::MasterReturned); } else if is_recovering(cx) { cx.wake_in(LOOK_AGAIN_MS); } else { select::step(cx, plan); }
     }
 
-    fn act(self, cx: &mut Context<'_>, plan: &Plan) -> Self {
-        let (mut promotion, mut rollback) = match self {
-            Self::Selecting if has_recovered(cx, plan) => {
-                cx.close(plan, PlanOutcome::MasterReturned);
-                return self;
-            }
-            Self::Selecting => {
-                match is_recovering(cx) {
-                    true => cx.wake_in(LOOK_AGAIN_MS),
-                    false => select::step(cx, plan),
-                }
-                return self;
-            }
-            Self::Promoting(promotion) => (promotion, None),
-            Self::RollingBack(promotion, outcome) => (promotion, Some(outcome)),
-            Self::Reconfiguring(mut reconfiguration) => {
-                reconfiguration.step(cx, plan);
-                return Self::Reconfiguring(reconfiguration);
-            }
-        };
+    fn start(_: &Context<'_>, promotion: Promotion) -> Self { Self { promotion } }
+
+fn promotion(&mut self) -> &mut Promotion { &mut self.promotion }
+
+fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {self.promotion.take(cx, reply, rollback.is_some());
+rollback }
+
+fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, mut rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {let promotion = &mut self.promotion;
         let has_recovered = has_recovered(cx, plan);
         if !has_recovered
             && rollback
@@ -100,23 +41,20 @@ impl State {
         {
             promotion.restart(cx);
         }
-        let flow = keep_master(cx, plan, &promotion, has_recovered).and_then(|()| {
+        let flow = keep_master(cx, plan, promotion, has_recovered).and_then(|()| {
             promotion.observe(cx, plan, true);
             match &rollback {
                 // A promotion that succeeds late is kept, unless the master is back.
                 Some(outcome) if !promotion.is_promoted() || *outcome == PlanOutcome::MasterReturned => {
                     Err(Stop::Abort(outcome.clone()))
                 }
-                _ => promote(cx, plan, &mut promotion),
+                _ => promote(cx, plan, promotion),
             }
         });
         if let Err(Stop::Abort(outcome)) = flow {
-            rollback = rollback::step(cx, plan, &mut promotion, None, outcome);
+            rollback = rollback::step(cx, plan, promotion, None, outcome);
         }
-        match rollback {
-            Some(outcome) => Self::RollingBack(promotion, outcome),
-            None => Self::Promoting(promotion),
-        }
+rollback
     }
 }
 
@@ -150,7 +88,7 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
 /// `None` until the replica has reported its role to a leader that inherited the plan.
 fn may_be_promoted(cx: &Context<'_>, promotion: &Promotion) -> Option<bool> {
     let tenure = &cx.work.tenure;
-    if tenure.has_sent || promotion.is_promoted() {
+    if tenure.has_sent() || promotion.is_promoted() {
         return Some(true);
     }
     if tenure.origin == Origin::Own {
@@ -174,39 +112,36 @@ fn is_recovering(cx: &Context<'_>) -> bool {
         && matches!(verdict(&cx.view()), None | Some(Verdict::Keep | Verdict::Wait))
 }
 
-/// A sentinel that heard the master all along was outvoted. It defers to the others, unless a replica is linked to the master.
+/// Whether the old master should stay. That it replies to this node is not enough, because this node may have been outvoted:
+/// the other sentinels' reason must be gone too.
 fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
     // The sentinel that opened the plan may not have reached this replica.
-    if witness(cx.group, cx.soft, cx.now).is_some() {
-        return true;
-    }
-    let saw = |is: fn(EvidenceClass) -> bool| plan.evidence.iter().any(|evidence| is(evidence.class));
-    // The others' opinions may not have reached this node, but the plan says what they saw.
-    let others_are_cut_off = (cx.soft.opinions.values().any(|(opinion, _)| opinion.down) || saw(is_down))
-        && is_seen_serving(cx.group, cx.soft, cx.now)
-        && !saw(|class| matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole));
-    // It restarted with less data, and the log has accepted it since.
-    let is_accepted = || {
-        saw(|class| class == EvidenceClass::Foreign)
-            && !cx.view().is_classic()
-            && cx.view().is_recorded_process(&plan.old_address)
-    };
-    // A fenced master counts too: it is made writable when the plan has ended.
-    let is_well = cx.facts(&plan.old_address).is_some_and(|master| {
-        let report = master
-            .report
-            .as_ref()
-            .filter(|report| report.at >= master.class_since);
-        master.connected
-            && master.class == EvidenceClass::Alive
-            && master.silent_since.is_none()
-            && master.sdown_since.is_none()
-            && report.is_some_and(|report| report.role == ReportedRole::Master || master.follows_itself())
-    });
-    is_well
-        && (others_are_cut_off || is_heard_again(cx, plan) || is_accepted())
-        && rollback::may_stay_master(cx, plan)
+    let feeds_a_replica = witness(cx.group, cx.soft, cx.now).is_some();
+    let is_reason_gone = || others_are_cut_off(cx, plan) || is_heard_again(cx, plan) || is_restart_accepted(cx, plan);
+    feeds_a_replica || cx.facts(&plan.old_address).is_some_and(is_healthy_master) && is_reason_gone() && rollback::may_stay_master(cx, plan)
 }
+
+/// A fenced master counts too, because it is made writable when the plan has ended.
+fn is_healthy_master(master: &InstanceFacts) -> bool {
+    let report = master.report.as_ref().filter(|report| report.at >= master.class_since);
+    master.connected && master.class == EvidenceClass::Alive && master.silent_since.is_none() && master.sdown_since.is_none()
+        && report.is_some_and(|report| report.role == ReportedRole::Master || master.follows_itself())
+}
+
+/// Whether the master serves its replicas, and the other sentinels merely cannot reach it.
+fn others_are_cut_off(cx: &Context<'_>, plan: &Plan) -> bool {
+    // Their opinions may not have reached this node, but the plan records what they saw.
+    (cx.soft.opinions.values().any(|(opinion, _)| opinion.down) || has_evidence(plan, is_down))
+        && is_seen_serving(cx.group, cx.soft, cx.now)
+        && !has_evidence(plan, |class| matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole))
+}
+
+/// Whether the master restarted with less data, and the log has accepted the new process since.
+fn is_restart_accepted(cx: &Context<'_>, plan: &Plan) -> bool {
+    has_evidence(plan, |class| class == EvidenceClass::Foreign) && !cx.view().is_classic() && cx.view().is_recorded_process(&plan.old_address)
+}
+
+fn has_evidence(plan: &Plan, is: fn(EvidenceClass) -> bool) -> bool { plan.evidence.iter().any(|evidence| is(evidence.class)) }
 
 /// Whether this node was among those that lost the master, or all of those hear it now.
 fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {

@@ -1,6 +1,6 @@
 //! A coordinated failover: the master hands over to the chosen replica by itself, with `FAILOVER TO`.
 //!
-//! The outer states are those of a forced failover. Within `HandingOver`, the [`Stage`] follows what the master reports:
+//! Within the `Promoting` state of [`super::procedure`], the [`Stage`] follows what the master reports:
 //!
 //! ```text
 //! Ready --FAILOVER TO--> Waiting --the master is a replica--> Demoted --the replica is a master--> propose Switch
@@ -25,10 +25,11 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
-use super::context::{Context, Flow, Input, Reply, Stop, WAIT, aborted};
+use super::context::{Context, Flow, Reply, Stop, WAIT, aborted};
 use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned};
+use super::procedure::Strategy;
 use super::steps::promote::{Promotion, announce};
-use super::steps::reconfigure::{Reconfiguration, Releases};
+use super::steps::reconfigure::Releases;
 use super::steps::revoke::Revocation;
 use super::steps::{hold, rollback, select, switch};
 use crate::decide::data::Loss;
@@ -36,7 +37,7 @@ use crate::decide::data::unrelated::is_unrelated;
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
 use crate::decide::quorum::witness;
-use crate::commit::{Phase, Plan, PlanOutcome};
+use crate::commit::{Plan, PlanOutcome};
 use crate::time::MonoTime;
 
 /// No hand-over starts with less than this left of `failover-timeout`.
@@ -46,20 +47,8 @@ const MASTER_POLL_MS: u64 = 100;
 const EAGER_MS: u64 = 1_000;
 const SLOW_POLL_MS: u64 = 25;
 
-#[derive(Debug, Default)]
-pub(super) struct Coordinated(State);
-
-#[derive(Debug, Default)]
-enum State {
-    #[default]
-    Selecting,
-    HandingOver(Box<HandOver>),
-    RollingBack(Box<HandOver>, PlanOutcome),
-    Reconfiguring(Reconfiguration),
-}
-
 #[derive(Debug)]
-struct HandOver {
+pub(super) struct Coordinated {
     stage: Stage,
     promotion: Promotion,
     /// For a master that returns after the fallback has promoted the replica.
@@ -106,96 +95,69 @@ enum Claim {
     False,
 }
 
-impl Coordinated {
-    pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
-        self.0 = match (std::mem::take(&mut self.0), input) {
-            (state, Input::Look) => state.follow(cx, plan).act(cx, plan),
-            (State::Selecting, Input::Reply(_)) => State::Selecting,
-            (State::HandingOver(hand_over), Input::Reply(reply)) => hand_over.take(cx, reply, None),
-            (State::RollingBack(hand_over, outcome), Input::Reply(reply)) => {
-                hand_over.take(cx, reply, Some(outcome))
-            }
-            (State::Reconfiguring(mut reconfiguration), Input::Reply(reply)) => {
-                reconfiguration.take(cx, plan, reply);
-                State::Reconfiguring(reconfiguration)
-            }
-        };
-    }
-}
-
-impl State {
-    fn of(hand_over: Box<HandOver>, rollback: Option<PlanOutcome>) -> Self {
-        match rollback {
-            Some(outcome) => Self::RollingBack(hand_over, outcome),
-            None => Self::HandingOver(hand_over),
-        }
+impl Strategy for Coordinated {
+    fn start(cx: &Context<'_>, promotion: Promotion) -> Self {
+        let stage = match cx.work.tenure.may_have_begun() { true => Stage::Unknown { was_refused: false }, false => Stage::Ready };
+        Self { stage, promotion, revocation: Revocation::new(cx), releases: Releases::default(), replid: None, master_follows: None }
     }
 
-    /// The transitions that the log makes.
-    fn follow(self, cx: &Context<'_>, plan: &Plan) -> Self {
-        match (self, &plan.phase) {
-            (Self::Selecting, Phase::Chosen { replica } | Phase::Switched { replica }) => {
-                let hand_over = HandOver {
-                    stage: if cx.work.tenure.may_have_begun {
-                        Stage::Unknown { was_refused: false }
-                    } else {
-                        Stage::Ready
-                    },
-                    promotion: Promotion::first(cx, replica),
-                    revocation: Revocation::new(cx),
-                    releases: Releases::default(),
-                    replid: None,
-                    master_follows: None,
-                };
-                Self::HandingOver(Box::new(hand_over)).follow(cx, plan)
-            }
-            (
-                Self::HandingOver(mut hand_over) | Self::RollingBack(mut hand_over, _),
-                Phase::Chosen { replica },
-            ) if hand_over.promotion.replica != *replica => {
-                hand_over.promotion = Promotion::new(cx, replica);
-                Self::HandingOver(hand_over)
-            }
-            (Self::HandingOver(done) | Self::RollingBack(done, _), Phase::Switched { .. }) => {
-                let releases = (done.stage != Stage::Fallback).then_some(done.releases);
-                Self::Reconfiguring(Reconfiguration::new(cx, done.promotion.loss, releases))
-            }
-            (same, _) => same,
-        }
-    }
+fn promotion(&mut self) -> &mut Promotion { &mut self.promotion }
 
-    fn act(self, cx: &mut Context<'_>, plan: &Plan) -> Self {
-        let (mut hand_over, rollback) = match self {
-            Self::Selecting => {
-                select::step(cx, plan);
-                return self;
-            }
-            Self::HandingOver(hand_over) => (hand_over, None),
-            Self::RollingBack(hand_over, outcome) => (hand_over, Some(outcome)),
-            Self::Reconfiguring(mut reconfiguration) => {
-                reconfiguration.step(cx, plan);
-                return Self::Reconfiguring(reconfiguration);
-            }
-        };
+fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {
         // While the old master is still a master, a replica that reports that role was promoted manually.
-        let expects_promotion = matches!(hand_over.stage, Stage::Demoted { .. } | Stage::Fallback);
-        hand_over
-            .revocation
-            .observe(cx, plan, &hand_over.promotion.replica);
-        hand_over.promotion.observe(cx, plan, expects_promotion);
-        let abort = rollback.or_else(|| aborted(hand_over.promote(cx, plan)));
-        let HandOver {
-            promotion,
-            revocation,
-            ..
-        } = &mut *hand_over;
-        let rollback =
-            abort.and_then(|outcome| rollback::step(cx, plan, promotion, Some(revocation), outcome));
-        Self::of(hand_over, rollback)
+        let expects_promotion = matches!(self.stage, Stage::Demoted { .. } | Stage::Fallback);
+        self.revocation.observe(cx, plan, &self.promotion.replica);
+        self.promotion.observe(cx, plan, expects_promotion);
+        let outcome = rollback.or_else(|| aborted(self.promote(cx, plan)))?;
+        rollback::step(cx, plan, &mut self.promotion, Some(&mut self.revocation), outcome)
     }
+
+    fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        reply: &Reply<'_>,
+        mut rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
+        let (from_replica, backoff) = (
+            *reply.server == self.promotion.replica,
+            &mut self.promotion.backoff,
+        );
+        match (reply.parts(), self.stage) {
+            ((Operation::Release { .. }, _), _) => self.releases.take(cx, reply),
+            ((_, OperationResult::Denied(_)), _) => {
+                rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback)
+            }
+            ((Operation::HandOver { .. }, OperationResult::Done { .. }), _) => {
+                self.revocation.revoked_at.get_or_insert(cx.wall);
+                self.begin_waiting(cx, reply.report());
+            }
+            ((Operation::HandOver { .. }, OperationResult::Refused(_)), _) => {
+                self.stage = Stage::Unknown { was_refused: true }
+            }
+            ((Operation::HandOver { .. }, _), _) => {
+                backoff.retry(cx.now);
+                self.stage = Stage::Unknown { was_refused: false };
+            }
+            ((Operation::ReadReplication, _), Stage::Waiting(waiting)) if from_replica => {
+                self.check_claim(cx, waiting, reply)
+            }
+            ((Operation::ReadReplication | Operation::CallOff, _), _) if !from_replica => {
+                self.take_master_report(cx, reply)
+            }
+            ((Operation::ResumeWrites, _), Stage::Resuming) if reply.is_lost() => backoff.retry(cx.now),
+            ((Operation::ResumeWrites, _), Stage::Resuming) => self.stage = Stage::Resumed,
+            ((Operation::ReadRole, _), Stage::Waiting(_) | Stage::Demoted { .. }) => {
+                self.take_replica_role(cx, reply)
+            }
+            _ => rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback),
+        }
+        rollback
+    }
+
+fn into_releases(self) -> Option<Releases> { (self.stage != Stage::Fallback).then_some(self.releases) }
 }
 
-impl HandOver {
+impl Coordinated {
     fn promote(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
         select::confirm(cx, plan, &mut self.promotion)?;
         let old_role = cx.facts(&plan.old_address).and_then(InstanceFacts::role);
@@ -383,48 +345,6 @@ impl HandOver {
         };
         self.promotion.backoff.not_before = Some(cx.now.plus(pause_ms));
         cx.wait(pause_ms)
-    }
-
-    fn take(
-        mut self: Box<Self>,
-        cx: &mut Context<'_>,
-        reply: &Reply<'_>,
-        mut rollback: Option<PlanOutcome>,
-    ) -> State {
-        let (from_replica, backoff) = (
-            *reply.server == self.promotion.replica,
-            &mut self.promotion.backoff,
-        );
-        match (reply.parts(), self.stage) {
-            ((Operation::Release { .. }, _), _) => self.releases.take(cx, reply),
-            ((_, OperationResult::Denied(_)), _) => {
-                rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback)
-            }
-            ((Operation::HandOver { .. }, OperationResult::Done { .. }), _) => {
-                self.revocation.revoked_at.get_or_insert(cx.wall);
-                self.begin_waiting(cx, reply.report());
-            }
-            ((Operation::HandOver { .. }, OperationResult::Refused(_)), _) => {
-                self.stage = Stage::Unknown { was_refused: true }
-            }
-            ((Operation::HandOver { .. }, _), _) => {
-                backoff.retry(cx.now);
-                self.stage = Stage::Unknown { was_refused: false };
-            }
-            ((Operation::ReadReplication, _), Stage::Waiting(waiting)) if from_replica => {
-                self.check_claim(cx, waiting, reply)
-            }
-            ((Operation::ReadReplication | Operation::CallOff, _), _) if !from_replica => {
-                self.take_master_report(cx, reply)
-            }
-            ((Operation::ResumeWrites, _), Stage::Resuming) if reply.is_lost() => backoff.retry(cx.now),
-            ((Operation::ResumeWrites, _), Stage::Resuming) => self.stage = Stage::Resumed,
-            ((Operation::ReadRole, _), Stage::Waiting(_) | Stage::Demoted { .. }) => {
-                self.take_replica_role(cx, reply)
-            }
-            _ => rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback),
-        }
-        State::of(self, rollback)
     }
 
     fn begin_waiting(&mut self, cx: &Context<'_>, report: Option<&InstanceReport>) {

@@ -30,6 +30,7 @@ mod context;
 mod coordinated;
 mod reconciler;
 mod forced;
+mod procedure;
 mod repair;
 pub mod request;
 mod steps;

@@ -8,6 +8,7 @@ use super::automatic::Automatic;
 use super::context::{Context, Input, Reply};
 use super::coordinated::Coordinated;
 use super::forced::Forced;
+use super::procedure::Failover;
 use super::steps::{hold, select};
 use super::sync::SyncFailover;
 use super::work::{Tenure, Work};
@@ -38,9 +39,9 @@ pub(crate) struct GroupExecutor {
 
 #[derive(Debug)]
 pub(super) enum Procedure {
-    Automatic(Automatic),
-    Forced(Forced),
-    Coordinated(Coordinated),
+    Automatic(Failover<Automatic>),
+    Forced(Failover<Forced>),
+    Coordinated(Failover<Coordinated>),
     Sync(SyncFailover),
 }
 
@@ -48,9 +49,9 @@ impl Procedure {
     fn new(group: &Group, plan: &Plan) -> Self {
         match plan.cause {
             _ if group.ledger.is_some() => Self::Sync(SyncFailover::default()),
-            PlanCause::ObjectivelyDown { .. } => Self::Automatic(Automatic::default()),
-            PlanCause::Forced | PlanCause::Named { .. } => Self::Forced(Forced::default()),
-            PlanCause::Coordinated => Self::Coordinated(Coordinated::default()),
+            PlanCause::ObjectivelyDown { .. } => Self::Automatic(Failover::Selecting),
+            PlanCause::Forced | PlanCause::Named { .. } => Self::Forced(Failover::Selecting),
+            PlanCause::Coordinated => Self::Coordinated(Failover::Selecting),
         }
     }
 
@@ -337,7 +338,7 @@ fn executing(plan: &Plan, tenure: &Tenure) -> Executing {
     Executing {
         state: match plan.phase {
             Phase::Opened => "select_slave",
-            Phase::Chosen { .. } if tenure.has_sent => "wait_promotion",
+            Phase::Chosen { .. } if tenure.has_sent() => "wait_promotion",
             Phase::Chosen { .. } => "send_slaveof_noone",
             Phase::Switched { .. } => "reconf_slaves",
         },

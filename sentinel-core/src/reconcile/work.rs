@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::types::HostPort;
 
 use super::candidate::Candidates;
+use super::context::Context;
 use super::repair::Repairs;
 use super::repair::sync::LedgerWork;
 use super::request::Question;
@@ -90,10 +91,7 @@ pub(super) struct Tenure {
     pub(super) origin: Origin,
     /// Another sentinel, or an earlier process of this one, led the plan before.
     pub(super) is_inherited: bool,
-    /// The first choice that this node sees may already have been acted on.
-    pub(super) may_have_begun: bool,
-    /// `+failover-state-wait-promotion` was published: this node has sent a promotion or a hand-over.
-    pub(super) has_sent: bool,
+    pub(super) sent: Sent,
     /// Servers on which the previous leader's connections are closed.
     pub(super) fenced: BTreeSet<HostPort>,
     /// Servers that did not reply to a command of this node, which may still arrive.
@@ -114,39 +112,49 @@ pub(super) enum Origin {
     Unknown,
 }
 
+/// Whether a promotion or a hand-over was sent for the plan.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Sent {
+    #[default]
+    No,
+    PerhapsByPredecessor,
+    /// This also means that `+failover-state-wait-promotion` was published.
+    ByThisNode,
+}
+
 impl Tenure {
-    pub(super) fn new(cx: &super::context::Context<'_>, plan: &Plan) -> Self {
-        // The process that proposed a plan has seen all of it, however late it was committed.
-        let is_proposer = cx.soft.own_plan.proposed == Some(plan.failover_epoch);
-        let age_ms = plan.age_ms(cx.wall);
-        let is_resumed = !is_proposer && age_ms > cx.now.ms_since(cx.node.started);
-        let just_ms = if plan.cause.revokes() {
-            JUST_FORCED_MS
-        } else {
-            JUST_OPENED_MS
-        };
-        let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.executor_generation <= 1;
-        let is_witnessed = is_proposer || !is_resumed && (is_expected || age_ms <= just_ms);
-        let opened = cx
-            .work
-            .seen
-            .as_ref()
-            .filter(|_| is_witnessed)
-            .map(|seen| seen.opened);
+    pub(super) fn new(cx: &Context<'_>, plan: &Plan) -> Self {
+        let (is_resumed, opened) = (is_resumed(cx, plan), witnessed_opening(cx, plan));
+        let is_first_leader = plan.executor_generation <= 1;
         let origin = match opened {
-            Some(_) if plan.executor_generation <= 1 => Origin::Own,
+            Some(_) if is_first_leader => Origin::Own,
             Some(opened) => Origin::TakenOver { opened },
             None => Origin::Unknown,
         };
         // A replica that the operator named is in the plan from its beginning.
-        let is_just_named = plan.cause.revokes() && origin == Origin::Own && opened == Some(cx.now);
-        Self {
-            of: (plan.failover_epoch, plan.executor_generation),
-            started: cx.now,
-            origin,
-            is_inherited: is_resumed || plan.executor_generation > 1,
-            may_have_begun: is_resumed || plan.phase.replica().is_some() && !is_just_named,
-            ..Self::default()
-        }
+        let is_just_named = plan.cause.revokes() && is_first_leader && opened == Some(cx.now);
+        let sent = match is_resumed || plan.phase.replica().is_some() && !is_just_named {
+            true => Sent::PerhapsByPredecessor,
+            false => Sent::No,
+        };
+        Self { of: (plan.failover_epoch, plan.executor_generation), started: cx.now, origin, is_inherited: is_resumed || !is_first_leader, sent, ..Self::default() }
     }
+
+    pub(super) fn may_have_begun(&self) -> bool { self.sent != Sent::No }
+
+    pub(super) fn has_sent(&self) -> bool { self.sent == Sent::ByThisNode }
+}
+
+/// The process that proposed a plan has seen all of it, however late it was committed.
+fn is_proposer(cx: &Context<'_>, plan: &Plan) -> bool { cx.soft.own_plan.proposed == Some(plan.failover_epoch) }
+
+/// Whether the plan is older than this process.
+fn is_resumed(cx: &Context<'_>, plan: &Plan) -> bool { !is_proposer(cx, plan) && plan.age_ms(cx.wall) > cx.now.ms_since(cx.node.started) }
+
+/// When the plan was opened, if this process has certainly seen it from its beginning.
+fn witnessed_opening(cx: &Context<'_>, plan: &Plan) -> Option<MonoTime> {
+    let recent_ms = if plan.cause.revokes() { JUST_FORCED_MS } else { JUST_OPENED_MS };
+    let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.executor_generation <= 1;
+    let is_witnessed = is_proposer(cx, plan) || !is_resumed(cx, plan) && (is_expected || plan.age_ms(cx.wall) <= recent_ms);
+    is_witnessed.then_some(cx.work.seen.as_ref()?.opened)
 }

@@ -11,7 +11,7 @@ use super::switch::LossBound;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Reply, Stop, WAIT};
-use crate::reconcile::work::Origin;
+use crate::reconcile::work::{Origin, Sent};
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
 use crate::commit::{Plan, PlanOutcome};
@@ -34,9 +34,7 @@ pub(crate) struct Promotion {
     /// Earlier reports of its role do not count.
     since: MonoTime,
     pub(crate) backoff: Backoff,
-    /// It is no longer the server that was chosen.
-    pub(super) is_unfit: bool,
-    has_refused: bool,
+    pub(super) objection: Option<Objection>,
     /// It has written its configuration file just before the pause.
     pub(super) is_rehearsed: bool,
     /// It is a master, and lacks writes of the old one.
@@ -56,6 +54,15 @@ pub(super) enum Status {
     /// A promotion may be in flight or done. The plan must not be closed.
     Unknown,
     Promoted(WallTime),
+}
+
+/// Why the chosen replica may have to be given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Objection {
+    /// It has refused a command.
+    Refused,
+    /// It is no longer the server that was chosen. This is final.
+    Unfit,
 }
 
 /// What a pause has established about the replica. The default is nothing.
@@ -96,8 +103,7 @@ impl Promotion {
             status_before: Status::Replica,
             since: cx.now,
             backoff: Backoff::default(),
-            is_unfit: false,
-            has_refused: false,
+            objection: None,
             is_rehearsed: false,
             has_diverged: false,
             demotion: super::rollback::Demotion::NotStarted,
@@ -110,7 +116,7 @@ impl Promotion {
 
     /// For the first choice of a tenure, on which a predecessor may have acted.
     pub(crate) fn first(cx: &Context<'_>, replica: &HostPort) -> Self {
-        let status = if cx.work.tenure.may_have_begun {
+        let status = if cx.work.tenure.may_have_begun() {
             Status::Unknown
         } else {
             Status::Replica
@@ -124,6 +130,8 @@ impl Promotion {
     pub(crate) fn is_promoted(&self) -> bool {
         matches!(self.status, Status::Promoted(_))
     }
+
+pub(super) fn is_unfit(&self) -> bool { self.objection == Some(Objection::Unfit) }
 
     fn note_promoted(&mut self, cx: &Context<'_>) {
         if !self.is_promoted() {
@@ -149,14 +157,14 @@ impl Promotion {
 
     /// No promotion can still take effect. A promoted server has a new replication ID, so it looks unrelated for a moment.
     fn is_untouched(&self, cx: &Context<'_>) -> bool {
-        self.status == Status::Replica || cx.work.tenure.origin == Origin::Own && !cx.work.tenure.has_sent
+        self.status == Status::Replica || cx.work.tenure.origin == Origin::Own && !cx.work.tenure.has_sent()
     }
 
     /// Takes the monitor's report. If a promotion is expected, this is how a successor finds one that is done.
     pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, expects_promotion: bool) {
         if may_choose(plan) && self.is_impostor(cx) {
             if !self.is_promoted() {
-                (self.is_unfit, self.status) = (true, Status::Replica);
+                (self.objection, self.status) = (Some(Objection::Unfit), Status::Replica);
             }
             return;
         }
@@ -193,24 +201,24 @@ impl Promotion {
         {
             return cx.wait(LOOK_AGAIN_MS);
         }
-        self.is_unfit |= may_choose(plan)
+        if may_choose(plan)
             && is_unrelated(&cx.view(), &self.replica)
-            && (!is_master || self.is_untouched(cx));
+            && (!is_master || self.is_untouched(cx)) { self.objection = Some(Objection::Unfit); }
         let is_failing = self
             .backoff
             .failing_since
             .is_some_and(|since| cx.now.ms_since(since) >= GIVE_UP_MS);
-        if may_choose(plan) && (self.is_unfit || is_failing) {
+        if may_choose(plan) && (self.is_unfit() || is_failing) {
             let failed: Vec<HostPort> = plan.failed.iter().chain([&self.replica]).cloned().collect();
             if cx.select(&failed, started).chosen.is_some() {
                 return select::replace(cx, plan, self);
             }
         }
-        if self.is_unfit {
+        if self.is_unfit() {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
         // Paused clients do not wait for a replica that refuses.
-        if self.has_refused && plan.cause.revokes()
+        if self.objection == Some(Objection::Refused) && plan.cause.revokes()
             || cx.now.ms_since(started) > cx.group.options.failover_timeout_ms
         {
             return Err(Stop::Abort(PlanOutcome::ReplicaTimeout));
@@ -273,7 +281,7 @@ impl Promotion {
             }
             // A replica that is busy with a script would refuse the promotion too.
             (Operation::ReadRole, Refused(_)) if self.status == Status::Unknown => {
-                self.has_refused = true;
+                self.objection.get_or_insert(Objection::Refused);
                 self.backoff.fail(cx.now);
             }
             (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => {
@@ -318,11 +326,11 @@ impl Promotion {
             }
             // The server will not change its mind, so another candidate is tried at once.
             OperationResult::Refused(_) => {
-                self.has_refused = true;
+                self.objection.get_or_insert(Objection::Refused);
                 self.backoff.failing_since = Some(MonoTime(cx.now.0.saturating_sub(GIVE_UP_MS)));
                 self.backoff.retry(cx.now);
             }
-            OperationResult::Unfit(_) => self.is_unfit = true,
+            OperationResult::Unfit(_) => self.objection = Some(Objection::Unfit),
             _ => self.backoff.fail(cx.now),
         }
     }
@@ -340,7 +348,7 @@ impl Promotion {
 
 /// Publishes `+failover-state-wait-promotion`, once per tenure.
 pub(crate) fn announce(cx: &mut Context<'_>, replica: &HostPort) {
-    if !std::mem::replace(&mut cx.work.tenure.has_sent, true) {
+    if std::mem::replace(&mut cx.work.tenure.sent, Sent::ByThisNode) != Sent::ByThisNode {
         cx.publish(EventName::FailoverStateWaitPromotion, replica);
     }
 }

@@ -9,7 +9,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 
-use super::promote::Promotion;
+use super::promote::{Objection, Promotion};
 use crate::decide::data::Loss;
 use crate::decide::data::selection::{is_late_and_ahead, trails};
 use crate::deadlines::{ROUND_TRIPS_TO_ASK, silence_ms};
@@ -128,7 +128,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     // The log distinguishes replicas that were never sent a promotion: if one of those becomes a master, it was promoted manually.
     let is_own = plan.executor_generation <= 1 && cx.soft.own_plan.proposed == Some(plan.failover_epoch);
     let untouched = replaced
-        .filter(|_| is_own && !cx.work.tenure.has_sent && failed.is_some_and(|failed| !failed.is_unfit));
+        .filter(|_| is_own && !cx.work.tenure.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
     for Refusal { replica, reason } in &mut selection.refused {
         let was_untouched = plan.failed.contains(replica) && !plan.may_have_ordered(replica);
         if *reason == RefusalReason::PromotionFailed && (was_untouched || untouched == Some(replica)) {
@@ -207,19 +207,19 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
     }
 }
 
+/// Whether the replica has restarted while others are unreachable, and the plan did not consider waiting for them. The next plan will.
+fn needs_new_plan(cx: &Context<'_>, plan: &Plan, replica: &HostPort) -> bool {
+    use RefusalReason::{Awaiting, NotAwaited};
+    let is_awaited = |r: &Refusal| r.reason == NotAwaited || r.reason == Awaiting && r.replica == *replica;
+    !plan.refused.iter().any(is_awaited) && !cx.view().is_recorded_process(replica)
+        && cx.select(&plan.failed, cx.work.tenure.started).refused.iter().any(is_awaited)
+}
+
 /// Compares a replica that was not sent anything with the others again. The master may have given one of them more since the choice.
 pub(super) fn reselect(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow {
-    use RefusalReason::{
-        Awaiting, Blank, Disconnected, Down, ForeignLineage, ForeignMaster, NotAReplica, NotAwaited,
-        PriorityZero, StalePing, StaleReport,
-    };
-    let (view, replica, started) = (cx.view(), &promotion.replica, cx.work.tenure.started);
-    // The replica has restarted while others are unreachable, and the plan did not consider waiting for them. The next one will.
-    let is_awaited = |r: &Refusal| r.reason == NotAwaited || r.reason == Awaiting && r.replica == *replica;
-    if !plan.refused.iter().any(is_awaited)
-        && !view.is_recorded_process(replica)
-        && cx.select(&plan.failed, started).refused.iter().any(is_awaited)
-    {
+    use RefusalReason::{Blank, ForeignLineage, ForeignMaster, NotAReplica, PriorityZero};
+    let (replica, started) = (&promotion.replica, cx.work.tenure.started);
+    if needs_new_plan(cx, plan, replica) {
         return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
     }
     if choice_stands(cx, plan) {
@@ -232,10 +232,17 @@ pub(super) fn reselect(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promot
         refusal,
         Some(Blank | ForeignLineage | ForeignMaster | NotAReplica | PriorityZero)
     ) {
-        promotion.is_unfit = true;
+        promotion.objection = Some(Objection::Unfit);
         return promotion.check(cx, plan).and(WAIT);
     }
-    let is_silent = matches!(refusal, Some(Disconnected | Down | StalePing | StaleReport));
+    keep_or_replace(cx, plan, promotion, &selection)
+}
+
+/// Completes if the chosen replica stays chosen, given a new selection.
+fn keep_or_replace(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion, selection: &Selection) -> Flow {
+    use RefusalReason::{Awaiting, Disconnected, Down, StalePing, StaleReport};
+    let (view, replica) = (cx.view(), &promotion.replica);
+    let is_silent = matches!(selection.refusal_of(replica), Some(Disconnected | Down | StalePing | StaleReport));
     // A slow replica that has just reported the most data is still the best.
     let is_better = |other: &HostPort| {
         is_silent && !is_late_and_ahead(&view, replica, other)
