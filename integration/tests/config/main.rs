@@ -1,7 +1,6 @@
 //! Configuration files, addresses, scripts, logging and the data directory.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod migration;
 mod credentials;
 mod errors;
 mod every_directive;
@@ -9,6 +8,7 @@ mod hostnames;
 mod ipv6;
 mod located;
 mod log_and_title;
+mod migration;
 mod rewrite_config;
 mod scripts;
 mod stale_file;

@@ -169,7 +169,9 @@ fn a_read_only_data_directory_by_default_gives_way_to_the_folder_of_the_file() -
         .args(["check-config", "sentinel.conf"])
         .current_dir(read_only.path())
         .output()?;
-    ensure!(!checked.status.success() && String::from_utf8(checked.stderr)?.contains("Set 'dir'"));
+    // The service may run in another directory, so this is only a warning.
+    let said = String::from_utf8([checked.stdout, checked.stderr].concat())?;
+    ensure!(checked.status.success() && said.contains("Set 'dir'"), "{said}");
 
     let mut ids = BTreeSet::new();
     let dir_line = |folder: &Path| format!("dir {}\n", folder.display());

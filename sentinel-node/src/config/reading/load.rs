@@ -175,7 +175,7 @@ pub(crate) fn load_for_check(path: &Path, check_tls: CheckTls) -> Result<Config,
         *config = unresolved;
         if config.dir == Config::new().dir {
             config.dir = std::env::temp_dir();
-            config.warnings.push("the file sets no 'dir', and the current directory cannot be used. The systemd unit passes --dir; otherwise set it".to_owned());
+            config.warnings.push("the file sets no 'dir', and the current directory cannot be used. Set 'dir', unless the service passes --dir as our systemd unit does".to_owned());
         }
         resolve_paths(config)
     })

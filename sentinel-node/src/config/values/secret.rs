@@ -2,12 +2,7 @@
 
 /// Equality in a time that depends on the lengths only.
 pub(in crate::config) fn same(expected: &[u8], given: &[u8]) -> bool {
-    let mut difference = expected.len() ^ given.len();
-    for (at, byte) in given.iter().enumerate() {
-        let other = expected.get(at).copied().unwrap_or(0);
-        difference |= usize::from(byte ^ other);
-    }
-    difference == 0
+    subtle::ConstantTimeEq::ct_eq(expected, given).into()
 }
 
 #[cfg(test)]
