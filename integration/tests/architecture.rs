@@ -54,11 +54,23 @@ const LAYERS: [(&str, &str); 8] = [
         "sentinel-core/src/",
         "time deadlines model commit proxy operation observe clients membership decide reconcile operators engine fixture",
     ),
-    ("sentinel-core/src/model/", "small_map hostnames history fitness durability instance"),
-    ("sentinel-core/src/observe/", "overload infrastructure odown delegation repair_delay preflight monitor"),
-    ("sentinel-core/src/clients/", "acl credentials scripts stale_reads address_wait events boot_role"),
+    (
+        "sentinel-core/src/model/",
+        "small_map hostnames history fitness durability instance",
+    ),
+    (
+        "sentinel-core/src/observe/",
+        "overload infrastructure odown delegation repair_delay preflight monitor",
+    ),
+    (
+        "sentinel-core/src/clients/",
+        "acl credentials scripts stale_reads address_wait events boot_role",
+    ),
     ("sentinel-core/src/decide/", "data groups quorum"),
-    ("sentinel-core/src/operators/", "drain requests server_notes why advice"),
+    (
+        "sentinel-core/src/operators/",
+        "drain requests server_notes why advice",
+    ),
 ];
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
@@ -329,7 +341,10 @@ fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
 #[test]
 fn imports_run_one_way() {
     for (folder, layers) in LAYERS {
-        let prefix = format!("crate::{}", folder.split_once("src/").unwrap().1.replace('/', "::"));
+        let prefix = format!(
+            "crate::{}",
+            folder.split_once("src/").unwrap().1.replace('/', "::")
+        );
         import_downward(folder, &prefix, &Vec::from_iter(layers.split(' ')));
     }
 }

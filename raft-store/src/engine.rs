@@ -22,7 +22,6 @@ use crate::error::OpenError;
 use crate::generation::{self, Generation};
 use crate::identity;
 use crate::log::{Found, LogStore};
-use crate::unjoined::LoneEngine;
 use crate::machine::{Machine, View};
 use crate::network::{Links, Peers};
 use crate::observe::Observer;
@@ -32,6 +31,7 @@ use crate::snapshot::SnapshotStore;
 use crate::status::RaftStatus;
 use crate::transport::Transport;
 use crate::types::{Raft, index_of};
+use crate::unjoined::LoneEngine;
 
 /// Time for the node to receive what was applied before its engine is stopped.
 pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);

@@ -25,13 +25,13 @@ use crate::exchange::{self, Held};
 use crate::generation::Generation;
 use crate::identity::DataDir;
 use crate::layout;
-use crate::unjoined::{self, LoneEngine, NOT_IN_A_GROUP};
 use crate::outlet::{Applied, Outlet};
 use crate::propose::Confirm;
 use crate::serve;
 use crate::settings::RaftSettings;
 use crate::status::RaftStatus;
 use crate::transport::Transport;
+use crate::unjoined::{self, LoneEngine, NOT_IN_A_GROUP};
 
 /// The answer to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]

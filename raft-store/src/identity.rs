@@ -37,10 +37,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::OpenError;
 use crate::facts::LocalFacts;
+use crate::fingerprint::{self, Place};
 use crate::generation::{self, Generation};
 use crate::legacy;
 use crate::log;
-use crate::fingerprint::{self, Place};
 use crate::sealed::{self, Kind};
 use crate::snapshot;
 use crate::types::SnapshotMeta;

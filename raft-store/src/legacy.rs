@@ -26,10 +26,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, CodecError, OLD_VERSION};
 use crate::error::OpenError;
+use crate::fingerprint::Place;
 use crate::generation::{self, Generation};
 use crate::identity::{COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_place, lone_file};
 use crate::log::{self, StoredLog};
-use crate::fingerprint::Place;
 use crate::sealed::{self, Kind};
 use crate::snapshot;
 use crate::types::{Entry, index_of};

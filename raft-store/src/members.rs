@@ -21,12 +21,12 @@ use sentinel_proto::types::NodeId;
 
 use crate::engine::{Engine, GroupEngine};
 use crate::handle::RaftHandle;
-use crate::unjoined::NOT_IN_A_GROUP;
 use crate::network::CallError;
 use crate::rpc::{Reply, Request};
 use crate::status::Config;
 use crate::transport::TransportError;
 use crate::types::{LogId, Membership, Raft, TypeConfig, index_of};
+use crate::unjoined::NOT_IN_A_GROUP;
 
 /// Why the membership was not changed, or may not have been.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

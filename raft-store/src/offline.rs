@@ -15,7 +15,7 @@ use crate::identity::{
 use crate::sealed::{self, Kind};
 use crate::snapshot::SnapshotStore;
 use crate::types::index_of;
-use crate::{DataDir, DirOptions, OpenError, exchange, layout, legacy, log, fingerprint};
+use crate::{DataDir, DirOptions, OpenError, exchange, fingerprint, layout, legacy, log};
 
 /// The last committed state of a stopped sentinel; `None` if the directory holds none.
 ///

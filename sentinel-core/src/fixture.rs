@@ -7,10 +7,10 @@ use sentinel_proto::SentinelId;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
+use crate::commit::{Command, GroupOptions, Membership, Outcome, State, apply};
 use crate::model::history::Branch;
 use crate::model::history::Lineage;
 use crate::model::instance::Shown;
-use crate::commit::{Command, GroupOptions, Membership, Outcome, State, apply};
 use crate::time::MonoTime;
 
 /// The group of [`three_nodes`].

@@ -9,18 +9,18 @@
 #![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
 
+pub mod clients;
+pub mod commit;
 pub mod deadlines;
+pub mod decide;
 pub mod engine;
-pub mod reconcile;
 #[cfg(test)]
 mod fixture;
 pub mod membership;
-pub mod operation;
-pub mod proxy;
-pub mod commit;
-pub mod time;
 pub mod model;
 pub mod observe;
-pub mod decide;
-pub mod clients;
+pub mod operation;
 pub mod operators;
+pub mod proxy;
+pub mod reconcile;
+pub mod time;

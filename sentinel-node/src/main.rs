@@ -8,7 +8,7 @@ use sentinel_node::clients::{OpenFiles, raise_open_files};
 use sentinel_node::clock::SystemClock;
 use sentinel_node::config::{self, Config};
 use sentinel_node::service::{background, title};
-use sentinel_node::{log, tls, startup};
+use sentinel_node::{log, startup, tls};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::{Input, Request};
 use sentinel_core::commit::{Command, PlanCause, PlanOutcome};
+use sentinel_core::membership::{Input, Request};
 use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::types::{HostPort, KeyHash, NodeId, PublicKey, WallTime};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use sentinel_core::membership::Mutant;
 use sentinel_core::commit::{self, Command, Outcome, State, configured};
+use sentinel_core::membership::Mutant;
 
 use super::raft_log::Payload;
 

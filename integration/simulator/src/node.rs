@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use sentinel_core::commit::{Command, State};
 use sentinel_core::membership::recovery::Roles;
 use sentinel_core::membership::{Dialled, Effect, Input, Local, MembershipCore, Topic};
-use sentinel_core::commit::{Command, State};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::{JoinAnswer, Statement};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use sentinel_core::membership::Config;
 use sentinel_core::commit::{Command, State};
+use sentinel_core::membership::Config;
 use sentinel_proto::types::NodeId;
 
 /// Voters of both halves, and learners.

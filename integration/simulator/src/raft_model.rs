@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::RaftFacts;
 use sentinel_core::commit::{Command, Outcome, State};
+use sentinel_core::membership::RaftFacts;
 use sentinel_proto::types::NodeId;
 
 use super::disk::{Storage, Write};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_core::membership::recovery::Roles;
 use sentinel_core::commit::Group;
+use sentinel_core::membership::recovery::Roles;
 use sentinel_proto::types::HostPort;
 
 use crate::net::Net;

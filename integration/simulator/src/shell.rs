@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
 use sentinel_core::commit::bootstrap::{departed, founded, refounded};
 use sentinel_core::commit::{Command, Member, Outcome, State};
+use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::{Left, LeftBecause};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey};

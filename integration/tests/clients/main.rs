@@ -3,7 +3,7 @@
 
 mod bad_input;
 mod libraries;
-mod service;
 mod replay_switch;
 mod rules;
+mod service;
 mod users;

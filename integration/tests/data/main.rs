@@ -4,10 +4,9 @@
 mod boot_role;
 mod counted_loss;
 mod empty_master;
-mod inputs;
 mod history;
+mod inputs;
 mod manual_promotion;
-mod routine_faults;
 mod outages;
 mod parity;
 mod parking;
@@ -15,5 +14,6 @@ mod planned_failover;
 mod quick_restart;
 mod rare_faults;
 mod redis_model;
+mod routine_faults;
 mod total_outage;
 mod unrelated;

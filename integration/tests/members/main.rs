@@ -4,7 +4,6 @@
 
 mod attacker;
 mod attacks;
-mod redis_sentinel;
 mod earlier_build;
 mod files;
 mod forming;
@@ -12,9 +11,10 @@ mod headless;
 mod hellos;
 mod histories;
 mod inputs;
-mod unjoined;
 mod newcomer;
+mod redis_sentinel;
+mod unjoined;
 
-mod unrelated;
 mod tutorial;
+mod unrelated;
 mod wiped;

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use sentinel_core::model::history::Branch;
-use sentinel_core::model::history::Lineage;
 use sentinel_core::commit::{
     ClosedPlan, Command, EvidenceNote, Group, GroupOptions, KnownReplica, Member, OptionChange, Plan,
     PlanCause, PlanOutcome, Refusal, State, Step,
 };
+use sentinel_core::model::history::Branch;
+use sentinel_core::model::history::Lineage;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
 

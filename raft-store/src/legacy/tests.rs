@@ -5,9 +5,9 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use tempfile::TempDir;
 
 use super::*;
+use crate::fingerprint;
 use crate::identity::DataDir;
 use crate::log::tests::write_old as write_old_log;
-use crate::fingerprint;
 use crate::snapshot::write_old as write_old_snapshot;
 use crate::types::{LogId, Logged, Membership, SnapshotMeta, StoredMembership};
 

@@ -1,8 +1,8 @@
 //! What the earlier build would have written: the way back of the layout, for tests.
 
 use openraft::EntryPayload;
-use sentinel_core::model::history::Lineage;
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
+use sentinel_core::model::history::Lineage;
 
 use super::layout::{
     OldCommand, OldEntry, OldGroup, OldLineage, OldMember, OldOptionChange, OldOptions, OldPayload, OldState,

@@ -5,10 +5,10 @@
 
 use sentinel_proto::types::{HostPort, WallTime};
 
+use crate::clients::stale_reads::Sighting;
+use crate::commit::{Group, Phase, PlanCause, State};
 use crate::deadlines::{ANSWERING_MS, LONGEST_SILENCE_MS};
 use crate::model::instance::ReportedRole;
-use crate::commit::{Group, Phase, PlanCause, State};
-use crate::clients::stale_reads::Sighting;
 use crate::time::MonoTime;
 
 /// Covers a whole failover on a local network.
@@ -98,8 +98,8 @@ mod tests {
     use sentinel_proto::types::{MasterName, NodeId};
 
     use super::*;
-    use crate::fixture::{at, name, options, three_nodes};
     use crate::commit::{Command, apply};
+    use crate::fixture::{at, name, options, three_nodes};
 
     const ALL: Query<'_> = Query {
         master: None,

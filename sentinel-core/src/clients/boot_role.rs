@@ -29,8 +29,8 @@ use std::fmt;
 
 use sentinel_proto::types::HostPort;
 
-use crate::model::history::Position;
 use crate::commit::Group;
+use crate::model::history::Position;
 
 /// What it is to be.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -30,8 +30,8 @@ mod servers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
 use crate::commit::disabled::BY_OPERATOR;
+use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
 use crate::observe::delegation::{counts, watchers_differ, watches_here};
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId};

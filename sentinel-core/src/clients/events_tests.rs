@@ -1,9 +1,7 @@
 //! Whole transcripts, as the log of a node shows them: mark of the level, name, payload.
 
 use super::*;
-use crate::commit::{
-    Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, configured,
-};
+use crate::commit::{Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, configured};
 use sentinel_proto::{SentinelId, WallTime};
 
 const EXECUTOR: NodeId = NodeId(1);

@@ -5,8 +5,8 @@
 
 use sentinel_proto::types::HostPort;
 
-use crate::model::instance::ReportedRole;
 use crate::commit::Group;
+use crate::model::instance::ReportedRole;
 use crate::time::MonoTime;
 
 /// Probes are at most a second apart.

@@ -1,9 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::commit::{GroupOptions, OptionChange, PlanCause};
 use crate::fixture::{at, name, three_nodes};
 use crate::model::history::Branch;
-use crate::commit::{GroupOptions, OptionChange, PlanCause};
 
 fn group_of_three() -> State {
     three_nodes(GroupOptions::with_quorum(2))

@@ -358,7 +358,11 @@ pub enum Command {
     /// [`sentinel_proto::peer::RECOVERY_SINCE`].
     SyncStored(u64),
     /// [`Self::Ledger`] with the strays of its new ledger. Needs [`sentinel_proto::peer::STRAYS_SINCE`].
-    LedgerWithStrays(MasterName, Box<super::LedgerChange>, crate::model::durability::Strays),
+    LedgerWithStrays(
+        MasterName,
+        Box<super::LedgerChange>,
+        crate::model::durability::Strays,
+    ),
     /// Marks a server as draining. Needs [`sentinel_proto::peer::DRAIN_MARKS_SINCE`].
     Drain(MasterName, Box<super::Drain>),
     /// A step of merging another cluster's state. Needs [`sentinel_proto::peer::MERGE_SINCE`].

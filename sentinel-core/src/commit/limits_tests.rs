@@ -1,8 +1,8 @@
 use sentinel_proto::types::WallTime;
 
 use super::*;
-use crate::fixture::{at, name, options, three_nodes};
 use crate::commit::{Change, Outcome, apply};
+use crate::fixture::{at, name, options, three_nodes};
 
 fn monitor(master: &str, host: &str, options: GroupOptions) -> Command {
     Command::Monitor {

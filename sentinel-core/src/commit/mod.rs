@@ -19,28 +19,28 @@
 //!
 //! References: sentinel.c `sentinelFailoverSwitchToPromotedSlave`, `sentinelVoteLeader`; Raft section 5.3.
 
-pub mod disabled;
 pub mod apply;
 mod apply_data;
 mod apply_group;
 pub mod apply_import;
 mod apply_ledger;
 mod apply_members;
+mod attributed;
 pub mod audit;
-mod master_map;
+pub mod bootstrap;
 pub mod change;
 pub mod command;
+pub mod disabled;
 pub mod downtime;
 mod draining;
-pub mod bootstrap;
 pub mod limits;
+mod master_map;
 pub mod merge;
 pub mod options;
 pub mod plan;
 mod positions;
 pub mod provenance;
 pub mod rollback;
-mod attributed;
 pub mod sparse_map;
 pub mod state;
 mod stored;
@@ -49,11 +49,11 @@ pub use apply::apply;
 pub use apply_ledger::LedgerChange;
 pub use apply_members::configured;
 pub use audit::{Audit, Author, Signature};
-pub use master_map::{ByName, NameSet};
 pub use change::Change;
 pub use command::{Command, Conclusion, Outcome, Rejection};
 pub use downtime::Downtime;
 pub use draining::{Drain, DrainMark, Draining};
+pub use master_map::{ByName, NameSet};
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{Advance, MAX_POSITIONS, Positions};

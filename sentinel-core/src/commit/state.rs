@@ -9,15 +9,15 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId,
 use serde::{Deserialize, Serialize};
 
 use super::audit::Audit;
-use super::master_map::{ByName, NameSet};
 use super::downtime::Downtime;
 use super::draining::Draining;
+use super::master_map::{ByName, NameSet};
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
 use super::provenance::{Provenance, Stamps};
 use super::sparse_map::SparseMap;
-use crate::model::history::Lineage;
 use crate::model::durability::Mode;
+use crate::model::history::Lineage;
 
 /// Finished plans kept per group.
 pub const HISTORY_LENGTH: usize = 16;

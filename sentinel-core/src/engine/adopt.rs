@@ -10,14 +10,11 @@ use std::sync::Arc;
 
 use sentinel_proto::types::{MasterName, NodeId};
 
-use crate::decide::groups::GroupSoft;
-use crate::decide::groups::HeldClock;
+use crate::commit::State;
 use crate::decide::groups::proposal::Proposing;
-use crate::observe::preflight::sync::{DEGRADED, UNCONFIRMED};
-use crate::commit::{Group, PlanOutcome, State};
+use crate::observe::delegation::concerned;
 use crate::observe::repair_delay::Presence;
 use crate::time::MonoTime;
-use crate::observe::delegation::concerned;
 
 impl super::Engine {
     /// This node is another one to Raft from now on. The state of its new group follows.
@@ -118,4 +115,3 @@ impl super::Engine {
         names.flatten().filter(waited).collect()
     }
 }
-

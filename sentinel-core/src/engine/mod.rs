@@ -24,23 +24,23 @@ use std::sync::Arc;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use crate::reconcile::Executor;
+use crate::commit::State;
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::schedule::Agenda;
-use crate::decide::groups::probe_level::Attended;
-use crate::decide::groups::unreachable::Away;
 use crate::decide::groups::digests::Refresh;
 use crate::decide::groups::position_batch::Gathered;
+use crate::decide::groups::probe_level::Attended;
 use crate::decide::groups::proposal::{Proposer, Proposing};
+use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
+use crate::decide::groups::unreachable::Away;
 use crate::decide::groups::{GroupSoft, GroupsEffect, GroupsInput, Times};
+use crate::decide::quorum::{heard, next_to_forget};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{CROWD, Conditions, Periods};
+use crate::observe::repair_delay::Presence;
 use crate::operation::Wish;
 use crate::operators::Explanation;
-use crate::decide::quorum::{heard, next_to_forget};
-use crate::commit::State;
-use crate::observe::repair_delay::Presence;
+use crate::reconcile::Executor;
 use crate::time::MonoTime;
 
 /// With fewer masters a start takes a few seconds anyway.

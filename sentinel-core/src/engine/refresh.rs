@@ -14,8 +14,8 @@ use sentinel_proto::types::{MasterName, NodeId};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::digests::hashed;
 use crate::decide::groups::{GroupSoft, GroupsEffect};
-use crate::observe::odown::OPINION_REFRESH_MS;
 use crate::decide::quorum::show;
+use crate::observe::odown::OPINION_REFRESH_MS;
 use crate::time::MonoTime;
 
 /// The opinions of so few groups are one small frame every other second: less than their digests.

@@ -3,12 +3,12 @@ use std::sync::Arc;
 use sentinel_proto::{EvidenceClass, WallTime};
 
 use super::*;
+use crate::commit::{Command, apply};
+use crate::decide::groups::GroupsInput;
 use crate::engine::Engine;
 use crate::fixture::{at, options, three_nodes};
-use crate::decide::groups::GroupsInput;
 use crate::model::instance::InstanceFacts;
 use crate::observe::odown::OPINION_TTL_MS;
-use crate::commit::{Command, apply};
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

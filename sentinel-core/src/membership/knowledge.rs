@@ -15,10 +15,10 @@ use super::peers::Peers;
 use super::recovery::Roles;
 use super::types::{Dialled, Local, RaftFacts};
 use super::{ECHO_GAP_MS, HEARD_MS};
-use crate::model::history::Lineage;
-use crate::observe::infrastructure::{Measured, Measurements};
-use crate::model::hostnames::Names;
 use crate::commit::{Member, State};
+use crate::model::history::Lineage;
+use crate::model::hostnames::Names;
+use crate::observe::infrastructure::{Measured, Measurements};
 use crate::time::MonoTime;
 
 /// A node counts for a master once it has received its own hellos for this long.

@@ -13,11 +13,11 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use super::mutants::{Mutant, Mutants};
 use super::recovery::{Roles, real_master};
-use crate::model::history::{Lineage, Protection};
 use crate::commit::merge::{Adopted, MergedMaster};
 use crate::commit::options::OPTIONS;
 use crate::commit::provenance::{Setting, Stamps};
 use crate::commit::{BY_OPERATOR, Group, OptionChange, Signature, State};
+use crate::model::history::{Lineage, Protection};
 
 /// One master in both states. `theirs` are the settings of a departed sentinel.
 pub(super) struct Sides<'a> {

@@ -5,8 +5,8 @@ use sentinel_proto::peer::Statement;
 use super::knowledge::Knowledge;
 use super::types::{Input, Published, RaftFacts};
 use super::{HELLO_SETTLED_MS, LOOKS_MS, TICK_MS};
-use crate::observe::infrastructure::Infrastructure;
 use crate::commit::{Group, State};
+use crate::observe::infrastructure::Infrastructure;
 
 /// After a step, the node rests for this many times its duration ...
 const REST_FACTOR: u64 = 20;

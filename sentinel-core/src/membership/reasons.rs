@@ -6,9 +6,9 @@ use sentinel_proto::peer::JoinRefusal;
 use sentinel_proto::types::HostPort;
 
 use super::recovery::NO_MAJORITY_REMEDY;
-use crate::observe::infrastructure::Trouble;
-use crate::commit::{BY_OPERATOR, FOR_MERGE};
 use crate::commit::disabled::Standstill;
+use crate::commit::{BY_OPERATOR, FOR_MERGE};
+use crate::observe::infrastructure::Trouble;
 
 /// Why failover is not enabled for a master, or for the whole cluster. The text names the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]

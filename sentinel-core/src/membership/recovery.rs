@@ -7,9 +7,9 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use super::knowledge::Knowledge;
-use crate::model::history::{Branch, Lineage, Position};
 use crate::commit::audit::Entry;
 use crate::commit::{Author, BY_OPERATOR, Group, KnownReplica, Signature, State};
+use crate::model::history::{Branch, Lineage, Position};
 use crate::time::MonoTime;
 
 /// The remedy that every message about a missing majority gives.

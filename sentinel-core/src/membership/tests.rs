@@ -8,22 +8,22 @@ use sentinel_proto::peer::{GroupStatement, JoinAnswer, JoinRefusal, LOG_VERSION,
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::*;
-use crate::fixture::{at, name};
 use crate::commit::bootstrap::founded;
 use crate::commit::{Command, GroupOptions, KnownReplica, Member, State, apply};
+use crate::fixture::{at, name};
 use crate::time::{MonoTime, WallTime};
 
 fn key(n: u8) -> PublicKey {
     PublicKey([n; 32])
 }
 
-mod many_masters;
 mod file_lines;
+mod log_versions;
+mod many_masters;
 mod orphan;
 mod rebuild;
 mod reports;
 mod stuck;
-mod log_versions;
 
 fn id(n: u8) -> SentinelId {
     SentinelId::from_bytes([n; 20])

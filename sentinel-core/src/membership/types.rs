@@ -8,8 +8,8 @@ use sentinel_proto::peer::{Backing, JoinAnswer, Left, LeftBecause, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::offer::Offer;
-use crate::model::hostnames::Names;
 use crate::commit::{Command, Member, State};
+use crate::model::hostnames::Names;
 
 /// This node's identity and configuration file.
 #[derive(Debug, Clone)]

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{MasterName, NodeId};
 
-use crate::observe::odown::Opinions;
 use crate::commit::{Membership, State};
+use crate::observe::odown::Opinions;
 
 /// Whether what `node` says about a name counts for `me`: a member that watches it; of a lone node, only itself.
 #[must_use]

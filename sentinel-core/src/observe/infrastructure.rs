@@ -6,8 +6,8 @@ use std::fmt;
 use sentinel_proto::peer::DiskReport;
 use sentinel_proto::types::{HostPort, NodeId};
 
-use crate::deadlines::{LONGEST_SILENCE_MS, ROUND_TRIPS_TO_ASK};
 use crate::commit::State;
+use crate::deadlines::{LONGEST_SILENCE_MS, ROUND_TRIPS_TO_ASK};
 
 /// Raft's lease must cover two round trips. Beyond this, commits are delayed, and at twice this they stop.
 const SLOW_LINK_MS: u64 = 400;

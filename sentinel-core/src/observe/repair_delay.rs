@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{HostPort, NodeId};
 
-use crate::model::instance::{InstanceFacts, ReplicationLink};
 use crate::commit::{Group, State};
+use crate::model::instance::{InstanceFacts, ReplicationLink};
 use crate::time::MonoTime;
 
 /// Files of the other sentinels are waited for this long: each is proposed as soon as its sentinel is in the group.

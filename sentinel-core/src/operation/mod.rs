@@ -5,8 +5,8 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 use smol_str::SmolStr;
 
-use crate::commit::{Group, Phase, Plan, State};
 use crate::commit::disabled::Standstill;
+use crate::commit::{Group, Phase, Plan, State};
 use crate::time::MonoTime;
 
 mod recheck;

@@ -2,12 +2,12 @@
 
 use sentinel_proto::types::{HostPort, MasterName};
 
-use crate::decide::quorum::sync::Level;
 use super::why::{Explanation, Obstacle, Stage};
-use crate::model::durability::Blocker;
-use crate::decide::groups::Hold;
 use crate::commit::RefusalReason;
 use crate::commit::disabled::Standstill;
+use crate::decide::groups::Hold;
+use crate::decide::quorum::sync::Level;
+use crate::model::durability::Blocker;
 
 impl Stage {
     /// For programs.

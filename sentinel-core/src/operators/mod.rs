@@ -1,8 +1,8 @@
 //! What operators ask: explanations, and requests that become log entries.
 
+mod advice;
 pub mod drain;
 pub mod requests;
-mod advice;
 mod server_notes;
 mod why;
 

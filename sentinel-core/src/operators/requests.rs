@@ -4,11 +4,11 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::reply::members::gid_text;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
+use crate::commit::disabled::BY_OPERATOR;
+use crate::commit::{Command, Downtime, Group, LedgerChange, OptionChange, Rejection, Signature, State};
 use crate::model::history::Truth;
 use crate::model::hostnames::Names;
 use crate::observe::preflight::{Finding, Surveyed, sync};
-use crate::commit::{Command, Downtime, Group, LedgerChange, OptionChange, Rejection, Signature, State};
-use crate::commit::disabled::BY_OPERATOR;
 
 /// Why `durability` is refused during an upgrade.
 pub const DURABILITY_NEEDS_UPGRADE: &str =

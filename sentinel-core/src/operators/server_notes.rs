@@ -2,12 +2,12 @@
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
+use crate::commit::Group;
 use crate::decide::data::protection::{Overwrite, overwrite};
 use crate::decide::data::selection::better_than_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::GroupSoft;
 use crate::model::instance::ReplicationLink;
-use crate::commit::Group;
 use crate::time::MonoTime;
 
 /// Something about one server.

@@ -14,18 +14,18 @@ use std::sync::Arc;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use crate::decide::quorum::open::{self, Council, REPORT_PATIENCE_MS};
 use super::server_notes::{Remark, remarks};
-use crate::model::durability::Blocker;
+use crate::commit::disabled::standstill;
+use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::decide::groups::GroupSoft;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::Hold;
 use crate::decide::groups::candidates::Occasion;
+use crate::decide::quorum::open::{self, Council, REPORT_PATIENCE_MS};
+use crate::model::durability::Blocker;
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
-use crate::commit::disabled::standstill;
-use crate::time::MonoTime;
 use crate::observe::delegation::{counts, watches_here};
+use crate::time::MonoTime;
 
 /// How a master is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -256,7 +256,11 @@ impl GroupsCore {
         let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
         Some(match said.or_else(asked)? {
             Hold::Unproven(blocker)
-                if crate::decide::quorum::sync::all_answer(group, &subject.view(group, now, wall), &blocker) =>
+                if crate::decide::quorum::sync::all_answer(
+                    group,
+                    &subject.view(group, now, wall),
+                    &blocker,
+                ) =>
             {
                 Obstacle::NoneProven(blocker)
             }
@@ -288,7 +292,8 @@ impl GroupsCore {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
             Hold::Unsettled(_) => {
-                let at = crate::observe::repair_delay::settled_at(group, soft.config_since, self.presence, true);
+                let at =
+                    crate::observe::repair_delay::settled_at(group, soft.config_since, self.presence, true);
                 at.map(|at| at.ms_since(now))
             }
             Hold::Witness(_)

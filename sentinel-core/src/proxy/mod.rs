@@ -9,13 +9,13 @@
 //! An error reply does not prove that a command had no effect, and servers differ in what they leave behind. The proxy then asks
 //! the server with a hidden request, or does not move the connection.
 
-pub mod route;
 mod blocking;
 mod commands;
 mod connection;
 mod memory;
 mod pace;
 pub mod replicas;
+pub mod route;
 mod scripts;
 mod server;
 mod settings;

@@ -6,33 +6,58 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::NodeId;
 
-use super::context::{Context, Flow, Reply, LOOK_AGAIN_MS, Stop};
+use super::context::{Context, Flow, LOOK_AGAIN_MS, Reply, Stop};
 use super::procedure::Strategy;
 use super::steps::promote::{Comparison, Promotion};
 use super::steps::{rollback, select, switch};
 use super::work::Origin;
-use crate::decide::data::restart::{Verdict, verdict};
-use crate::deadlines::ANSWERING_MS;
-use crate::model::instance::InstanceFacts;
-use crate::decide::quorum::{is_just_back, is_seen_serving, witness};
 use crate::commit::{Plan, PlanOutcome};
+use crate::deadlines::ANSWERING_MS;
+use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::quorum::{is_just_back, is_seen_serving, witness};
+use crate::model::instance::InstanceFacts;
 
 #[derive(Debug)]
-pub(super) struct Automatic { promotion: Promotion }
+pub(super) struct Automatic {
+    promotion: Promotion,
+}
 
 impl Strategy for Automatic {
     fn select(cx: &mut Context<'_>, plan: &Plan) {
-        if has_recovered(cx, plan) { cx.close(plan, PlanOutcome::MasterReturned); } else if is_recovering(cx) { cx.wake_in(LOOK_AGAIN_MS); } else { select::step(cx, plan); }
+        if has_recovered(cx, plan) {
+            cx.close(plan, PlanOutcome::MasterReturned);
+        } else if is_recovering(cx) {
+            cx.wake_in(LOOK_AGAIN_MS);
+        } else {
+            select::step(cx, plan);
+        }
     }
 
-    fn start(_: &Context<'_>, promotion: Promotion) -> Self { Self { promotion } }
+    fn start(_: &Context<'_>, promotion: Promotion) -> Self {
+        Self { promotion }
+    }
 
-fn promotion(&mut self) -> &mut Promotion { &mut self.promotion }
+    fn promotion(&mut self) -> &mut Promotion {
+        &mut self.promotion
+    }
 
-fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {self.promotion.take(cx, reply, rollback.is_some());
-rollback }
+    fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        reply: &Reply<'_>,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
+        self.promotion.take(cx, reply, rollback.is_some());
+        rollback
+    }
 
-fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, mut rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {let promotion = &mut self.promotion;
+    fn act(
+        &mut self,
+        cx: &mut Context<'_>,
+        plan: &Plan,
+        mut rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
+        let promotion = &mut self.promotion;
         let has_recovered = has_recovered(cx, plan);
         if !has_recovered
             && rollback
@@ -54,7 +79,7 @@ fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, mut rollback: Option<PlanOu
         if let Err(Stop::Abort(outcome)) = flow {
             rollback = rollback::step(cx, plan, promotion, None, outcome);
         }
-rollback
+        rollback
     }
 }
 
@@ -117,14 +142,24 @@ fn is_recovering(cx: &Context<'_>) -> bool {
 fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
     // The sentinel that opened the plan may not have reached this replica.
     let feeds_a_replica = witness(cx.group, cx.soft, cx.now).is_some();
-    let is_reason_gone = || others_are_cut_off(cx, plan) || is_heard_again(cx, plan) || is_restart_accepted(cx, plan);
-    feeds_a_replica || cx.facts(&plan.old_address).is_some_and(is_healthy_master) && is_reason_gone() && rollback::may_stay_master(cx, plan)
+    let is_reason_gone =
+        || others_are_cut_off(cx, plan) || is_heard_again(cx, plan) || is_restart_accepted(cx, plan);
+    feeds_a_replica
+        || cx.facts(&plan.old_address).is_some_and(is_healthy_master)
+            && is_reason_gone()
+            && rollback::may_stay_master(cx, plan)
 }
 
 /// A fenced master counts too, because it is made writable when the plan has ended.
 fn is_healthy_master(master: &InstanceFacts) -> bool {
-    let report = master.report.as_ref().filter(|report| report.at >= master.class_since);
-    master.connected && master.class == EvidenceClass::Alive && master.silent_since.is_none() && master.sdown_since.is_none()
+    let report = master
+        .report
+        .as_ref()
+        .filter(|report| report.at >= master.class_since);
+    master.connected
+        && master.class == EvidenceClass::Alive
+        && master.silent_since.is_none()
+        && master.sdown_since.is_none()
         && report.is_some_and(|report| report.role == ReportedRole::Master || master.follows_itself())
 }
 
@@ -133,15 +168,21 @@ fn others_are_cut_off(cx: &Context<'_>, plan: &Plan) -> bool {
     // Their opinions may not have reached this node, but the plan records what they saw.
     (cx.soft.opinions.values().any(|(opinion, _)| opinion.down) || has_evidence(plan, is_down))
         && is_seen_serving(cx.group, cx.soft, cx.now)
-        && !has_evidence(plan, |class| matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole))
+        && !has_evidence(plan, |class| {
+            matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole)
+        })
 }
 
 /// Whether the master restarted with less data, and the log has accepted the new process since.
 fn is_restart_accepted(cx: &Context<'_>, plan: &Plan) -> bool {
-    has_evidence(plan, |class| class == EvidenceClass::Foreign) && !cx.view().is_classic() && cx.view().is_recorded_process(&plan.old_address)
+    has_evidence(plan, |class| class == EvidenceClass::Foreign)
+        && !cx.view().is_classic()
+        && cx.view().is_recorded_process(&plan.old_address)
 }
 
-fn has_evidence(plan: &Plan, is: fn(EvidenceClass) -> bool) -> bool { plan.evidence.iter().any(|evidence| is(evidence.class)) }
+fn has_evidence(plan: &Plan, is: fn(EvidenceClass) -> bool) -> bool {
+    plan.evidence.iter().any(|evidence| is(evidence.class))
+}
 
 /// Whether this node was among those that lost the master, or all of those hear it now.
 fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {

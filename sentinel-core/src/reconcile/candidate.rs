@@ -5,9 +5,9 @@ use std::sync::Arc;
 use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
+use crate::commit::{Plan, PlanCause};
 use crate::decide::groups::candidates::Candidate;
 use crate::model::instance::{InstanceFacts, Instances, Shown};
-use crate::commit::{Plan, PlanCause};
 
 /// Every sentinel keeps this, because any of them may take the plan over.
 #[derive(Debug, Default)]

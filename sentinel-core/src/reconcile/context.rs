@@ -6,6 +6,7 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::work::{InFlight, Work};
+use crate::commit::{Command, Conclusion, Group, Plan, PlanOutcome};
 use crate::decide::data::GroupView;
 use crate::decide::data::gate::{self, RoleChange};
 use crate::decide::data::selection::Selection;
@@ -14,7 +15,6 @@ use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Guard, Operation, OperationResult, PERMITS_LAST_MS, Remembered};
-use crate::commit::{Command, Conclusion, Group, Plan, PlanOutcome};
 use crate::time::MonoTime;
 
 /// How often to look again while waiting for a monitor's report.

@@ -26,18 +26,18 @@ use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
 use super::context::{Context, Flow, Reply, Stop, WAIT, aborted};
-use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned};
 use super::procedure::Strategy;
+use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned};
 use super::steps::promote::{Promotion, announce};
 use super::steps::reconfigure::Releases;
 use super::steps::revoke::Revocation;
 use super::steps::{hold, rollback, select, switch};
+use crate::commit::{Plan, PlanOutcome};
 use crate::decide::data::Loss;
 use crate::decide::data::unrelated::is_unrelated;
+use crate::decide::quorum::witness;
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
-use crate::decide::quorum::witness;
-use crate::commit::{Plan, PlanOutcome};
 use crate::time::MonoTime;
 
 /// No hand-over starts with less than this left of `failover-timeout`.
@@ -97,13 +97,30 @@ enum Claim {
 
 impl Strategy for Coordinated {
     fn start(cx: &Context<'_>, promotion: Promotion) -> Self {
-        let stage = match cx.work.tenure.may_have_begun() { true => Stage::Unknown { was_refused: false }, false => Stage::Ready };
-        Self { stage, promotion, revocation: Revocation::new(cx), releases: Releases::default(), replid: None, master_follows: None }
+        let stage = match cx.work.tenure.may_have_begun() {
+            true => Stage::Unknown { was_refused: false },
+            false => Stage::Ready,
+        };
+        Self {
+            stage,
+            promotion,
+            revocation: Revocation::new(cx),
+            releases: Releases::default(),
+            replid: None,
+            master_follows: None,
+        }
     }
 
-fn promotion(&mut self) -> &mut Promotion { &mut self.promotion }
+    fn promotion(&mut self) -> &mut Promotion {
+        &mut self.promotion
+    }
 
-fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {
+    fn act(
+        &mut self,
+        cx: &mut Context<'_>,
+        plan: &Plan,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
         // While the old master is still a master, a replica that reports that role was promoted manually.
         let expects_promotion = matches!(self.stage, Stage::Demoted { .. } | Stage::Fallback);
         self.revocation.observe(cx, plan, &self.promotion.replica);
@@ -154,7 +171,9 @@ fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, rollback: Option<PlanOutcom
         rollback
     }
 
-fn into_releases(self) -> Option<Releases> { (self.stage != Stage::Fallback).then_some(self.releases) }
+    fn into_releases(self) -> Option<Releases> {
+        (self.stage != Stage::Fallback).then_some(self.releases)
+    }
 }
 
 impl Coordinated {

@@ -13,17 +13,42 @@ use crate::commit::{Plan, PlanOutcome};
 
 /// The progress on the chosen replica and on the old master.
 #[derive(Debug)]
-pub(super) struct Forced { promotion: Promotion, revocation: Revocation }
+pub(super) struct Forced {
+    promotion: Promotion,
+    revocation: Revocation,
+}
 
 impl Strategy for Forced {
-    fn start(cx: &Context<'_>, promotion: Promotion) -> Self { Self { promotion, revocation: Revocation::new(cx) } }
+    fn start(cx: &Context<'_>, promotion: Promotion) -> Self {
+        Self {
+            promotion,
+            revocation: Revocation::new(cx),
+        }
+    }
 
-fn promotion(&mut self) -> &mut Promotion { &mut self.promotion }
+    fn promotion(&mut self) -> &mut Promotion {
+        &mut self.promotion
+    }
 
-fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {self.revocation.take(cx, &mut self.promotion, reply, rollback) }
+    fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        reply: &Reply<'_>,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
+        self.revocation.take(cx, &mut self.promotion, reply, rollback)
+    }
 
-fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, rollback: Option<PlanOutcome>) -> Option<PlanOutcome> {
-let Self { promotion, revocation } = self;
+    fn act(
+        &mut self,
+        cx: &mut Context<'_>,
+        plan: &Plan,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome> {
+        let Self {
+            promotion,
+            revocation,
+        } = self;
         revocation.observe(cx, plan, &promotion.replica);
         promotion.observe(cx, plan, true);
         let outcome = rollback.or_else(|| aborted(promote(cx, plan, promotion, revocation)))?;

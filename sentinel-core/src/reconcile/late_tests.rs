@@ -8,12 +8,12 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::{HostPort, NodeId, WallTime};
 
+use crate::commit::{Command, PlanCause, State, apply};
+use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
-use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
 use crate::operation::*;
-use crate::commit::{Command, PlanCause, State, apply};
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! Nothing is done about a name that may not be acted on, or that this node does not watch.
 
 use super::*;
-use crate::fixture::{every_membership, watched_by};
-use crate::decide::groups::proposal::Proposing;
-use crate::model::history::{Position, Record};
 use crate::commit::Membership;
+use crate::decide::groups::proposal::Proposing;
+use crate::fixture::{every_membership, watched_by};
+use crate::model::history::{Position, Record};
 
 /// A group with a plan in this phase, executed by this node; a replica that goes astray; and a dead executor.
 fn busy(phase: usize, executor: NodeId) -> World {

@@ -20,18 +20,32 @@ use crate::commit::{Phase, Plan, PlanOutcome};
 ///
 /// `rollback` is the outcome with which a rollback in progress will close the plan. Methods return its new value.
 pub(super) trait Strategy: Sized {
-    fn select(cx: &mut Context<'_>, plan: &Plan) { select::step(cx, plan); }
+    fn select(cx: &mut Context<'_>, plan: &Plan) {
+        select::step(cx, plan);
+    }
 
     fn start(cx: &Context<'_>, promotion: Promotion) -> Self;
 
     fn promotion(&mut self) -> &mut Promotion;
 
-    fn act(&mut self, cx: &mut Context<'_>, plan: &Plan, rollback: Option<PlanOutcome>) -> Option<PlanOutcome>;
+    fn act(
+        &mut self,
+        cx: &mut Context<'_>,
+        plan: &Plan,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome>;
 
-    fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, rollback: Option<PlanOutcome>) -> Option<PlanOutcome>;
+    fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        reply: &Reply<'_>,
+        rollback: Option<PlanOutcome>,
+    ) -> Option<PlanOutcome>;
 
     /// The progress in releasing paused clients, if that continues after the switch.
-    fn into_releases(self) -> Option<Releases> { None }
+    fn into_releases(self) -> Option<Releases> {
+        None
+    }
 }
 
 #[derive(Debug, Default)]
@@ -75,14 +89,19 @@ impl<S: Strategy> Failover<S> {
     /// Makes the transitions that the log has committed.
     fn follow(mut self, cx: &Context<'_>, plan: &Plan) -> Self {
         let is_replaced = match &mut self {
-            Self::Promoting(strategy) | Self::RollingBack(strategy, _) => Some(&strategy.promotion().replica) != plan.phase.replica(),
+            Self::Promoting(strategy) | Self::RollingBack(strategy, _) => {
+                Some(&strategy.promotion().replica) != plan.phase.replica()
+            }
             Self::Selecting | Self::Reconfiguring(_) => false,
         };
         match (self, &plan.phase) {
             (Self::Selecting, Phase::Chosen { replica } | Phase::Switched { replica }) => {
                 Self::Promoting(Box::new(S::start(cx, Promotion::first(cx, replica)))).follow(cx, plan)
             }
-            (Self::Promoting(mut strategy) | Self::RollingBack(mut strategy, _), Phase::Chosen { replica }) if is_replaced => {
+            (
+                Self::Promoting(mut strategy) | Self::RollingBack(mut strategy, _),
+                Phase::Chosen { replica },
+            ) if is_replaced => {
                 *strategy.promotion() = Promotion::new(cx, replica);
                 Self::Promoting(strategy)
             }

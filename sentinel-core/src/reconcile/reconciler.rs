@@ -13,12 +13,12 @@ use super::steps::{hold, select};
 use super::sync::SyncFailover;
 use super::work::{Tenure, Work};
 use super::{repair, request, take_over};
+use crate::commit::{Group, Phase, Plan, PlanCause};
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{Executing, GroupSoft, GroupsCore, GroupsEffect};
-use crate::operation::{Crash, Guard, Operation, OperationResult, Wish};
-use crate::commit::{Group, Phase, Plan, PlanCause};
-use crate::time::MonoTime;
 use crate::observe::delegation::watches_here;
+use crate::operation::{Crash, Guard, Operation, OperationResult, Wish};
+use crate::time::MonoTime;
 
 /// Longer than the node takes for any command, including its time in the queue.
 const REPLY_PATIENCE_MS: u64 = 15_000;

@@ -10,13 +10,13 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::context::Context;
 use super::steps::select;
+use crate::commit::disabled::standstill;
+use crate::commit::{Command, PlanCause, State};
 use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
-use crate::operation::{NoChoice, Prospect, Wish};
-use crate::commit::{Command, PlanCause, State};
-use crate::commit::disabled::standstill;
 use crate::observe::delegation::{best_sighted, counts, watches_here};
+use crate::operation::{NoChoice, Prospect, Wish};
 
 /// Clients that may wait for one group.
 const MAX_QUESTIONS: usize = 16;

@@ -6,10 +6,10 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::{EvidenceClass, SentinelId};
 
 use super::*;
-use crate::engine::Engine;
-use crate::decide::groups::{GroupsEffect, GroupsInput};
-use crate::operation::Prospect;
 use crate::commit::{GroupOptions, Member, Membership, Outcome, apply};
+use crate::decide::groups::{GroupsEffect, GroupsInput};
+use crate::engine::Engine;
+use crate::operation::Prospect;
 use crate::time::MonoTime;
 
 const ME: NodeId = NodeId(1);

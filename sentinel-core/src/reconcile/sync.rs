@@ -20,21 +20,21 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::context::{Context, Flow, Input, LOOK_AGAIN_MS, Reply, Stop, WAIT};
-use super::repair::sync::{self, fence, is_due, receipts};
+use super::repair::sync::{self as repair, fence, is_due, receipts};
 use super::steps::hold;
 use super::steps::pause::{CatchUp, LONGEST_PAUSE_MS, Pause};
 use super::steps::promote::announce;
 use super::steps::reconfigure::Reconfiguration;
 use super::steps::switch::{LossBound, conclusion};
+use crate::commit::{Conclusion, LedgerChange, Phase, Plan, PlanCause, PlanOutcome, Step};
+use crate::deadlines::silence_ms;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::sync;
-use crate::deadlines::silence_ms;
+use crate::decide::quorum::sync::is_replicating;
+use crate::decide::quorum::{is_seen_serving, witness};
 use crate::model::durability::{Ledger, Receipt};
 use crate::model::history::Position;
 use crate::operation::{Crash, Operation, OperationResult};
-use crate::decide::quorum::sync::is_replicating;
-use crate::decide::quorum::{is_seen_serving, witness};
-use crate::commit::{Conclusion, LedgerChange, Phase, Plan, PlanCause, PlanOutcome, Step};
 use crate::time::MonoTime;
 
 /// Short, because a successor pauses again. If it runs out, the old master is ahead when it is fenced, and is promoted again.
@@ -96,13 +96,13 @@ impl SyncFailover {
         match (&mut self.state, input, cx.group.ledger.as_deref()) {
             (State::Reconfiguring(reconfiguration), Input::Look, _) => {
                 reconfiguration.step(cx, plan);
-                sync::maintain(cx);
+                repair::maintain(cx);
             }
             (_, Input::Reply(reply), _) => self.take(cx, reply),
             (_, Input::Look, None) => {}
             (_, Input::Look, Some(ledger)) => {
                 cx.wake_in(LOOK_AGAIN_MS);
-                match self.act(cx, plan, &sync::upgraded(cx, ledger)) {
+                match self.act(cx, plan, &repair::upgraded(cx, ledger)) {
                     // The pause is ended first, because commands for a closed plan are not sent.
                     Err(Stop::Abort(_)) if self.owes_resume => self.pause.end(cx),
                     Err(Stop::Abort(outcome)) => cx.close(plan, outcome),
@@ -188,7 +188,7 @@ impl SyncFailover {
 
     fn begin_fencing(&mut self, cx: &mut Context<'_>, caught_up: Option<CatchUp>) -> Flow {
         self.state = State::Fencing(caught_up);
-        sync::forget_delays(cx);
+        repair::forget_delays(cx);
         Ok(())
     }
 
@@ -247,7 +247,7 @@ impl SyncFailover {
                 announce(cx, &server);
             }
         } else if !awaits_master && let Some(choice) = self.choice(cx, plan, ledger) {
-            sync::propose(cx, choice);
+            repair::propose(cx, choice);
         } else if age_ms > CHOICE_MS.saturating_add(cx.slack_ms.saturating_mul(3)) {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
@@ -330,7 +330,7 @@ impl SyncFailover {
                     }));
                     cx.crash_if_armed(Crash::AfterPromotion);
                 } else {
-                    sync::forget_receipt(cx, &server);
+                    repair::forget_receipt(cx, &server);
                     self.failed.insert(server);
                 }
             }
@@ -371,7 +371,7 @@ impl Promoted {
             conclusion,
             at: cx.wall,
         };
-        sync::propose(cx, change);
+        repair::propose(cx, change);
         WAIT
     }
 }

@@ -13,12 +13,12 @@ use operate::is_promotion;
 #[path = "coordinated_tests.rs"]
 mod coordinated;
 
+use crate::commit::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
+use crate::decide::groups::{Executing, GroupSoft, GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
-use crate::decide::groups::{Executing, GroupSoft, GroupsEffect, GroupsInput, Proposer};
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
 use crate::operation::*;
-use crate::commit::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
 use crate::time::MonoTime;
 
 #[path = "reconf_tests.rs"]
@@ -254,13 +254,14 @@ impl World {
             facts.is_shown = server.is_shown;
             facts.run_id = server.run_id.as_str().into();
             facts.priority = server.priority;
-            facts.shown = crate::model::instance::Shown::of(&server.info(), None, server.follows.clone(), self.now)
-                .map(|shown| {
-                    Arc::new(crate::model::instance::Shown {
-                        id: "".into(),
-                        ..shown
-                    })
-                });
+            facts.shown =
+                crate::model::instance::Shown::of(&server.info(), None, server.follows.clone(), self.now)
+                    .map(|shown| {
+                        Arc::new(crate::model::instance::Shown {
+                            id: "".into(),
+                            ..shown
+                        })
+                    });
             facts.sdown_since = (!server.up).then_some(self.now);
             facts.report = Some(Report {
                 role: if server.follows.is_none() {

@@ -10,9 +10,9 @@ use super::repair::Repairs;
 use super::repair::sync::LedgerWork;
 use super::request::Question;
 use super::steps::select::Inquiry;
+use crate::commit::{Group, Plan, PlanOutcome};
 use crate::decide::groups::proposal::Proposing;
 use crate::operation::{Guard, Operation, PlanMark};
-use crate::commit::{Group, Plan, PlanOutcome};
 use crate::time::MonoTime;
 
 /// A plan that is older than this when it is applied here may have been started before this node restarted.
@@ -137,24 +137,44 @@ impl Tenure {
             true => Sent::PerhapsByPredecessor,
             false => Sent::No,
         };
-        Self { of: (plan.failover_epoch, plan.executor_generation), started: cx.now, origin, is_inherited: is_resumed || !is_first_leader, sent, ..Self::default() }
+        Self {
+            of: (plan.failover_epoch, plan.executor_generation),
+            started: cx.now,
+            origin,
+            is_inherited: is_resumed || !is_first_leader,
+            sent,
+            ..Self::default()
+        }
     }
 
-    pub(super) fn may_have_begun(&self) -> bool { self.sent != Sent::No }
+    pub(super) fn may_have_begun(&self) -> bool {
+        self.sent != Sent::No
+    }
 
-    pub(super) fn has_sent(&self) -> bool { self.sent == Sent::ByThisNode }
+    pub(super) fn has_sent(&self) -> bool {
+        self.sent == Sent::ByThisNode
+    }
 }
 
 /// The process that proposed a plan has seen all of it, however late it was committed.
-fn is_proposer(cx: &Context<'_>, plan: &Plan) -> bool { cx.soft.own_plan.proposed == Some(plan.failover_epoch) }
+fn is_proposer(cx: &Context<'_>, plan: &Plan) -> bool {
+    cx.soft.own_plan.proposed == Some(plan.failover_epoch)
+}
 
 /// Whether the plan is older than this process.
-fn is_resumed(cx: &Context<'_>, plan: &Plan) -> bool { !is_proposer(cx, plan) && plan.age_ms(cx.wall) > cx.now.ms_since(cx.node.started) }
+fn is_resumed(cx: &Context<'_>, plan: &Plan) -> bool {
+    !is_proposer(cx, plan) && plan.age_ms(cx.wall) > cx.now.ms_since(cx.node.started)
+}
 
 /// When the plan was opened, if this process has certainly seen it from its beginning.
 fn witnessed_opening(cx: &Context<'_>, plan: &Plan) -> Option<MonoTime> {
-    let recent_ms = if plan.cause.revokes() { JUST_FORCED_MS } else { JUST_OPENED_MS };
+    let recent_ms = if plan.cause.revokes() {
+        JUST_FORCED_MS
+    } else {
+        JUST_OPENED_MS
+    };
     let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.executor_generation <= 1;
-    let is_witnessed = is_proposer(cx, plan) || !is_resumed(cx, plan) && (is_expected || plan.age_ms(cx.wall) <= recent_ms);
+    let is_witnessed =
+        is_proposer(cx, plan) || !is_resumed(cx, plan) && (is_expected || plan.age_ms(cx.wall) <= recent_ms);
     is_witnessed.then_some(cx.work.seen.as_ref()?.opened)
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use sentinel_core::clients::acl::{Policy, Users, load};
 
+use crate::config::atomic_replace::{self, Step};
 use crate::config::os_text;
-use crate::config::successor::{self, Step};
 
 /// Of a file that does not exist yet: it holds hashes of passwords. One that exists keeps its mode.
 const MODE: u32 = 0o600;
@@ -32,7 +32,7 @@ pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
 pub(super) fn write(path: &Path, lines: &[Vec<u8>]) -> Result<(), String> {
     let mut text = lines.join(&b'\n');
     text.push(b'\n');
-    successor::replace(path, &text, MODE, || Ok(())).map_err(|(step, error)| {
+    atomic_replace::replace(path, &text, MODE, || Ok(())).map_err(|(step, error)| {
         let doing = match step {
             Step::Open => "Opening temp",
             Step::Write => "Writing",

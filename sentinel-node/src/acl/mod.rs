@@ -24,8 +24,8 @@ use sentinel_core::clients::acl::{Denial, LogEntry, User, Users};
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clock::SharedClock;
 use crate::client_table::Clients;
+use crate::clock::SharedClock;
 use crate::config::{Config, policy, sha256};
 
 pub(crate) use logins::credentials;

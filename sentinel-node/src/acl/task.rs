@@ -8,8 +8,8 @@ use sentinel_core::clients::acl::{AclLog, Denial, LogEntry, Policy, Users};
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clock::SharedClock;
 use crate::client_table::Clients;
+use crate::clock::SharedClock;
 
 use super::logins::{Changed, Logins};
 use super::{Shared, file};

@@ -32,16 +32,16 @@ use actix::{Actor, Context, Handler, Message, Recipient, ResponseFuture};
 use futures::join;
 use raft_store::{Applied, RaftHandle, RaftRole, RaftStatus};
 use sentinel_core::clients::events::{Seen, of_entry, startup_events};
-use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::commit::{Change, State};
+use sentinel_core::decide::groups::GroupsInput;
 use sentinel_proto::{Event, MasterName, NodeId};
 use tokio::runtime;
 use tokio::sync::mpsc;
 
 use super::messages::{EventSink, StateApplied, ToQuorum};
+use crate::scripts::{ReconfigSink, client_reconfigs};
 use crate::views::counters;
 use crate::views::view::NodeView;
-use crate::scripts::{ReconfigSink, client_reconfigs};
 
 /// Messages waiting.
 pub const MAILBOX: usize = 16;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use actix::Message;
+use sentinel_core::commit::State;
 use sentinel_core::decide::groups::Reconf;
 use sentinel_core::decide::groups::{GroupsInput, Times};
 use sentinel_core::observe::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
-use sentinel_core::commit::State;
 use sentinel_proto::event::Event;
 use sentinel_proto::{HostPort, MasterName};
 

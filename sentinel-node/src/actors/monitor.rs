@@ -21,10 +21,10 @@ use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Sto
 use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::dns::Resolver;
-use crate::views::counters::Mailbox;
-use crate::views::view::{InstanceView, LastAnswer, ReportedRole};
 use crate::redis::link::LinkHandle;
 use crate::redis::probe::{Probe, ProbeRequest};
+use crate::views::counters::Mailbox;
+use crate::views::view::{InstanceView, LastAnswer, ReportedRole};
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 256;
@@ -403,8 +403,8 @@ pub fn instance_view(
 #[cfg(all(test, target_pointer_width = "64"))]
 mod tests {
     use actix::dev::ContextFut;
-    use sentinel_core::model::instance::Shown;
     use sentinel_core::commit::Group;
+    use sentinel_core::model::instance::Shown;
 
     use super::*;
 

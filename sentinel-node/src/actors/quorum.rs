@@ -12,14 +12,14 @@ use std::time::Duration;
 use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Recipient, ResponseFuture};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
-use sentinel_core::engine::Engine;
+use sentinel_core::commit::Command;
 use sentinel_core::decide::groups::{GroupsEffect, GroupsInput};
+use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{Attention, Conditions, Periods};
+use sentinel_core::observe::overload::Load;
 use sentinel_core::operation::{
     Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
 };
-use sentinel_core::observe::overload::Load;
-use sentinel_core::commit::Command;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
 use tokio::sync::oneshot;
@@ -29,11 +29,11 @@ use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
 use crate::peers::Peers;
+use crate::redis::host_limit::{Hosts, takes_turns};
+use crate::redis::link::LinkHandle;
 use crate::views::counters::{self, Mailbox};
 use crate::views::holds::Hold;
 use crate::views::view::{GroupView, InstanceKey, NodeView};
-use crate::redis::host_limit::{Hosts, takes_turns};
-use crate::redis::link::LinkHandle;
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 8192;

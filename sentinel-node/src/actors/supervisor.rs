@@ -14,10 +14,12 @@ use actix::prelude::SendError;
 use actix::{Actor, Addr, AsyncContext as _, Context, Handler, Recipient};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
-use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::observe::monitor::{Assignment, Attention, Conditions, MonitorCore, MonitorInput, hush_ms};
 use sentinel_core::commit::{Group, Plan, State};
+use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::delegation::{watchers_differ, watches_here};
+use sentinel_core::observe::monitor::{
+    Assignment, Attention, Conditions, MonitorCore, MonitorInput, hush_ms,
+};
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
@@ -30,11 +32,11 @@ use super::messages::{
 use super::monitor::{Monitor, MonitorPorts, instance_view};
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
-use crate::views::counters::Mailbox;
-use crate::views::view::{InstanceKey, InstanceView, NodeView};
 use crate::redis::hello::{HelloPort, HelloSink};
 use crate::redis::hello_link::{Failed, HelloLink};
 use crate::redis::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
+use crate::views::counters::Mailbox;
+use crate::views::view::{InstanceKey, InstanceView, NodeView};
 
 /// Messages that may wait.
 pub const MAILBOX: usize = 8192;

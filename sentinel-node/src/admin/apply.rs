@@ -8,13 +8,13 @@ use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::options::Takes;
 use sentinel_core::commit::{Command, Signature};
 
+use crate::changes::control::Write;
 use crate::config::declared::{Difference, Wanted, differences, remarks};
 use crate::config::{MasterConfig, NoIncludes, Role, parse};
-use crate::changes::control::Write;
 
+use super::failover::bad_query;
 use super::failure::Failure;
 use super::model::{Applied, Declared};
-use super::failover::bad_query;
 use super::routes::{Admin, DryRun, refused};
 
 /// What the text is called in errors.

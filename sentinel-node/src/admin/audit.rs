@@ -11,8 +11,8 @@ use sentinel_core::commit::audit::{Altered, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::failure::Failure;
 use super::failover::bad_query;
+use super::failure::Failure;
 use super::routes::Admin;
 
 /// Entries answered without `limit`.

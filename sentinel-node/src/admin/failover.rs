@@ -5,8 +5,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::operators::loss_text;
 use sentinel_core::commit::{Command, Signature};
+use sentinel_core::operators::loss_text;
 use sentinel_proto::command::FailoverKind;
 
 use sentinel_proto::{HostPort, MasterName};

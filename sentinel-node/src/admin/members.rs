@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use sentinel_core::commit::disabled::{BY_OPERATOR, Standstill};
 use sentinel_core::decide::groups::Hold;
 use sentinel_core::membership::{MemberShown, MembersShown, NameShown};
 use sentinel_core::operators::Obstacle;
-use sentinel_core::commit::disabled::{BY_OPERATOR, Standstill};
 use sentinel_proto::MasterName;
 use sentinel_proto::reply::members::gid_text;
 

@@ -8,8 +8,8 @@ mod servers;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sentinel_core::observe::infrastructure::Measured;
 use sentinel_core::membership::{MembersShown, NameShown, Role};
+use sentinel_core::observe::infrastructure::Measured;
 use sentinel_core::operators::Explanation;
 use sentinel_core::time::WallTime;
 

@@ -1,7 +1,7 @@
 //! Plans of the replicated state as JSON.
 
-use sentinel_core::decide::groups::Chronicle;
 use sentinel_core::commit::{ClosedPlan, Phase, Plan, PlanCause, State};
+use sentinel_core::decide::groups::Chronicle;
 
 use super::model;
 

@@ -10,8 +10,8 @@ use utoipa::ToSchema;
 
 use super::failure::Failure;
 use super::routes::{Admin, DryRun, refused};
-use crate::config::{self, Role};
 use crate::changes::control::{MembersWrite, Write};
+use crate::config::{self, Role};
 
 /// The state as a configuration file.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

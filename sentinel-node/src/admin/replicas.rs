@@ -9,9 +9,9 @@ use sentinel_core::commit::Signature;
 use sentinel_proto::HostPort;
 use serde::Deserialize;
 
+use super::failover::{address, bad_query};
 use super::failure::Failure;
 use super::model::Health;
-use super::failover::{address, bad_query};
 use super::routes::{Admin, allowed, changed};
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]

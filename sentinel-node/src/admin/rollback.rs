@@ -12,9 +12,9 @@ use serde::Deserialize;
 use crate::config::declared::{Difference, Wanted};
 
 use super::apply::shown;
+use super::failover::bad_query;
 use super::failure::Failure;
 use super::model::Applied;
-use super::failover::bad_query;
 use super::routes::{Admin, allowed, refused};
 
 /// A misspelt `dry_run` must not change anything.

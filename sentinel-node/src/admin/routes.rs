@@ -20,15 +20,17 @@ use utoipa_axum::routes;
 use super::recovery;
 use super::replicas;
 use crate::actors::why::WhyPort;
+use crate::changes::control::ControlError;
 use crate::clients::Context;
 use crate::config::Role;
 use crate::peers::SightPort;
-use crate::changes::control::ControlError;
 
 use super::access::Access;
 use super::check::{self, Surveyor};
 use super::failure::Failure;
-use super::{apply, audit, console, events, health, openapi, failover, roles, rollback, servers, reachability, why};
+use super::{
+    apply, audit, console, events, failover, health, openapi, reachability, roles, rollback, servers, why,
+};
 use super::{cluster, status};
 
 /// Of a request.

@@ -11,13 +11,13 @@ use sentinel_proto::HostPort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::changes::control::ControlError;
 use crate::config::Role;
 use crate::operations::Told;
-use crate::changes::control::ControlError;
 
+use super::failover::{address, bad_query};
 use super::failure::Failure;
 use super::model::Health;
-use super::failover::{address, bad_query};
 use super::routes::{Admin, changed, refused};
 
 /// `GET /v1/boot-role`.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use sentinel_core::membership::NameShown;
 use sentinel_core::commit::options::{OPTIONS, OptionRow, Takes};
 use sentinel_core::commit::{Group, GroupOptions};
+use sentinel_core::membership::NameShown;
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_proto::reply::info::MasterLine;
 use sentinel_proto::{EvidenceClass, HostPort};

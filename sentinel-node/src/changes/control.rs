@@ -1,8 +1,8 @@
 //! Writes that clients may ask for. RESP and admin requests go through [`Control`], never to an actor directly.
 
 use futures::future::BoxFuture;
-use sentinel_core::operation::NoChoice;
 use sentinel_core::commit::{Command, GroupOptions, Rejection, Signature, State};
+use sentinel_core::operation::NoChoice;
 use sentinel_core::operators::requests::Denial;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Authority, RaftHandle};
-use sentinel_core::operation::PERMITS_LAST_MS;
 use sentinel_core::commit::State;
+use sentinel_core::operation::PERMITS_LAST_MS;
 use tokio::sync::watch;
 
 use crate::clock::Moment;

@@ -5,13 +5,13 @@
 //! lines of the file --seeding-----------'
 //! ```
 
-pub mod majority;
 pub mod control;
 pub mod credentials;
-pub mod sync;
+pub mod majority;
 pub mod proposals;
 pub mod reset;
 pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;
+pub mod sync;
 pub mod withheld;

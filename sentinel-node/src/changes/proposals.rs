@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle, RaftStatus};
-use sentinel_core::reconcile::request;
-use sentinel_core::operation::Wish;
 use sentinel_core::commit::{Command, Rejection, Signature, State};
+use sentinel_core::operation::Wish;
+use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
 use sentinel_proto::reply::members::gid_text;
@@ -20,12 +20,12 @@ use tokio::runtime;
 use tokio::sync::watch;
 
 use crate::actors::quorum::ProposePort;
+use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write, signed};
+use crate::changes::majority::Backing;
+use crate::changes::reset::{GonePort, forget_replicas};
+use crate::changes::sync::{self, SurveyPort};
 use crate::clock::{Moment, SharedClock};
 use crate::deadlines::{NO_MAJORITY, TASK};
-use crate::changes::majority::Backing;
-use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write, signed};
-use crate::changes::sync::{self, SurveyPort};
-use crate::changes::reset::{GonePort, forget_replicas};
 
 /// Attempts to get a free failover epoch: others open failovers at the same time.
 const EPOCH_ATTEMPTS: usize = 16;

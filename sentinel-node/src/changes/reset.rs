@@ -11,9 +11,9 @@ use sentinel_proto::{HostPort, WallTime};
 
 use crate::deadlines::NO_MAJORITY;
 use crate::net::outgoing::Outgoing;
-use crate::views::view::NodeView;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::replication;
+use crate::views::view::NodeView;
 
 const GROUPS_AT_ONCE: usize = 32;
 

@@ -23,12 +23,12 @@ use sentinel_core::commit::{Phase, State};
 use tokio::time::sleep;
 
 use crate::acl::Acl;
+use crate::changes::rewriter::{Request, Requests};
+use crate::changes::seeding::Remembered;
 use crate::config::{
     Config, Own, Parameters, Rewritten, os_text, present_text, replace, rewritten, was_edited,
 };
 use crate::views::view::NodeView;
-use crate::changes::rewriter::{Request, Requests};
-use crate::changes::seeding::Remembered;
 
 /// Entries that come in quick succession are written together.
 const PAUSE: Duration = Duration::from_millis(250);

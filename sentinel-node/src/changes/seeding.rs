@@ -7,14 +7,14 @@ use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
 use sentinel_core::commit::{Command, GroupOptions, Rejection, Signature, State};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
+use crate::changes::control::signed;
+use crate::changes::withheld::{AGAIN_AFTER, Withheld, corrected_login, few_at_once, withhold};
 use crate::clock::SharedClock;
 use crate::config::{MasterConfig, seed};
 use crate::dns::Resolver;
 use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::is_master;
-use crate::changes::control::signed;
-use crate::changes::withheld::{AGAIN_AFTER, Withheld, corrected_login, few_at_once, withhold};
 
 use crate::config::authorship::{Comparison, compare, nearer};
 

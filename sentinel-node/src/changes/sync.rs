@@ -8,9 +8,9 @@ use actix::Recipient;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use raft_store::{Proposal, RaftHandle};
+use sentinel_core::commit::{Command, Group, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::preflight::Surveyed;
-use sentinel_core::commit::{Command, Group, State};
 use sentinel_core::operators::requests;
 use sentinel_proto::MasterName;
 

@@ -27,7 +27,11 @@ pub enum Invocation {
 /// What `--version` prints. Called as `redis-sentinel` (a link), it is the line that scripts read there.
 #[must_use]
 pub fn version(program: Option<&str>) -> String {
-    let (ours, theirs, bits) = (env!("CARGO_PKG_VERSION"), crate::config::REDIS_VERSION, usize::BITS);
+    let (ours, theirs, bits) = (
+        env!("CARGO_PKG_VERSION"),
+        crate::config::REDIS_VERSION,
+        usize::BITS,
+    );
     let name = program
         .and_then(|path| path.rsplit('/').next())
         .unwrap_or_default();

@@ -6,9 +6,9 @@ use sentinel_proto::MasterName;
 
 use crate::admin::check::Finding;
 
-use super::per_master::of_each;
 use super::http::Client;
 use super::output::{failed, json, print};
+use super::per_master::of_each;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct CheckArgs {

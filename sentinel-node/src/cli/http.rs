@@ -18,8 +18,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::target::Target;
 use crate::admin::model::Problem;
-use crate::deadlines::REQUEST;
 use crate::config::os_text;
+use crate::deadlines::REQUEST;
 use crate::net::dial::connect_any;
 use crate::net::stream::Stream;
 use crate::tls;

@@ -6,11 +6,11 @@ use sentinel_proto::MasterName;
 
 use crate::admin::model::{ClosedPlan, Master, Plan};
 
+use super::descriptions;
 use super::events::local;
 use super::http::{Client, encoded};
 use super::output::{failed, json, print};
 use super::render::{bytes, duration, row, table};
-use super::descriptions;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TimelineArgs {

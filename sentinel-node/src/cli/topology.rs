@@ -8,9 +8,9 @@ use sentinel_proto::MasterName;
 use crate::admin::model::{Downtime, Instance, Master};
 
 use super::downtime::line;
-use super::per_master::of_each;
 use super::http::Client;
 use super::output::{failed, json, print};
+use super::per_master::of_each;
 use super::render::{bytes, duration};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]

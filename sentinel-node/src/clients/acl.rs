@@ -3,7 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use sentinel_core::clients::acl::{CATEGORIES, Denial, Denied, LogEntry, Reason, Selector, User, commands_in};
+use sentinel_core::clients::acl::{
+    CATEGORIES, Denial, Denied, LogEntry, Reason, Selector, User, commands_in,
+};
 use sentinel_proto::command::{AclRequest, CommandSpec, Renames};
 use sentinel_proto::reply::{ErrorReply, acl as texts, help};
 use sentinel_proto::resp::Frame;

@@ -16,6 +16,9 @@ use tokio::io::AsyncWriteExt as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::acl::{Acl, AclSettings};
+use crate::changes::control::Control;
+use crate::changes::credentials::CredentialStore;
+use crate::changes::rewriter::Rewriter;
 use crate::clock::SharedClock;
 use crate::config::{BindAddress, BufferLimits, Config, StaleReads};
 use crate::net::stream::Stream;
@@ -23,9 +26,6 @@ use crate::operations::Operations;
 use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
 use crate::views::view::NodeView;
-use crate::changes::control::Control;
-use crate::changes::credentials::CredentialStore;
-use crate::changes::rewriter::Rewriter;
 
 use super::pause::Pause;
 use super::rates::Rates;

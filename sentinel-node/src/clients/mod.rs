@@ -18,6 +18,7 @@
 //! References: networking.c `processInputBuffer`, `clientAcceptHandler`; sentinel.c `sentinelCommand`.
 
 mod acl;
+mod address_wait;
 mod audit;
 mod connection;
 mod context;
@@ -34,7 +35,6 @@ mod rates;
 mod sentinel;
 mod session;
 mod sockets;
-mod address_wait;
 #[cfg(test)]
 mod tests;
 mod thread;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use sentinel_core::clients::boot_role::{BootRole, Starting};
-use sentinel_core::commit::{Command, Group};
 use sentinel_core::clients::scripts::{ScriptJob, ScriptPhase};
+use sentinel_core::commit::{Command, Group};
 use sentinel_proto::command::{
     FailoverKind, MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply,
 };
@@ -16,8 +16,8 @@ use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
 use sentinel_proto::resp::{Frame, parse_integer};
 use sentinel_proto::{HostPort, MasterName, glob};
 
-use crate::views::tuning::Tuning;
 use crate::changes::control::{MembersWrite, Write};
+use crate::views::tuning::Tuning;
 
 use super::audit;
 

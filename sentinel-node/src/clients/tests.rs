@@ -16,11 +16,11 @@ use tokio_util::sync::CancellationToken;
 use super::dispatch::{Action, dispatch};
 use super::session::Session;
 use super::{Context, NoPeers, Settings};
+use crate::changes::control::{Answer, Control, ControlError, Write};
 use crate::clock::{Moment, SystemClock};
 use crate::config::Config;
 use crate::pubsub::Hub;
 use crate::views::view::NodeView;
-use crate::changes::control::{Answer, Control, ControlError, Write};
 
 /// Dispatch must not get as far as a write.
 struct NoWrites;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use raft_store::{Generation, RaftRole, RaftStatus};
-use sentinel_core::membership::{Config, RaftFacts};
 use sentinel_core::commit::State;
+use sentinel_core::membership::{Config, RaftFacts};
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::views::view::NodeView;

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle};
-use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
 use sentinel_core::commit::{Command, Signature, State};
+use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
 use sentinel_proto::SentinelId;
 use sentinel_proto::peer::SIGNATURES_SINCE;
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, News};
-use crate::views::view::NodeView;
 use crate::changes::control::{ControlError, MembersWrite, signed};
 use crate::changes::proposals::MembersPort;
+use crate::views::view::NodeView;
 use sentinel_core::membership::recovery::{self, RecoverRefusal};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::NodeId;

@@ -11,8 +11,8 @@ use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::mpsc;
 
 use crate::peers::{self, PeerPorts};
-use crate::views::counters::Mailbox;
 use crate::redis::hello::{HelloNews, PublishResult};
+use crate::views::counters::Mailbox;
 
 /// Inputs waiting. Members say little; but at a start the hellos about all names come at once, eight for each. With less room those
 /// of the same names would be lost each time, and these never be settled.

@@ -13,12 +13,12 @@
 //! * The queue is bounded. What comes from connections is told once: when it is full, the connections are made anew, so that
 //!   nothing is believed that is not so.
 
+mod allowlist;
 mod facts;
 mod handle;
 mod inputs;
 mod merging;
 mod proposing;
-mod allowlist;
 mod task;
 
 pub use handle::MembersHandle;

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
+use sentinel_core::commit::bootstrap::{founded, refounded};
+use sentinel_core::commit::{Command, Member, State};
 use sentinel_core::membership::{
     BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
     recovery, rest_after_look_ms,
 };
 use sentinel_core::model::hostnames::Names;
-use sentinel_core::commit::bootstrap::{founded, refounded};
-use sentinel_core::commit::{Command, Member, State};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::{LeftBecause, MergeMessage, Statement};
 use sentinel_proto::{HostPort, MasterName, NodeId};
@@ -23,7 +23,7 @@ use tokio::task::AbortHandle;
 use super::handle::MembersHandle;
 use super::inputs::{Inputs, News, Received};
 use super::proposing::propose_all;
-use super::{facts, merging, allowlist};
+use super::{allowlist, facts, merging};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
 use crate::deadlines::{NO_MAJORITY, STEP};

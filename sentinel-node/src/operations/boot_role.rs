@@ -1,12 +1,12 @@
 //! The role that a starting server should take: see [`sentinel_core::clients::boot_role`].
 
 use sentinel_core::clients::boot_role::{BootRole, LiveMaster, Running, Starting, boot_role};
-use sentinel_core::model::history::Position;
 use sentinel_core::commit::Group;
+use sentinel_core::model::history::Position;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 
-use crate::views::view::ReportedRole;
 use crate::changes::control::ControlError;
+use crate::views::view::ReportedRole;
 
 use super::Operations;
 use crate::views::instances::Reader;

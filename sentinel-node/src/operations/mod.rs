@@ -11,16 +11,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sentinel_core::commit::{Command, Signature};
 use sentinel_core::clients::stale_reads::StaleReads;
+use sentinel_core::commit::{Command, Signature};
 use sentinel_proto::MasterName;
 
 pub(crate) use boot_role::Told;
 
+use crate::changes::control::{Control, ControlError, Write};
 use crate::clock::SharedClock;
 use crate::views::instances::Reader;
 use crate::views::view::NodeView;
-use crate::changes::control::{Control, ControlError, Write};
 
 /// Provisioning scripts send commands as soon as the sentinels list each other. Those wait this long for the cluster to form.
 const FORMING_WAIT: Duration = Duration::from_secs(8);

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use sentinel_core::operators::drain::{Drained, Seen, drained, marking, successors};
-use sentinel_core::observe::preflight::sync::SILENT_S;
 use sentinel_core::commit::{Group, Rejection, Signature};
+use sentinel_core::observe::preflight::sync::SILENT_S;
+use sentinel_core::operators::drain::{Drained, Seen, drained, marking, successors};
 use sentinel_core::operators::requests;
 use sentinel_proto::command::FailoverKind;
 use sentinel_proto::peer::DRAIN_MARKS_SINCE;
 use sentinel_proto::{HostPort, MasterName};
 
 use super::{Operations, Result};
+use crate::changes::control::{ControlError, Write};
 use crate::views::instances::Reader;
 use crate::views::view::ReportedRole;
-use crate::changes::control::{ControlError, Write};
 
 impl Operations {
     /// Says whether the server may be stopped. Unless this is a `dry_run`, marks it as draining, and starts a failover if it is the

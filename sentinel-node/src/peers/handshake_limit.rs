@@ -11,8 +11,8 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::warnings::Complaints;
 use super::eviction::one_too_many;
+use super::warnings::Complaints;
 use crate::clock::SharedClock;
 
 /// Handshakes at the same time: a group has at most some dozens of sentinels, which do not all come at once.

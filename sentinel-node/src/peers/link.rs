@@ -31,14 +31,14 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _, ReadHalf, split};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, timeout};
 
-use super::rate_limit::Allowance;
-use super::handshake_limit::Pass;
 use super::frame::{Encoded, FrameError, FrameReader, MAX_STATEMENT_BYTES, PIECE_BYTES, encode, next_piece};
 use super::handshake::{Ended, Greeted, greet, same_id, send};
+use super::handshake_limit::Pass;
 use super::keys::Role;
+use super::rate_limit::Allowance;
+use super::reachability::look;
 use super::registry::{Note, Verdict};
 use super::service::{Said, Shared};
-use super::reachability::look;
 use crate::clock::Moment;
 use crate::net::stream::Stream;
 

@@ -25,34 +25,34 @@
 //! [`sentinel_core::membership::liveness`] (s_down of sentinels).
 
 mod accept;
-mod rate_limit;
-mod warnings;
-mod eviction;
+mod allowlist;
 mod dial;
-mod handshake_limit;
+mod eviction;
 mod frame;
 mod handshake;
+mod handshake_limit;
 mod keys;
 mod link;
 mod own_address;
 mod ports;
-mod allowlist;
+mod rate_limit;
+mod reachability;
 mod registry;
 mod service;
 mod settings;
-mod reachability;
 mod transport;
+mod warnings;
 
 pub use accept::PeerAcceptor;
+pub use allowlist::{Roll, RollEntry};
 pub(crate) use dial::{refusal, upgrade_request};
 pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};
 pub use ports::{LineIs, Met, PeerPorts, RaftService};
-pub use allowlist::{Roll, RollEntry};
+pub use reachability::SightPort;
 pub use service::Peers;
 pub use settings::{PeerSecret, PeerSettings, PeerTiming};
-pub use reachability::SightPort;
 pub use transport::PeerTransport;
 
 #[cfg(test)]

@@ -14,14 +14,14 @@ use tokio::sync::{mpsc, oneshot};
 use crate::views::view::PeerView;
 use sentinel_core::observe::infrastructure::{Infrastructure, Measured, Measurements};
 
-use super::rate_limit::Allowance;
-use super::warnings::Complaints;
-use super::eviction::one_too_many;
 use super::dial::Dialer;
+use super::eviction::one_too_many;
 use super::link::{Link, Via};
 use super::ports::{LineIs, Met};
+use super::rate_limit::Allowance;
 use super::service::{Routes, Shared};
 use super::settings::Live;
+use super::warnings::Complaints;
 
 /// How often members, s_down and snapshots are looked at without a reason.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -17,11 +17,11 @@ use crate::acl::Acl;
 use crate::clock::SharedClock;
 use crate::views::view::NodeView;
 
-use super::handshake_limit::Door;
+use super::allowlist::{Book, Roll};
 use super::frame::{Encoded, MAX_STATEMENT_BYTES, encode};
+use super::handshake_limit::Door;
 use super::link::{Link, ONE_WAY};
 use super::ports::{PeerPorts, RaftService};
-use super::allowlist::{Book, Roll};
 use super::registry::{Note, Roster};
 use super::settings::{Live, PeerSettings};
 use super::transport::PeerTransport;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use bytes::BytesMut;
-use sentinel_core::proxy::Memory;
 use sentinel_core::model::durability::Mode;
+use sentinel_core::proxy::Memory;
 use sentinel_core::proxy::route::Route;
 use sentinel_proto::resp::{Frame, encode_command};
 use tokio::sync::{mpsc, oneshot, watch};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use sentinel_core::deadlines::{ANSWERING_MS, LEAVE_REPLICA_MS};
-use sentinel_core::proxy::replicas::{Report, usable};
 use sentinel_core::model::durability::Mode;
+use sentinel_core::proxy::replicas::{Report, usable};
 use sentinel_core::proxy::route::Route;
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName};

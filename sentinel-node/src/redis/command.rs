@@ -22,8 +22,8 @@ use super::channel::{Channel, Relay};
 use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Retirement};
-use super::recheck::{AT_ONCE, look, look_ahead};
 use super::operate;
+use super::recheck::{AT_ONCE, look, look_ahead};
 
 use crate::clock::Moment;
 use crate::deadlines::{CONNECT, PROBE_REPLY};

@@ -12,10 +12,10 @@ use tokio::task::JoinHandle;
 use tokio::time::error::Elapsed;
 
 use super::channel::{Channel, Relay, send};
-use super::pipeline::{Dialogue, Failure};
 use super::link::LinkSettings;
-use super::recheck::Ahead;
 use super::local_errors;
+use super::pipeline::{Dialogue, Failure};
+use super::recheck::Ahead;
 use super::reply;
 use crate::clock::Moment;
 use crate::deadlines::STEP;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::FutureExt as _;
-use sentinel_core::observe::monitor::MonitorInput;
 use sentinel_core::commit::GroupOptions;
+use sentinel_core::observe::monitor::MonitorInput;
 use sentinel_proto::resp::{FrameDecoder, Limits};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

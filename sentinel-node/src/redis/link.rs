@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use futures::future::BoxFuture;
+use sentinel_core::commit::GroupOptions;
 use sentinel_core::observe::monitor::MonitorInput;
 use sentinel_core::operation::{Operation, OperationResult};
-use sentinel_core::commit::GroupOptions;
 use sentinel_proto::{HostPort, SentinelId};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -7,10 +7,8 @@
 
 mod channel;
 mod command;
-mod warnings;
 mod connect;
 mod coordinated;
-pub(crate) mod pipeline;
 #[cfg(test)]
 mod fake;
 pub mod hello;
@@ -18,10 +16,12 @@ pub mod hello_link;
 pub mod host_limit;
 pub mod info_text;
 pub mod link;
-mod recheck;
-mod operate;
 mod local_errors;
+mod operate;
+pub(crate) mod pipeline;
 pub mod probe;
+mod recheck;
 mod reply;
-mod sync;
 pub(crate) mod survey;
+mod sync;
+mod warnings;

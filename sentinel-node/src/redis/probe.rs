@@ -33,13 +33,13 @@ use sentinel_proto::resp::Frame;
 use tokio::time::Sleep;
 
 use super::channel::{Relay, Relayed};
-use super::warnings::Complaint;
 use super::connect::{Conversation, converse};
-use super::pipeline::{Dialogue, Failure, Incoming};
 use super::hello::{Hearing, HelloPort, PublishResult, SharedHearing};
 use super::info_text::InfoText;
 use super::link::LinkSettings;
+use super::pipeline::{Dialogue, Failure, Incoming};
 use super::reply;
+use super::warnings::Complaint;
 
 /// When hellos are asked for again.
 struct Waits {

@@ -10,8 +10,8 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::Frame;
 
 use super::connect::converse;
-use super::pipeline::{Dialogue, Failure};
 use super::link::LinkSettings;
+use super::pipeline::{Dialogue, Failure};
 use super::reply::frame_error;
 
 use crate::deadlines::{CONNECT, STEP, TASK};

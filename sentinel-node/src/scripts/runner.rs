@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 
 use crate::clock::SharedClock;
 use crate::pubsub::Hub;
-use crate::views::view::NodeView;
 use crate::service::title;
+use crate::views::view::NodeView;
 
 /// What starting a process came to.
 type Start = (JobId, io::Result<Child>);

@@ -6,8 +6,8 @@ use std::thread::JoinHandle;
 use actix::{Actor, AsyncContext, Context, Recipient, System};
 use anyhow::Context as _;
 use raft_store::{Applied, RaftHandle};
-use sentinel_core::engine::Engine;
 use sentinel_core::commit::State;
+use sentinel_core::engine::Engine;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -21,10 +21,10 @@ use crate::actors::why::{self, AskWhy, WhyPort};
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::peers::Peers;
-use crate::views::tuning::Tuning;
-use crate::views::view::NodeView;
 use crate::scripts::ReconfigSink;
 use crate::service::supervise::Pulse;
+use crate::views::tuning::Tuning;
+use crate::views::view::NodeView;
 
 /// What the actors are made of.
 pub(super) struct ActorParts {

@@ -7,10 +7,10 @@
 //! | `ports` | the actors and what they call outside |
 //! | `front` | the listeners and their servers |
 
+mod actors;
 mod listeners;
 mod ports;
 mod run;
-mod actors;
 mod upgrade;
 
 pub use run::run;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use metrics::{counter, describe_counter, describe_histogram};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use sentinel_core::commit::{Change, PlanOutcome};
 use sentinel_core::decide::groups::Hold;
 use sentinel_core::operators::Obstacle;
-use sentinel_core::commit::{Change, PlanOutcome};
 use sentinel_proto::MasterName;
 
 /// From a fast disk to the deadline of a proposal, in seconds.

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use sentinel_core::decide::groups::Reconf;
-use sentinel_core::commit::{Group, Phase, State};
 use sentinel_core::clients::stale_reads::Sighting;
+use sentinel_core::commit::{Group, Phase, State};
+use sentinel_core::decide::groups::Reconf;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole as WireRole;
 use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, MasterDescription, ReplicaDescription};

@@ -8,6 +8,6 @@ pub mod freshness;
 pub mod holds;
 pub(crate) mod instances;
 pub mod replicas;
+mod sentinels;
 pub mod tuning;
 pub mod view;
-mod sentinels;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use sentinel_core::commit::Group;
 use sentinel_core::deadlines::HOLD_LEASE_MS;
 use sentinel_core::proxy::replicas::{Report, is_in_service};
-use sentinel_core::commit::Group;
 use sentinel_proto::{HostPort, WallTime};
 use tokio::sync::watch;
 

@@ -7,8 +7,8 @@
 //! | trusted sentinels that watch the name and are no members yet | connected |
 
 use sentinel_core::commit::{Group, Member};
-use sentinel_core::time::MonoTime;
 use sentinel_core::observe::delegation::watches_here;
+use sentinel_core::time::MonoTime;
 use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, SentinelDescription};
 use sentinel_proto::{HostPort, NodeId, SentinelId};
 

@@ -12,9 +12,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use sentinel_core::clients::scripts::ScriptTimes;
 use sentinel_core::decide::groups::{TiltTimes, Times};
 use sentinel_core::observe::monitor::Periods;
-use sentinel_core::clients::scripts::ScriptTimes;
 use tokio::sync::watch;
 
 /// Names in the order of the reply, and defaults in milliseconds.

@@ -17,22 +17,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use sentinel_core::clients::scripts::ScriptJob;
+use sentinel_core::commit::State;
 use sentinel_core::decide::groups::Reconf;
 use sentinel_core::decide::groups::{Chronicle, Executing};
-pub use sentinel_core::model::instance::ReportedRole;
 use sentinel_core::membership::MembersShown;
+pub use sentinel_core::model::instance::ReportedRole;
 use sentinel_core::observe::odown::Opinions;
-use sentinel_core::commit::State;
-use sentinel_core::clients::scripts::ScriptJob;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId, SmolStr};
 use tokio::sync::watch;
 
 use crate::config::ScriptPaths;
 use crate::dns::Resolver;
+use crate::redis::info_text::InfoText;
 use crate::views::freshness::Freshness;
 use crate::views::tuning::Tuning;
-use crate::redis::info_text::InfoText;
 
 /// Key of an instance: its group and its address.
 pub type InstanceKey = (MasterName, HostPort);

@@ -16,11 +16,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::server_support::{Server, at, healthy, members, name, start, state};
-use sentinel_core::membership::Role;
-use sentinel_core::operators::{Explanation, Forecast, Obstacle, Stage};
 use sentinel_core::commit::{
     ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step,
 };
+use sentinel_core::membership::Role;
+use sentinel_core::operators::{Explanation, Forecast, Obstacle, Stage};
 use sentinel_core::time::WallTime;
 use sentinel_node::admin::{self, Access, Admin, Surveyor};
 use sentinel_node::config::{self, AdminConfig, AdminToken};

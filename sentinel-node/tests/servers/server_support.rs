@@ -8,20 +8,20 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
-use sentinel_core::membership::{MemberShown, MembersShown, NameShown, Role};
 use sentinel_core::commit::{
     Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, Signature, State,
 };
+use sentinel_core::membership::{MemberShown, MembersShown, NameShown, Role};
 use sentinel_core::time::{MonoTime, WallTime};
+use sentinel_node::changes::control::{Answer, Control, ControlError, MembersWrite, Write};
 use sentinel_node::clients::{self, Context, Settings};
 use sentinel_node::clock::{Clock as _, Moment, SystemClock};
 use sentinel_node::config::{BindAddress, Config};
 use sentinel_node::net::stream::Stream;
 use sentinel_node::peers::PeerAcceptor;
 use sentinel_node::pubsub::Hub;
-use sentinel_node::views::view::{InstanceView, NodeView, PeerView, ReportedRole};
 use sentinel_node::redis::info_text::InfoText;
-use sentinel_node::changes::control::{Answer, Control, ControlError, MembersWrite, Write};
+use sentinel_node::views::view::{InstanceView, NodeView, PeerView, ReportedRole};
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::resp::{Frame, FrameDecoder, Limits, Protocol};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId};

@@ -1,9 +1,9 @@
 //! Faults, operators, and the end of both.
 
-use sentinel_core::reconcile::request;
+use sentinel_core::commit::{Command, OptionChange};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::operation::{NoChoice, Prospect, Wish};
-use sentinel_core::commit::{Command, OptionChange};
+use sentinel_core::reconcile::request;
 use sentinel_proto::types::NodeId;
 
 use super::history::Kind;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use sentinel_core::commit::{Command, Conclusion, PlanOutcome};
 use sentinel_core::decide::groups::GroupsEffect;
 use sentinel_core::observe::monitor::MonitorEffect;
 use sentinel_core::operation::{Operation, OperationResult};
-use sentinel_core::commit::{Command, Conclusion, PlanOutcome};
 
 use super::log::Entry;
 use super::schedule::Fault;

@@ -1,10 +1,10 @@
 //! The links of nodes to servers, as the shell keeps them: one that probes, and one that carries operations, one after the other.
 //! Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
 
+use sentinel_core::commit::disabled::standstill;
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer, ScriptKill};
 use sentinel_core::operation::{Guard, Operation, OperationResult};
-use sentinel_core::commit::disabled::standstill;
 
 use super::instances::{SECOND, server_of};
 use super::log::LEASE_MS;

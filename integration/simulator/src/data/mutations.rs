@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use sentinel_core::commit::{Command, GroupOptions};
 use sentinel_core::model::instance::InstanceFacts;
 use sentinel_core::operation::{Guard, Operation, OperationResult};
-use sentinel_core::commit::{Command, GroupOptions};
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use sentinel_core::engine::Engine;
 use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{Assignment, Attention, MonitorCore, MonitorInput};
 use sentinel_core::operation::{Guard, Operation, OperationResult, Wish};
 use sentinel_core::time::{MonoTime, WallTime};

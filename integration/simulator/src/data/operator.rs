@@ -1,9 +1,9 @@
 //! An operator who comes after all faults are over, reads what the sentinels say, and does what docs/DATA.md says to do about it.
 //! What is left alone by design is not left for ever.
 
+use sentinel_core::commit::Command;
 use sentinel_core::model::history::Truth;
 use sentinel_core::operation::Wish;
-use sentinel_core::commit::Command;
 use sentinel_proto::info::InstanceReport;
 
 use super::redis::By;

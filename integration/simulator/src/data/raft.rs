@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use sentinel_core::clients::events::{Seen, of_entry};
-use sentinel_core::decide::groups::{GroupsInput, Proposer};
 use sentinel_core::commit::{Command, State};
+use sentinel_core::decide::groups::{GroupsInput, Proposer};
 use sentinel_proto::event::EventName;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::NodeId;

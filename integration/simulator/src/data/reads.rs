@@ -1,7 +1,7 @@
 //! What a node answers to clients, as `sentinel-node/src/views` has it.
 
-use sentinel_core::observe::monitor::MonitorCore;
 use sentinel_core::clients::stale_reads::{Sighting, StaleReads};
+use sentinel_core::observe::monitor::MonitorCore;
 use sentinel_core::time::MonoTime;
 
 use super::instances::server_of;

@@ -1,11 +1,11 @@
 //! Histories under `durability sync`: enabling it, the surveys, the operator's override, and how a history may end.
 
-use sentinel_core::model::durability::{Ledger, Receipt};
-use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::operation::Wish;
-use sentinel_core::observe::preflight::{Access, Surveyed};
-use sentinel_core::operators::Explanation;
 use sentinel_core::commit::{Command, LedgerChange};
+use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::model::durability::{Ledger, Receipt};
+use sentinel_core::observe::preflight::{Access, Surveyed};
+use sentinel_core::operation::Wish;
+use sentinel_core::operators::Explanation;
 use sentinel_core::operators::requests;
 use sentinel_proto::info::InstanceReport;
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sentinel_core::engine::Engine;
+use sentinel_core::commit::{Command, Group, GroupOptions, State, apply};
 use sentinel_core::decide::groups::{GroupsEffect, GroupsInput};
+use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{
     Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
 };
 use sentinel_core::operation::Operation;
-use sentinel_core::commit::{Command, Group, GroupOptions, State, apply};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;

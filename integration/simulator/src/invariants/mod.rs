@@ -1,6 +1,7 @@
 //! What must hold at every moment of every history. One file each, with its source.
 
 mod acts_when_enabled;
+mod enable_or_dissolve;
 mod epochs;
 pub(crate) mod files_read;
 mod fixed_address;
@@ -8,10 +9,9 @@ mod majority_kept;
 pub(crate) mod merged;
 mod nothing_lost;
 mod one_acts;
-mod one_log;
 mod one_enables;
+mod one_log;
 mod precedence;
-mod enable_or_dissolve;
 pub(crate) mod succession;
 
 use std::collections::BTreeMap;

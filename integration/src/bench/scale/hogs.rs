@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::sentinels::{House, Watched, name};
 use super::models::Models;
 use super::run::Seen;
+use super::sentinels::{House, Watched, name};
 use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, ms_since, now, pause_ms};
 

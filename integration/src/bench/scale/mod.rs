@@ -1,12 +1,12 @@
 //! Houses with many masters: what watching them costs, and how many failovers at once go.
 
-mod query_latency;
 mod fleet;
 mod hogs;
-mod sentinels;
-mod models;
 mod modelled_sentinel;
+mod models;
+mod query_latency;
 mod run;
+mod sentinels;
 mod serve;
 
 pub use hogs::{Crowd, crowd};

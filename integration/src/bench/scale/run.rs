@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
+use super::models::Models;
 use super::query_latency::Asker;
 use super::sentinels::{House, Watched, name};
-use super::models::Models;
 use crate::bench::stats::percentile;
 use crate::harness::Daemon;
 use crate::harness::events::Events;

@@ -8,10 +8,10 @@ use sentinel_proto::HostPort;
 use super::GroupView;
 use super::protection::{Overwrite, is_manually_promoted, overwrite};
 use super::unrelated::is_unrelated;
+use crate::commit::PlanCause;
 use crate::model::durability::{Ledger, Receipt};
 use crate::model::instance::{ReportedRole, Shown};
 use crate::operation::{Condition, Operation, Recheck};
-use crate::commit::PlanCause;
 
 /// A role change that the failover logic asks for. [`Operation`] describes the commands of each.
 #[derive(Debug, Clone, Copy)]

@@ -5,9 +5,9 @@ use sentinel_proto::HostPort;
 use super::restart::{has_lost_part, verdict};
 use super::unrelated::{is_unrelated, visitor};
 use super::{GroupView, Loss};
+use crate::commit::{Plan, RefusalReason};
 use crate::model::history::{Protection, Record};
 use crate::model::instance::{ReplicationLink, ReportedRole, Shown};
-use crate::commit::{Plan, RefusalReason};
 use crate::observe::repair_delay::{is_decided, is_followed};
 use crate::time::MonoTime;
 

@@ -11,8 +11,8 @@ use super::protection::is_manually_promoted;
 use super::restart::{Verdict, before_restart, has_more_than_master, verdict};
 use super::unrelated::is_unrelated;
 use super::{GroupView, Loss};
-use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::commit::{Refusal, RefusalReason};
+use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::time::MonoTime;
 
 /// Sentinel distrusts a replica after five silent ping periods.

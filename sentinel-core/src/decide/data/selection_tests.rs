@@ -1,9 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::commit::{Group, KnownReplica};
 use crate::fixture::{at, name, options, three_nodes};
 use crate::model::instance::Report;
-use crate::commit::{Group, KnownReplica};
 use crate::time::WallTime;
 
 const NOW: MonoTime = MonoTime(1_000_000);

@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 
 use sentinel_proto::types::HostPort;
 
+use crate::commit::{Refusal, RefusalReason};
 use crate::model::durability::{Blocker, Ledger, Receipt, Receipts};
 use crate::model::instance::{ReplicationLink, ReportedRole, Shown};
 use crate::operation::{NoChoice, Wish};
-use crate::commit::{Refusal, RefusalReason};
 
 use super::GroupView;
 use super::selection::Selection;

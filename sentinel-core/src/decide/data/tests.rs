@@ -10,11 +10,11 @@ use super::protection::{Overwrite, left_alone_until, overwrite};
 use super::restart::{Verdict, verdict};
 use super::selection::{Criteria, Selection, select};
 use super::{GroupView, Loss, recording};
+use crate::commit::{Group, RefusalReason};
 use crate::fixture::{at, name, options, three_nodes};
 use crate::model::history::{Protection, Truth};
 use crate::model::instance::{InstanceFacts, Instances, ReplicationLink, Report, Shown};
 use crate::operation::Unfit;
-use crate::commit::{Group, RefusalReason};
 use crate::time::MonoTime;
 
 const MASTER: u16 = 6379;

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use sentinel_proto::{HostPort, WallTime};
 
+use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{Line, Position, Record};
 use crate::model::instance::{Instances, ReplicationLink, ReportedRole, Shown, Start};
-use crate::commit::{Group, Phase, Plan};
 use crate::time::MonoTime;
 
 /// A server that leaves a probe unanswered for longer is unreachable.

@@ -15,9 +15,21 @@ pub(crate) struct FailoverBackoff {
 }
 
 impl FailoverBackoff {
-    pub(crate) fn new(group: &Group) -> Self { Self { last_closed: last_closed(group), ..Self::default() } }
+    pub(crate) fn new(group: &Group) -> Self {
+        Self {
+            last_closed: last_closed(group),
+            ..Self::default()
+        }
+    }
 
-    pub(crate) fn not_before(&self) -> Option<MonoTime> { self.not_before }
+    pub(crate) fn not_before(&self) -> Option<MonoTime> {
+        self.not_before
+    }
+
+    #[cfg(test)]
+    pub(crate) fn delay_until(&mut self, at: MonoTime) {
+        self.not_before = Some(at);
+    }
 
     /// Takes a new committed state. After a failure, the delay doubles from 0.1 s to 5 s.
     ///
@@ -41,4 +53,9 @@ impl FailoverBackoff {
     }
 }
 
-fn last_closed(group: &Group) -> u64 { group.history.back().map_or(0, |closed| closed.plan.failover_epoch) }
+fn last_closed(group: &Group) -> u64 {
+    group
+        .history
+        .back()
+        .map_or(0, |closed| closed.plan.failover_epoch)
+}

@@ -7,10 +7,10 @@ use sentinel_proto::types::{HostPort, WallTime};
 use smol_str::SmolStr;
 
 use super::GroupSoft;
+use crate::commit::{Group, Refusal, RefusalReason};
 use crate::decide::data::GroupView;
 use crate::decide::data::selection::{Criteria, Selection, select};
 use crate::model::instance::{InstanceFacts, Instances, Shown};
-use crate::commit::{Group, Refusal, RefusalReason};
 use crate::time::MonoTime;
 
 /// Replica reports older than this do not count as fresh.

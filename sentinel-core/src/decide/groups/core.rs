@@ -1,15 +1,15 @@
 //! The state that all groups share.
 
-use crate::decide::groups::schedule::Agenda;
-use crate::decide::groups::probe_level::Attended;
-use crate::decide::groups::unreachable::Away;
+use crate::commit::State;
 use crate::decide::groups::digests::Refresh;
 use crate::decide::groups::position_batch::Gathered;
+use crate::decide::groups::probe_level::Attended;
+use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
+use crate::decide::groups::unreachable::Away;
 use crate::decide::groups::{GroupSoft, Times};
-use crate::operation::Crash;
-use crate::commit::State;
 use crate::observe::repair_delay::Presence;
+use crate::operation::Crash;
 use crate::time::MonoTime;
 use sentinel_proto::types::{MasterName, NodeId};
 use std::collections::{BTreeMap, BTreeSet};

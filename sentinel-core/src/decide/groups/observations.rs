@@ -70,11 +70,17 @@ pub(crate) struct Evaluation {
 }
 
 impl Evaluation {
-    pub(crate) fn invalidate(&mut self) { self.at = None; }
+    pub(crate) fn invalidate(&mut self) {
+        self.at = None;
+    }
 
-    pub(crate) fn ask(&mut self) { self.is_asked = true; }
+    pub(crate) fn ask(&mut self) {
+        self.is_asked = true;
+    }
 
-    pub(crate) fn is_due(&self, period_ms: u64, now: MonoTime) -> bool { self.is_asked || self.at.is_none_or(|at| now.ms_since(at) >= period_ms) }
+    pub(crate) fn is_due(&self, period_ms: u64, now: MonoTime) -> bool {
+        self.is_asked || self.at.is_none_or(|at| now.ms_since(at) >= period_ms)
+    }
 
     /// Returns whether another sentinel had asked for it.
     pub(crate) fn complete(&mut self, now: MonoTime) -> bool {
@@ -105,17 +111,29 @@ pub(crate) struct OwnPlan {
 impl GroupSoft {
     /// The failover that this node leads.
     #[must_use]
-    pub fn executing(&self) -> Option<Executing> { self.own_plan.executing }
+    pub fn executing(&self) -> Option<Executing> {
+        self.own_plan.executing
+    }
 
     /// The servers that data rule 5 has found to be unrelated.
-    pub fn unrelated(&self) -> impl Iterator<Item = &HostPort> { self.unrelated.keys() }
+    pub fn unrelated(&self) -> impl Iterator<Item = &HostPort> {
+        self.unrelated.keys()
+    }
 
     /// Whether a failure is suspected, or a plan is open.
-    pub(crate) fn is_suspect(&self) -> bool { self.probing.level() > Attention::Calm }
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.probing.level() > Attention::Calm
+    }
 
     /// Starts a new group, to which nothing about an earlier one of the same name applies.
     pub(crate) fn begin(&mut self, group: &Group, now: MonoTime) {
-        *self = Self { incarnation: group.incarnation, backoff: FailoverBackoff::new(group), config_epoch: group.config_epoch, config_since: now, ..Self::default() };
+        *self = Self {
+            incarnation: group.incarnation,
+            backoff: FailoverBackoff::new(group),
+            config_epoch: group.config_epoch,
+            config_since: now,
+            ..Self::default()
+        };
     }
 
     /// Continues with the same group in another cluster.
@@ -125,7 +143,10 @@ impl GroupSoft {
         self.instances = before.instances;
         self.probing = before.probing.for_new_cluster();
         self.published = before.published.for_new_cluster();
-        self.own_plan = OwnPlan { opened_with: None, ..before.own_plan };
+        self.own_plan = OwnPlan {
+            opened_with: None,
+            ..before.own_plan
+        };
         if same_address {
             self.odown = before.odown.without_opinions();
             // The monitor reports only changes, and the new log may lack these replicas.
@@ -148,6 +169,8 @@ impl GroupSoft {
         self.odown.master_changed();
         self.published.master_changed();
         (self.hold, self.held, self.listed, self.redis_sentinel) = Default::default();
-        self.surveyed.1.retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
+        self.surveyed
+            .1
+            .retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
     }
 }

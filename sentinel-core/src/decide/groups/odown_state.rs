@@ -19,17 +19,29 @@ pub struct OdownState {
 impl OdownState {
     /// Since when the master is objectively down.
     #[must_use]
-    pub fn since(&self) -> Option<MonoTime> { self.since }
+    pub fn since(&self) -> Option<MonoTime> {
+        self.since
+    }
 
     /// Since when a quorum reports it down. This node may not agree yet.
-    pub(crate) fn reached_since(&self) -> Option<MonoTime> { self.reached_since }
+    pub(crate) fn reached_since(&self) -> Option<MonoTime> {
+        self.reached_since
+    }
 
-    pub(crate) fn agreeing(&self) -> u32 { self.agreeing }
+    pub(crate) fn agreeing(&self) -> u32 {
+        self.agreeing
+    }
 
     /// The timeline's steps that precede a plan.
     pub(crate) fn steps(&self) -> Vec<(Step, WallTime)> {
-        let steps = [(Step::FirstDown, self.first_down), (Step::ObjectivelyDown, self.at)];
-        steps.into_iter().filter_map(|(step, at)| Some((step, at?))).collect()
+        let steps = [
+            (Step::FirstDown, self.first_down),
+            (Step::ObjectivelyDown, self.at),
+        ];
+        steps
+            .into_iter()
+            .filter_map(|(step, at)| Some((step, at?)))
+            .collect()
     }
 
     pub(crate) fn count(&mut self, tally: &Tally, is_suspected: bool, now: MonoTime, wall: WallTime) {
@@ -39,12 +51,18 @@ impl OdownState {
         self.reached_since = tally.reached.then(|| self.reached_since.unwrap_or(now));
     }
 
-    pub(crate) fn begin(&mut self, now: MonoTime, wall: WallTime) { (self.since, self.at) = (Some(now), Some(wall)); }
+    pub(crate) fn begin(&mut self, now: MonoTime, wall: WallTime) {
+        (self.since, self.at) = (Some(now), Some(wall));
+    }
 
     /// For a forecast.
-    pub(crate) fn assume_since(&mut self, since: MonoTime) { self.since = Some(since); }
+    pub(crate) fn assume_since(&mut self, since: MonoTime) {
+        self.since = Some(since);
+    }
 
-    pub(crate) fn end(&mut self) { (self.since, self.first_down) = (None, None); }
+    pub(crate) fn end(&mut self) {
+        (self.since, self.first_down) = (None, None);
+    }
 
     pub(crate) fn master_changed(&mut self) {
         self.end();
@@ -52,5 +70,11 @@ impl OdownState {
     }
 
     /// The state in another cluster. ODOWN stands until that cluster's opinions are counted, so that its end is published.
-    pub(crate) fn without_opinions(self) -> Self { Self { agreeing: 0, reached_since: None, ..self } }
+    pub(crate) fn without_opinions(self) -> Self {
+        Self {
+            agreeing: 0,
+            reached_since: None,
+            ..self
+        }
+    }
 }

@@ -15,8 +15,8 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{MasterName, NodeId};
 
 use super::{GroupSoft, GroupsEffect};
-use crate::observe::monitor::Attention;
 use crate::commit::{Group, Phase, PlanCause};
+use crate::observe::monitor::Attention;
 use crate::time::MonoTime;
 
 /// Groups that are looked at closely on mere suspicion.
@@ -171,7 +171,11 @@ pub(crate) fn attend(
     };
     let is_to_act = match &group.plan {
         Some(plan) => plan.executor == me && !is_switched(group),
-        None => leads && soft.is_suspect() && (soft.odown.reached_since().is_some() || soft.odown.since().is_some()),
+        None => {
+            leads
+                && soft.is_suspect()
+                && (soft.odown.reached_since().is_some() || soft.odown.since().is_some())
+        }
     };
     // What its monitor told last of a new master may be that it is a replica.
     let is_new = is_switched(group) && !is_other;
@@ -202,13 +206,24 @@ pub(crate) struct Probing {
 }
 
 impl Probing {
-    pub(crate) fn level(&self) -> Attention { self.level }
+    pub(crate) fn level(&self) -> Attention {
+        self.level
+    }
 
-    pub(crate) fn is_put_off(&self) -> bool { self.is_put_off }
+    pub(crate) fn is_put_off(&self) -> bool {
+        self.is_put_off
+    }
 
-    pub(crate) fn turn(&self) -> Turn { self.turn }
+    pub(crate) fn turn(&self) -> Turn {
+        self.turn
+    }
 
-    pub(super) fn for_new_cluster(self) -> Self { Self { level: self.level, ..Self::default() } }
+    pub(super) fn for_new_cluster(self) -> Self {
+        Self {
+            level: self.level,
+            ..Self::default()
+        }
+    }
 }
 
 fn is_switched(group: &Group) -> bool {

@@ -17,18 +17,35 @@ pub(crate) struct PublishedEvents {
 }
 
 impl PublishedEvents {
-    pub(crate) fn note_no_good_replica(&mut self) -> bool { !std::mem::replace(&mut self.no_good_replica, true) }
+    pub(crate) fn note_no_good_replica(&mut self) -> bool {
+        !std::mem::replace(&mut self.no_good_replica, true)
+    }
 
-    pub(crate) fn note_awaited(&mut self, servers: &[HostPort]) -> bool { std::mem::replace(&mut self.awaited, servers.to_vec()) != servers }
+    pub(crate) fn note_awaited(&mut self, servers: &[HostPort]) -> bool {
+        std::mem::replace(&mut self.awaited, servers.to_vec()) != servers
+    }
 
-    pub(crate) fn note_durability(&mut self, level: &'static str) -> bool { self.durability.replace(level).unwrap_or("async") != level }
+    pub(crate) fn note_durability(&mut self, level: &'static str) -> bool {
+        self.durability.replace(level).unwrap_or("async") != level
+    }
 
-    pub(crate) fn note_foreign_sentinel(&mut self, id: &SentinelId) -> bool { self.foreign_sentinels.len() < MAX_WARNINGS && self.foreign_sentinels.insert(id.clone()) }
+    pub(crate) fn note_foreign_sentinel(&mut self, id: &SentinelId) -> bool {
+        self.foreign_sentinels.len() < MAX_WARNINGS && self.foreign_sentinels.insert(id.clone())
+    }
 
-    pub(crate) fn odown_ended(&mut self) { (self.no_good_replica, self.awaited) = Default::default(); }
+    pub(crate) fn odown_ended(&mut self) {
+        (self.no_good_replica, self.awaited) = Default::default();
+    }
 
-    pub(crate) fn master_changed(&mut self) { self.no_good_replica = false; }
+    pub(crate) fn master_changed(&mut self) {
+        self.no_good_replica = false;
+    }
 
     /// What still counts as published after this node has joined another cluster.
-    pub(crate) fn for_new_cluster(self) -> Self { Self { foreign_sentinels: self.foreign_sentinels, ..Self::default() } }
+    pub(crate) fn for_new_cluster(self) -> Self {
+        Self {
+            foreign_sentinels: self.foreign_sentinels,
+            ..Self::default()
+        }
+    }
 }

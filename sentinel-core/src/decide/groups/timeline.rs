@@ -3,8 +3,8 @@
 
 use sentinel_proto::types::WallTime;
 
-use crate::model::instance::InstanceFacts;
 use crate::commit::{Group, Phase, Plan};
+use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
 
 /// A write that comes later than this after a switch says that nobody wanted to write, not that nobody could.

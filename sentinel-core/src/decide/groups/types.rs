@@ -6,14 +6,14 @@ use std::sync::Arc;
 use sentinel_proto::event::Event;
 use sentinel_proto::hello::Hello;
 use sentinel_proto::peer::{Digest, Opinion};
-use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
+use sentinel_proto::types::{HostPort, MasterName, NodeId};
 
 use super::proposal::Proposer;
 use super::tilt::TiltTimes;
+use crate::commit::{Command, State};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{Attention, Listing};
 use crate::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
-use crate::commit::{Command, State};
 use crate::time::MonoTime;
 
 /// What the core is told.
@@ -175,4 +175,3 @@ pub enum Reconf {
     /// `reconf_done`: its link is up, or it is no longer awaited.
     Done,
 }
-

@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
+use crate::commit::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
+use crate::commit::{Command, Group};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::{GroupSoft, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Instances};
-use crate::commit::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
-use crate::commit::{Command, Group};
 use crate::time::MonoTime;
 
 /// Proposes replicas that the master lists and the log does not know, and to forget second names of its servers.

@@ -5,16 +5,16 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
 use super::opinion::{differs, own_opinion, show};
-use super::{grace_period, recording, open, parking};
+use super::{grace_period, open, parking, recording};
+use crate::commit::{Command, Group};
 use crate::decide::groups::Hold;
-use crate::decide::groups::probe_level::attend;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
+use crate::decide::groups::probe_level::attend;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
-use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
-use crate::commit::{Command, Group};
-use crate::time::MonoTime;
 use crate::observe::delegation::{caretaker, counts, stand_in, watches_here};
+use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
+use crate::time::MonoTime;
 
 impl GroupsCore {
     /// Returns the groups to be looked at because of them.
@@ -39,7 +39,9 @@ impl GroupsCore {
             let repeats = same.is_some_and(|(_, at)| now.ms_since(*at) <= OPINION_TTL_MS);
             self.refresh
                 .replaces(from, &opinion, before.map(|(before, _)| before));
-            if opinion.down && !had_it_down { group.evaluation.ask(); }
+            if opinion.down && !had_it_down {
+                group.evaluation.ask();
+            }
             if !repeats || group.is_attended() {
                 touched.push(name);
             }
@@ -158,7 +160,7 @@ impl GroupSoft {
         } else {
             OPINION_REFRESH_MS / 2
         };
-self.evaluation.is_due(rest_ms, now) || !self.opinions.contains_key(&me)
+        self.evaluation.is_due(rest_ms, now) || !self.opinions.contains_key(&me)
     }
 }
 
@@ -189,9 +191,12 @@ fn judge(
     let replicas = soft.replicas(group);
     let plausible = crash_is_plausible(&replicas, MonoTime(now.0.saturating_sub(FRESH_REPORT_MS)));
     let count = tally(&soft.opinions, subject, plausible, now);
-soft.odown.count(&count, soft.opinions.values().any(|(o, _)| o.down), now, wall);
+    soft.odown
+        .count(&count, soft.opinions.values().any(|(o, _)| o.down), now, wall);
     let mine = me.is_none_or(|me| soft.opinions.get(&me).is_some_and(|(o, _)| o.down));
-    let outvoted = soft.odown.reached_since()
+    let outvoted = soft
+        .odown
+        .reached_since()
         .is_some_and(|since| now.ms_since(since) >= OUTVOTED_MS);
     // A committed plan says so too: a node that is slower than the failover still shows what it is about.
     let committed = open::committed_agreement(group);
@@ -206,14 +211,14 @@ soft.odown.count(&count, soft.opinions.values().any(|(o, _)| o.down), now, wall)
     }
     let master = InstanceRef::master(&group.name, &group.address);
     if odown {
-soft.odown.begin(now, wall);
+        soft.odown.begin(now, wall);
         let agreeing = count.agreeing.max(committed.unwrap_or(0));
         let agreeing = usize::try_from(agreeing).unwrap_or(usize::MAX);
         let event = Event::odown(&master, agreeing, group.options.odown_quorum);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));
     } else {
-soft.odown.end();
-soft.published.odown_ended();
+        soft.odown.end();
+        soft.published.odown_ended();
         soft.hold = None;
         let event = Event::about(EventName::OdownEnd, &master);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));

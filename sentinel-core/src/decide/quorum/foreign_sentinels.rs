@@ -12,7 +12,6 @@ use sentinel_proto::types::MasterName;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::GroupsEffect;
 
-
 /// Takes a hello about this group. Returns whether it announces a new master, which must be judged at once:
 /// writes to the old one are lost until the switch.
 pub(crate) fn heard(

@@ -4,11 +4,11 @@
 
 use sentinel_proto::types::MasterName;
 
+use crate::commit::{Command, Group};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::HeldClock;
 use crate::decide::groups::Hold;
 use crate::decide::groups::{GroupSoft, GroupsEffect};
-use crate::commit::{Command, Group};
 use crate::time::MonoTime;
 
 /// So much is forgotten at most when the raft_leader changes.

@@ -18,17 +18,17 @@
 //! * Replicas that the master lists and the log does not know are proposed, until it knows them, by the raft_leader or, where it
 //!   does not watch the name, by another watcher.
 
-mod discovery;
-mod foreign_sentinels;
-pub mod sync;
-mod grace_period;
-mod evaluate;
-mod recording;
 mod connecting_replicas;
+mod discovery;
+mod evaluate;
+mod foreign_sentinels;
+mod grace_period;
 pub(crate) mod open;
 mod opinion;
 mod parking;
+mod recording;
 mod reporting;
+pub mod sync;
 mod unrelated;
 
 pub(crate) use discovery::next_to_forget;

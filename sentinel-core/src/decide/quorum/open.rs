@@ -6,9 +6,11 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use super::evaluate::set_hold;
 use super::connecting_replicas::{is_attaching, is_dialling, is_waking};
+use super::evaluate::set_hold;
 use super::reporting::{announce, evidence};
+use crate::commit::disabled::standstill;
+use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
 use crate::decide::data::GroupView;
 use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::data::restart::{Verdict, verdict};
@@ -16,17 +18,15 @@ use crate::decide::data::selection::{Criteria, Selection, is_to_serve_again, sel
 use crate::decide::data::witness::{evidence_since, is_own_error, linked_replica, witness_against};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::Hold;
-use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::candidates::Candidate;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::candidates::Occasion;
+use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::{GroupSoft, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
-use crate::observe::repair_delay::{Presence, is_followed, settled_at};
-use crate::commit::disabled::standstill;
-use crate::time::MonoTime;
 use crate::observe::delegation::{best_sighted, counts, watches_here};
+use crate::observe::repair_delay::{Presence, is_followed, settled_at};
+use crate::time::MonoTime;
 
 /// How long to wait for the fresh report of a replica that seems reachable before going on without it.
 pub(crate) const REPORT_PATIENCE_MS: u64 = 150;

@@ -6,12 +6,12 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::WallTime;
 
 use super::open;
+use crate::commit::Group;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::witness::is_cut_off;
 use crate::decide::groups::digests::gist;
 use crate::decide::groups::{GroupSoft, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Report};
-use crate::commit::Group;
 use crate::time::MonoTime;
 
 /// What this node says about the group's master; in TILT never that it is down. `None` = it has not looked yet.
@@ -39,8 +39,8 @@ pub(super) fn own_opinion(
         && !facts.follows_itself()
         && !view.is_fenced(&group.address);
     let wrong_role = is_alive && says_replica;
-    let replaced = verdict(&view).is_some_and(Verdict::replaces)
-        || super::sync::cannot_confirm(group, soft, now, wall);
+    let replaced =
+        verdict(&view).is_some_and(Verdict::replaces) || super::sync::cannot_confirm(group, soft, now, wall);
     // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);

@@ -4,10 +4,10 @@
 use sentinel_proto::types::{MasterName, WallTime};
 use smol_str::SmolStr;
 
+use crate::commit::{Command, Group};
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::{GroupSoft, GroupsEffect};
-use crate::commit::{Command, Group};
 use crate::time::MonoTime;
 
 /// Proposes what has to change.

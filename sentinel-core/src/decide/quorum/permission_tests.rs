@@ -1,10 +1,10 @@
 //! What is opened, and whose word counts: only for names that may be acted on, only of members that watch them.
 
 use super::*;
-use crate::fixture::{every_membership, watched_by};
 use crate::commit::Group;
-use crate::commit::{Membership, Outcome, PlanCause, Rejection};
 use crate::commit::disabled::Standstill;
+use crate::commit::{Membership, Outcome, PlanCause, Rejection};
+use crate::fixture::{every_membership, watched_by};
 
 const EVERY_SET: [&[u64]; 8] = [&[], &[1], &[2], &[3], &[1, 2], &[1, 3], &[2, 3], &[1, 2, 3]];
 
@@ -234,7 +234,7 @@ fn in_another_group_facts_stay_and_opinions_go() {
         let mut world = World::new();
         world.see_master_down();
         world.hear(2, |_| {});
-        assert!(world.core.groups()[&name()].odown_since.is_some());
+        assert!(world.core.groups()[&name()].odown.since().is_some());
         world.effects.clear();
         let me = NodeId(77);
         world.input(GroupsInput::Identity(me));

@@ -3,12 +3,12 @@
 use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
+use crate::commit::{Command, Group, Positions};
 use crate::decide::data::recording::{News, differs, forks, news, timestamp};
 use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect};
 use crate::model::history::Record;
 use crate::model::instance::InstanceFacts;
 use crate::model::instance::ReportedRole;
-use crate::commit::{Command, Group, Positions};
 use crate::time::MonoTime;
 
 /// News that can wait is gathered for this long.
@@ -84,7 +84,9 @@ pub(super) fn record(
 
 /// The new records of replicas that have been away for too long.
 fn out_of_sync(group: &Group, soft: &GroupSoft, now: MonoTime) -> impl Iterator<Item = (HostPort, Record)> {
-    let left = soft.recording.unlinked
+    let left = soft
+        .recording
+        .unlinked
         .iter()
         .filter(move |(_, since)| now.ms_since(**since) >= LEAVE_MS);
     left.filter_map(|(server, _)| {
@@ -118,6 +120,11 @@ fn note_away(group: &Group, soft: &mut GroupSoft, serves: bool, now: MonoTime) {
             && !soft.instances.get(server).is_some_and(is_linked)
     });
     soft.recording.unlinked = away
-        .map(|(server, _)| (server.clone(), soft.recording.unlinked.get(server).copied().unwrap_or(now)))
+        .map(|(server, _)| {
+            (
+                server.clone(),
+                soft.recording.unlinked.get(server).copied().unwrap_or(now),
+            )
+        })
         .collect();
 }

@@ -1,9 +1,9 @@
 //! What is recorded of a group's line and in-sync set, and another process in the master's place.
 
 use super::*;
+use crate::commit::Outcome;
 use crate::fixture::shown;
 use crate::model::history::{Branch, Fork, Position, Record};
-use crate::commit::Outcome;
 use sentinel_proto::types::HostPort;
 
 /// A process as `run`, which shows this.

@@ -1,10 +1,10 @@
 //! What operators are told about the opening of a failover: its evidence, or what holds it back.
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
-use sentinel_proto::types::{MasterName, NodeId, WallTime};
+use sentinel_proto::types::{MasterName, NodeId};
 
+use crate::commit::{EvidenceNote, Group};
 use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
-use crate::commit::{EvidenceNote, Group, Step};
 use crate::time::MonoTime;
 
 /// Says what an operator should know of a hold, once for each ODOWN and reason.

@@ -3,14 +3,14 @@
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
+use crate::commit::Group;
 use crate::decide::data::{GroupView, sync};
-use crate::model::durability::{Blocker, Ledger};
 use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
+use crate::model::durability::{Blocker, Ledger};
+use crate::observe::delegation::{best_sighted, counts};
 use crate::observe::preflight::Finding;
 use crate::observe::preflight::sync::{DEGRADED, NO_CONNECTION, SILENT_S, UNCONFIRMED, weakness};
-use crate::commit::Group;
 use crate::time::MonoTime;
-use crate::observe::delegation::{best_sighted, counts};
 
 use super::open::{Council, Decision, heed_witnesses, is_just_back};
 

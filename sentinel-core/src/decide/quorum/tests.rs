@@ -6,13 +6,13 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
-use crate::engine::Engine;
-use crate::fixture::{at, name, options, three_nodes};
+use crate::commit::{Command, PlanOutcome, State, apply};
 use crate::decide::groups::Hold;
 use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
+use crate::engine::Engine;
+use crate::fixture::{at, name, options, three_nodes};
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report};
 use crate::observe::monitor::{Attention, Listing};
-use crate::commit::{Command, PlanOutcome, State, apply};
 use crate::time::MonoTime;
 
 struct World {
@@ -299,7 +299,7 @@ fn a_new_epoch_forgets_the_opinions_of_the_old_one() {
     world.hear(3, |_| {});
     world.pass(2_000);
     assert!(world.proposals().is_empty());
-    assert!(world.core.groups()[&name()].odown_since.is_none());
+    assert!(world.core.groups()[&name()].odown.since().is_none());
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn a_node_that_is_slower_than_the_failover_still_shows_odown() {
     apply(&mut slow.state, 6, &command);
     slow.input(GroupsInput::State(Arc::new(slow.state.clone())));
     assert_eq!(slow.events(), ["+odown master m 127.0.0.1 6379 #quorum 2/2"]);
-    assert!(slow.core.groups()[&name()].odown_since.is_some());
+    assert!(slow.core.groups()[&name()].odown.since().is_some());
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::{HostPort, WallTime};
 
+use crate::commit::Group;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupSoft, GroupsEffect};
-use crate::commit::Group;
 use crate::time::MonoTime;
 
 /// A sentinel that has just started may not have applied the entry that explains the server.

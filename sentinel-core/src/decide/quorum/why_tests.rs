@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::operators::{Explanation, Obstacle, Stage};
 use crate::commit::RefusalReason;
 use crate::commit::disabled::Standstill;
+use crate::operators::{Explanation, Obstacle, Stage};
 
 impl World {
     fn explain(&self) -> Explanation {
@@ -211,7 +211,8 @@ fn what_ends_by_itself_says_when() {
     world.see_master_down();
     world.hear(2, |_| {});
     let soft = world.core.core.groups.get_mut(&name()).unwrap();
-    (soft.backoff.not_before(), soft.hold) = (Some(world.now.plus(700)), Some(Hold::Backoff));
+    soft.backoff.delay_until(world.now.plus(700));
+    soft.hold = Some(Hold::Backoff);
     let explained = world.explain();
     assert_eq!(explained.until_ms, Some(700));
     assert!(
@@ -242,8 +243,8 @@ fn a_suspicion_that_passed_is_not_where_the_next_failover_begins() {
     world.pass(500);
     world.hear(2, |_| {});
     assert_eq!(
-        world.core.groups()[&name()].first_down,
-        Some(WallTime(world.now.0))
+        world.core.groups()[&name()].odown.steps().first(),
+        Some(&(crate::commit::Step::FirstDown, WallTime(world.now.0)))
     );
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId};
 
 use super::reports::{MasterReport, Reports};
+use crate::commit::{Command, Expected, Group};
 use crate::membership::admission::objection;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
@@ -13,7 +14,6 @@ use crate::membership::presence::Absences;
 use crate::membership::reasons::Reason;
 use crate::membership::types::{Dialled, Topic};
 use crate::membership::{MAX_VOTERS, PATIENCE_MS};
-use crate::commit::{Command, Expected, Group};
 use crate::observe::repair_delay::ABSENT_MS;
 use crate::time::MonoTime;
 

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::peer::{LeftBecause, MERGE_SINCE, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
+use crate::commit::merge::MergeStep;
+use crate::commit::{Author, Command, FOR_MERGE, Signature, State};
 use crate::membership::MERGE_MS;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::merge::{Sides, removed_there};
@@ -15,8 +17,6 @@ use crate::membership::peers::Peer;
 use crate::membership::recovery::Roles;
 use crate::membership::succession::{has_leader, is_branch};
 use crate::membership::types::{Effect, Topic};
-use crate::commit::merge::MergeStep;
-use crate::commit::{Author, Command, FOR_MERGE, Signature, State};
 use crate::time::{MonoTime, WallTime};
 
 /// A server that has not answered after this long is unreachable.

@@ -1,10 +1,10 @@
 //! The Raft leader's duties: yielding to other clusters or merging them, changing the configuration, enabling failover and raising the log version.
 
+mod enable_failover;
 mod merging;
 mod precedence;
 mod reconfigure;
 mod reports;
-mod enable_failover;
 
 use sentinel_proto::peer::Statement;
 use sentinel_proto::types::NodeId;
@@ -16,8 +16,8 @@ use super::presence::Absences;
 use super::types::{RaftFacts, Topic};
 use crate::commit::Command;
 use crate::time::MonoTime;
-use reports::Reports;
 use enable_failover::Settling;
+use reports::Reports;
 
 /// The state that only the Raft leader has.
 #[derive(Debug, Default)]

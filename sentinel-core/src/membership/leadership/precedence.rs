@@ -4,12 +4,12 @@ use sentinel_proto::peer::MetGroup;
 use sentinel_proto::types::MasterName;
 
 use super::reports::Reports;
+use crate::commit::{Command, FOR_MERGE, is_cluster};
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
 use crate::membership::succession::Hold;
 use crate::membership::types::Topic;
-use crate::commit::{Command, FOR_MERGE, is_cluster};
 
 /// R6: a cluster with nothing settled merges into one that is settled or has precedence. Returns whether it is doing so.
 pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) -> bool {

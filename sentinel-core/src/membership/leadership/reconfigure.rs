@@ -6,13 +6,13 @@ use std::sync::Arc;
 use sentinel_proto::types::{NodeId, PublicKey};
 
 use super::reports::Reports;
+use crate::commit::{Command, Member};
 use crate::membership::knowledge::Knowledge;
 use crate::membership::output::Output;
 use crate::membership::peers::Peer;
 use crate::membership::presence::Absences;
 use crate::membership::types::{ConfigChange, Dialled, Topic};
 use crate::membership::{GONE_MS, IN_FLIGHT_ENTRIES, MAX_MEMBERS, MAX_VOTERS, REPLACE_MS, admission};
-use crate::commit::{Command, Member};
 use crate::time::MonoTime;
 
 /// A learner is connected for this long before it becomes a voter.

@@ -25,15 +25,25 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn names(&self) -> &Arc<Names> { &self.names }
+    pub(super) fn names(&self) -> &Arc<Names> {
+        &self.names
+    }
 
-    pub(super) fn followed_raw(&self) -> Option<&HostPort> { self.followed_raw.as_ref() }
+    pub(super) fn followed_raw(&self) -> Option<&HostPort> {
+        self.followed_raw.as_ref()
+    }
 
-    pub(super) fn listed_raw(&self) -> &[HostPort] { &self.listed_raw }
+    pub(super) fn listed_raw(&self) -> &[HostPort] {
+        &self.listed_raw
+    }
 
-    pub(super) fn lists_replicas(&self) -> bool { self.listed.is_some() && !self.listed_raw.is_empty() }
+    pub(super) fn lists_replicas(&self) -> bool {
+        self.listed.is_some() && !self.listed_raw.is_empty()
+    }
 
-    pub(super) fn reports_a_host(&self) -> bool { self.reports_a_host }
+    pub(super) fn reports_a_host(&self) -> bool {
+        self.reports_a_host
+    }
 
     pub(super) fn request_lookups(&mut self, effects: &mut Vec<MonitorEffect>) {
         while let Some(host) = self.reported_hosts.pop_first() {
@@ -42,13 +52,18 @@ impl Addresses {
     }
 
     /// Makes the next listing count as a change.
-    pub(super) fn forget_listing(&mut self) { self.listed = None; }
+    pub(super) fn forget_listing(&mut self) {
+        self.listed = None;
+    }
 
     /// Forgets a listing with a replica that the log has just removed, because only a new report may bring it back.
     /// Returns whether it did.
     pub(super) fn forget_removed(&mut self, old: &Assignment, new: &Assignment) -> bool {
         let is_removed = |server: &HostPort| old.group.contains(server) && !new.group.contains(server);
-        let forgets = self.listed.take_if(|listing| listing.replicas.iter().any(is_removed)).is_some();
+        let forgets = self
+            .listed
+            .take_if(|listing| listing.replicas.iter().any(is_removed))
+            .is_some();
         if forgets {
             self.listed_raw = Vec::new();
         }
@@ -56,9 +71,17 @@ impl Addresses {
     }
 
     /// What names resolve to changed: what was reported may be another address of the group now.
-    pub(super) fn take_names(&mut self, server: &mut Server, names: Arc<Names>, effects: &mut Vec<MonitorEffect>) {
+    pub(super) fn take_names(
+        &mut self,
+        server: &mut Server,
+        names: Arc<Names>,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         self.names = names;
-        let follows = self.followed_raw.clone().and_then(|raw| self.spelled(server, &raw));
+        let follows = self
+            .followed_raw
+            .clone()
+            .and_then(|raw| self.spelled(server, &raw));
         if let Some(report) = &mut server.facts.report {
             report.follows = follows;
         }
@@ -96,13 +119,20 @@ impl Addresses {
 
     /// The replicas that a master lists. One whose name does not resolve (yet) is left out: it might be one that is
     /// known already.
-    pub(super) fn list(&mut self, server: &Server, mut replicas: Vec<HostPort>, effects: &mut Vec<MonitorEffect>) {
+    pub(super) fn list(
+        &mut self,
+        server: &Server,
+        mut replicas: Vec<HostPort>,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         replicas.sort();
         replicas.dedup();
         if server.assignment.role != ReportedRole::Master {
             return;
         }
-        replicas.iter().for_each(|replica| self.report_host(server, replica));
+        replicas
+            .iter()
+            .for_each(|replica| self.report_host(server, replica));
         // What it is compared with is as before, too: who changes that has them listed anew.
         if replicas == self.listed_raw && self.listed.is_some() {
             return;
@@ -173,7 +203,6 @@ impl Addresses {
         }
         aliases
     }
-
 }
 
 #[cfg(test)]

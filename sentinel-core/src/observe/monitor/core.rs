@@ -42,7 +42,10 @@ impl MonitorCore {
     pub fn new(address: HostPort, assignment: Assignment, now: MonoTime) -> Self {
         Self {
             reports: Reports::new(assignment.role, now),
-            server: Server { facts: InstanceFacts::new(address, now), assignment },
+            server: Server {
+                facts: InstanceFacts::new(address, now),
+                assignment,
+            },
             link: Link::new(now),
             schedule: Schedule::new(now),
             silence: Silence::new(now),
@@ -55,7 +58,10 @@ impl MonitorCore {
     /// Takes one input at `now`.
     pub fn step(&mut self, now: MonoTime, input: MonitorInput, effects: &mut Vec<MonitorEffect>) {
         let is_timer = matches!(input, MonitorInput::Timer);
-        let before = self.reports.may_be_news(&self.server, &input).then(|| self.facts().clone());
+        let before = self
+            .reports
+            .may_be_news(&self.server, &input)
+            .then(|| self.facts().clone());
         let (evidence, progress) = (self.facts().evidence(), self.facts().progress());
         if let Some(lost_ms) = self.stalls.step_began(&self.server, is_timer, now) {
             self.silence.discount(&mut self.server.facts, lost_ms, now);
@@ -83,7 +89,13 @@ impl MonitorCore {
         self.stalls.step_ended(self.poll_timeout(now), now);
     }
 
-    fn take(&mut self, input: MonitorInput, may_be_news: bool, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+    fn take(
+        &mut self,
+        input: MonitorInput,
+        may_be_news: bool,
+        now: MonoTime,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         let server = &mut self.server;
         match input {
             MonitorInput::Assigned(assignment) => self.assign(assignment, now, effects),
@@ -96,10 +108,15 @@ impl MonitorCore {
             }
             MonitorInput::LinkFailed { generation, failure } if generation == self.link.generation() => {
                 self.link.announce_failure(server, failure, effects);
-                self.link.weigh_crash(server, self.reports.addresses.lists_replicas(), failure, now);
+                self.link
+                    .weigh_crash(server, self.reports.addresses.lists_replicas(), failure, now);
                 self.link_failed(failure, now);
             }
-            MonitorInput::Probed { generation, ping, role } if self.link.is_open(generation) => {
+            MonitorInput::Probed {
+                generation,
+                ping,
+                role,
+            } if self.link.is_open(generation) => {
                 self.take_ping(&ping, now);
                 match role {
                     RoleAnswer::Role(role) if may_be_news => self.take_role(role, now, effects),
@@ -125,14 +142,19 @@ impl MonitorCore {
             MonitorInput::RoleSeen(role) => self.take_role(role, now, effects),
             MonitorInput::ScriptKill(outcome) => self.script_killer.take_reply(server, outcome, now),
             MonitorInput::Names(names) => self.reports.addresses.take_names(server, names, effects),
-            MonitorInput::LinkUp { .. } | MonitorInput::LinkFailed { .. } | MonitorInput::Probed { .. } | MonitorInput::Timer => {}
+            MonitorInput::LinkUp { .. }
+            | MonitorInput::LinkFailed { .. }
+            | MonitorInput::Probed { .. }
+            | MonitorInput::Timer => {}
         }
     }
 
     fn assign(&mut self, new: Assignment, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         let old = std::mem::replace(&mut self.server.assignment, new);
         let new = &self.server.assignment;
-        let is_switched = new.role != old.role || new.config_epoch != old.config_epoch || new.master_address != old.master_address;
+        let is_switched = new.role != old.role
+            || new.config_epoch != old.config_epoch
+            || new.master_address != old.master_address;
         let has_new_addresses = new.group != old.group;
         if new.role != old.role {
             self.reports.role_assigned(new.role);
@@ -157,12 +179,15 @@ impl MonitorCore {
         }
         if has_new_addresses {
             let names = Arc::clone(self.names());
-            self.reports.addresses.take_names(&mut self.server, names, effects);
+            self.reports
+                .addresses
+                .take_names(&mut self.server, names, effects);
         }
     }
 
     fn link_failed(&mut self, failure: LinkFailure, now: MonoTime) {
-        self.silence.link_failed(&mut self.server.facts, failure, self.link.is_up(), now);
+        self.silence
+            .link_failed(&mut self.server.facts, failure, self.link.is_up(), now);
         self.link.failed(&mut self.server, failure, now);
     }
 
@@ -191,12 +216,20 @@ impl MonitorCore {
 
     fn take_role(&mut self, role: RoleReport, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         if matches!(role, RoleReport::Sentinel { .. }) {
-            self.silence.observe(&mut self.server.facts, EvidenceClass::ErrorReply, now);
+            self.silence
+                .observe(&mut self.server.facts, EvidenceClass::ErrorReply, now);
         }
-        self.reports.role_seen(&mut self.server, &mut self.schedule, role, now, effects);
+        self.reports
+            .role_seen(&mut self.server, &mut self.schedule, role, now, effects);
     }
 
-    fn take_info(&mut self, info: &mut InstanceReport, is_full: bool, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+    fn take_info(
+        &mut self,
+        info: &mut InstanceReport,
+        is_full: bool,
+        now: MonoTime,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         let (server, schedule) = (&mut self.server, &mut self.schedule);
         server.share_texts(info);
         self.reports.informed(server, schedule, info, now, effects);
@@ -207,14 +240,17 @@ impl MonitorCore {
     fn act(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         let overdue_ms = self.overdue_after_ms();
         if self.link.give_up_if_overdue(overdue_ms, now) {
-            self.silence.observe(&mut self.server.facts, EvidenceClass::Hung, now);
+            self.silence
+                .observe(&mut self.server.facts, EvidenceClass::Hung, now);
             self.server.facts.connected = false;
         }
         if !self.link.is_up() {
             return self.link.connect_if_due(&self.server, overdue_ms, now, effects);
         }
         if self.link.in_flight().is_none() && self.schedule.next_probe() <= now {
-            let with_role = self.schedule.wants_role(&self.server, self.silence_start().is_some(), now);
+            let with_role = self
+                .schedule
+                .wants_role(&self.server, self.silence_start().is_some(), now);
             self.silence.probe_sent(now);
             self.schedule.probe_sent(&self.server, now);
             effects.push(self.link.send_probe(with_role, now));
@@ -223,19 +259,28 @@ impl MonitorCore {
     }
 
     fn update_sdown(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        let Some(judgement) = self.judgement(now) else { return };
+        let Some(judgement) = self.judgement(now) else {
+            return;
+        };
         let name = match (judgement.down, self.facts().sdown_since) {
             (Some(_), None) => EventName::Sdown,
             (None, Some(_)) => EventName::SdownEnd,
             _ => return,
         };
         self.server.facts.sdown_since = judgement.down.map(|_| now);
-        effects.push(MonitorEffect::Event(Event::about(name, &self.server.instance_ref())));
+        effects.push(MonitorEffect::Event(Event::about(
+            name,
+            &self.server.instance_ref(),
+        )));
     }
 
     fn tell(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-let Server { facts, assignment } = &self.server;
-        let repeat_ms = if assignment.is_attentive() { 0 } else { assignment.repeat_ms() };
+        let Server { facts, assignment } = &self.server;
+        let repeat_ms = if assignment.is_attentive() {
+            0
+        } else {
+            assignment.repeat_ms()
+        };
         match self.told.after(change, facts.is_well(), repeat_ms, now) {
             Change::None => {}
             Change::Progress if !assignment.is_attentive() => effects.push(MonitorEffect::WentOn),
@@ -243,17 +288,21 @@ let Server { facts, assignment } = &self.server;
         }
     }
 
-
     /// `None` in TILT, when SDOWN does not change.
     fn judgement(&self, now: MonoTime) -> Option<Judgement> {
         let Server { facts, assignment } = &self.server;
-        (!assignment.conditions.in_tilt).then(|| judge(facts, assignment, self.stalls.own_delay_ms(&self.server), now))
+        (!assignment.conditions.in_tilt)
+            .then(|| judge(facts, assignment, self.stalls.own_delay_ms(&self.server), now))
     }
 
-    fn silence_start(&self) -> Option<MonoTime> { self.silence.start(self.facts(), self.link.is_up()) }
+    fn silence_start(&self) -> Option<MonoTime> {
+        self.silence.start(self.facts(), self.link.is_up())
+    }
 
     fn overdue_after_ms(&self) -> u64 {
-        (self.assignment().down_after_ms / 2).max(20).saturating_add(self.stalls.own_delay_ms(&self.server))
+        (self.assignment().down_after_ms / 2)
+            .max(20)
+            .saturating_add(self.stalls.own_delay_ms(&self.server))
     }
 
     /// Whether a reply is late. An overloaded process finds its timer and the reply at the same moment, so the caller must read
@@ -270,11 +319,29 @@ let Server { facts, assignment } = &self.server;
     /// When the next [`MonitorInput::Timer`] is due. It is never in the past.
     #[must_use]
     pub fn poll_timeout(&self, now: MonoTime) -> Option<MonoTime> {
-        let link = self.link.due_at(self.schedule.next_probe(), self.overdue_after_ms(), now);
+        let link = self
+            .link
+            .due_at(self.schedule.next_probe(), self.overdue_after_ms(), now);
         let info = self.link.is_up().then_some(self.schedule.next_info());
-        let suspicion = self.silence_start().filter(|_| self.facts().silent_since.is_none()).map(|since| since.plus(self.server.suspicion_ms()));
-        let sdown = self.judgement(now).filter(|_| self.facts().sdown_since.is_none()).and_then(|judgement| judgement.down.map(|_| now).or(judgement.next));
-        [link, info, suspicion, sdown, self.script_killer.due_at(&self.server)].into_iter().flatten().min().map(|at| at.max(now))
+        let suspicion = self
+            .silence_start()
+            .filter(|_| self.facts().silent_since.is_none())
+            .map(|since| since.plus(self.server.suspicion_ms()));
+        let sdown = self
+            .judgement(now)
+            .filter(|_| self.facts().sdown_since.is_none())
+            .and_then(|judgement| judgement.down.map(|_| now).or(judgement.next));
+        [
+            link,
+            info,
+            suspicion,
+            sdown,
+            self.script_killer.due_at(&self.server),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+        .map(|at| at.max(now))
     }
 }
 

@@ -3,11 +3,11 @@
 use sentinel_proto::event::Event;
 use sentinel_proto::info::ReportedRole;
 
+use super::crash::{CrashEvidence, Limit};
 use super::server::Server;
+use super::types::{LinkFailure, MAX_PROBE_PERIOD_MS, MonitorEffect};
 use super::unanswered::Unanswered;
 use crate::observe::infrastructure::{RoundTrip, coarse_ms};
-use super::crash::{CrashEvidence, Limit};
-use super::types::{LinkFailure, MAX_PROBE_PERIOD_MS, MonitorEffect};
 use crate::time::MonoTime;
 
 /// Pause between connects to an instance that went away less than a minute ago.
@@ -36,10 +36,14 @@ struct Overdue {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    Waiting { retry_at: MonoTime },
+    Waiting {
+        retry_at: MonoTime,
+    },
     Connecting,
     /// `in_flight` is when the unanswered probe was sent.
-    Up { in_flight: Option<MonoTime> },
+    Up {
+        in_flight: Option<MonoTime>,
+    },
 }
 
 #[derive(Debug)]
@@ -60,18 +64,38 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn new(now: MonoTime) -> Self {
-        Self { state: State::Waiting { retry_at: now }, generation: 0, newest_generation: 0, overdue: None, failures: 0, is_failure_published: false, round_trip: RoundTrip::default(), crash: CrashEvidence::None, unanswered: Unanswered::default() }
+        Self {
+            state: State::Waiting { retry_at: now },
+            generation: 0,
+            newest_generation: 0,
+            overdue: None,
+            failures: 0,
+            is_failure_published: false,
+            round_trip: RoundTrip::default(),
+            crash: CrashEvidence::None,
+            unanswered: Unanswered::default(),
+        }
     }
 
-    pub(super) fn generation(&self) -> u64 { self.generation }
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
+    }
 
-    pub(super) fn unanswered(&self) -> &Unanswered { &self.unanswered }
+    pub(super) fn unanswered(&self) -> &Unanswered {
+        &self.unanswered
+    }
 
-    pub(super) fn is_up(&self) -> bool { matches!(self.state, State::Up { .. }) }
+    pub(super) fn is_up(&self) -> bool {
+        matches!(self.state, State::Up { .. })
+    }
 
-    pub(super) fn is_connecting(&self) -> bool { self.state == State::Connecting }
+    pub(super) fn is_connecting(&self) -> bool {
+        self.state == State::Connecting
+    }
 
-    pub(super) fn has_failed(&self) -> bool { self.failures > 0 }
+    pub(super) fn has_failed(&self) -> bool {
+        self.failures > 0
+    }
 
     pub(super) fn in_flight(&self) -> Option<MonoTime> {
         match self.state {
@@ -85,16 +109,19 @@ impl Link {
         generation == self.overdue.map_or(self.generation, |link| link.generation)
     }
 
-
     /// When to reconnect, to probe, or to give up on a probe.
     pub(super) fn due_at(&self, next_probe: MonoTime, overdue_ms: u64, now: MonoTime) -> Option<MonoTime> {
         Some(match self.state {
             State::Waiting { retry_at } => retry_at,
             State::Connecting => return None,
             State::Up { in_flight: None } => next_probe,
-            State::Up { in_flight: Some(sent) } if next_probe <= now => sent.plus(overdue_ms),
+            State::Up {
+                in_flight: Some(sent),
+            } if next_probe <= now => sent.plus(overdue_ms),
             // The timer is set for the next probe already, so that the reply need not move it.
-            State::Up { in_flight: Some(sent) } => sent.plus(overdue_ms).min(next_probe),
+            State::Up {
+                in_flight: Some(sent),
+            } => sent.plus(overdue_ms).min(next_probe),
         })
     }
 
@@ -112,11 +139,19 @@ impl Link {
     pub(super) fn send_probe(&mut self, with_role: bool, now: MonoTime) -> MonitorEffect {
         self.state = State::Up { in_flight: Some(now) };
         self.unanswered.asked(u32::from(with_role), now);
-        MonitorEffect::SendProbe { generation: self.generation, with_role }
+        MonitorEffect::SendProbe {
+            generation: self.generation,
+            with_role,
+        }
     }
 
     /// A probe was answered, on the current link or on the overdue one, which then stays. Returns when the probe was sent.
-    pub(super) fn replied(&mut self, server: &mut Server, is_acceptable: bool, now: MonoTime) -> Option<MonoTime> {
+    pub(super) fn replied(
+        &mut self,
+        server: &mut Server,
+        is_acceptable: bool,
+        now: MonoTime,
+    ) -> Option<MonoTime> {
         self.failures = 0;
         self.unanswered.answered(is_acceptable);
         let sent = if let Some(sent) = self.in_flight() {
@@ -137,13 +172,24 @@ impl Link {
         let Some(sent) = self.in_flight().filter(|sent| now >= sent.plus(overdue_ms)) else {
             return false;
         };
-        self.overdue = Some(Overdue { generation: self.generation, sent });
+        self.overdue = Some(Overdue {
+            generation: self.generation,
+            sent,
+        });
         self.state = State::Waiting { retry_at: now };
         true
     }
 
-    pub(super) fn connect_if_due(&mut self, server: &Server, overdue_ms: u64, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        if !matches!(self.state, State::Waiting { retry_at } if retry_at <= now) { return; }
+    pub(super) fn connect_if_due(
+        &mut self,
+        server: &Server,
+        overdue_ms: u64,
+        now: MonoTime,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
+        if !matches!(self.state, State::Waiting { retry_at } if retry_at <= now) {
+            return;
+        }
         // After the verdict, an answer could be too old to say anything about the server.
         let is_down = server.facts.sdown_since.is_some();
         let down_after_ms = server.assignment.down_after_ms;
@@ -156,7 +202,8 @@ impl Link {
         self.newest_generation = self.newest_generation.saturating_add(1);
         self.generation = self.newest_generation;
         let usual_ms = overdue_ms.clamp(100, 2_000);
-        let timeout_ms = self.crash
+        let timeout_ms = self
+            .crash
             .connecting(crash_limit(server), now)
             .map_or(usual_ms, |ms| ms.min(usual_ms));
         effects.push(MonitorEffect::Connect {
@@ -166,11 +213,18 @@ impl Link {
     }
 
     /// Our own promotion closes connections too, so a close counts only once a replica has streamed from this master.
-    pub(super) fn weigh_crash(&mut self, server: &mut Server, lists_replicas: bool, failure: LinkFailure, now: MonoTime) {
+    pub(super) fn weigh_crash(
+        &mut self,
+        server: &mut Server,
+        lists_replicas: bool,
+        failure: LinkFailure,
+        now: MonoTime,
+    ) {
         let has_replicas = server.facts.role() == Some(ReportedRole::Master) && lists_replicas;
         if !self.is_up() {
             self.crash.failed(failure, crash_limit(server), now);
-        } else if failure == LinkFailure::Closed && has_replicas && server.assignment.crash_down_after_ms > 0 {
+        } else if failure == LinkFailure::Closed && has_replicas && server.assignment.crash_down_after_ms > 0
+        {
             self.crash = CrashEvidence::Closed;
         }
         server.facts.has_vanished = self.crash == CrashEvidence::Complete;
@@ -192,44 +246,49 @@ impl Link {
             LinkFailure::Auth => RECONNECT_AUTH_MS,
             _ => reconnect_ms(server, now),
         };
-        self.state = State::Waiting { retry_at: now.plus(pause) };
+        self.state = State::Waiting {
+            retry_at: now.plus(pause),
+        };
     }
 
     /// Sentinel's debug event, once until the link is up again.
-    pub(super) fn announce_failure(&mut self, server: &Server, failure: LinkFailure, effects: &mut Vec<MonitorEffect>) {
+    pub(super) fn announce_failure(
+        &mut self,
+        server: &Server,
+        failure: LinkFailure,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         if let Some(reason) = failure.at_once().filter(|_| !self.is_failure_published) {
             self.is_failure_published = true;
             let event = Event::link_failed(&server.instance_ref(), false, reason);
             effects.push(MonitorEffect::Event(event));
         }
     }
-
 }
 
-    fn crash_limit(server: &Server) -> Limit {
-        Limit {
-            crash_down_after_ms: server.assignment.crash_down_after_ms,
-            round_trip_ms: server.facts.round_trip_ms,
+fn crash_limit(server: &Server) -> Limit {
+    Limit {
+        crash_down_after_ms: server.assignment.crash_down_after_ms,
+        round_trip_ms: server.facts.round_trip_ms,
+    }
+}
+
+fn reconnect_ms(server: &Server, now: MonoTime) -> u64 {
+    let is_master = server.assignment.role == ReportedRole::Master;
+    if server.assignment.conditions.many_are_away && !server.assignment.is_attentive() {
+        match (
+            is_master && server.facts.sdown_since.is_none(),
+            server.assignment.crash_down_after_ms,
+        ) {
+            (false, _) => return MAX_PROBE_PERIOD_MS,
+            // It may be back before it is called down.
+            (true, 0) => return server.assignment.period_ms().max(RECONNECT_MS),
+            // Its verdict counts the refusals.
+            (true, _) => {}
         }
     }
-
-    fn reconnect_ms(server: &Server, now: MonoTime) -> u64 {
-        let is_master = server.assignment.role == ReportedRole::Master;
-        if server.assignment.conditions.many_are_away && !server.assignment.is_attentive() {
-            match (
-                is_master && server.facts.sdown_since.is_none(),
-                server.assignment.crash_down_after_ms,
-            ) {
-                (false, _) => return MAX_PROBE_PERIOD_MS,
-                // It may be back before it is called down.
-                (true, 0) => return server.assignment.period_ms().max(RECONNECT_MS),
-                // Its verdict counts the refusals.
-                (true, _) => {}
-            }
-        }
-        if now.ms_since(server.facts.last_ok) > RECONNECT_SLOW_AFTER_MS {
-            return RECONNECT_SLOW_MS;
-        }
-        refusal_period_ms(server.assignment.crash_down_after_ms)
+    if now.ms_since(server.facts.last_ok) > RECONNECT_SLOW_AFTER_MS {
+        return RECONNECT_SLOW_MS;
     }
-
+    refusal_period_ms(server.assignment.crash_down_after_ms)
+}

@@ -25,27 +25,27 @@
 //!
 //! Deviation from Sentinel: probes carry ROLE beside PING, so that a role change is seen at once, not by the next INFO.
 
+mod addresses;
 mod core;
 mod crash;
 mod handshake;
-mod sdown;
 mod links;
 mod periods;
+mod publication;
 mod reports;
 mod schedule;
 mod script_kill;
+mod sdown;
 mod server;
 mod silence;
 mod stalls;
-mod addresses;
-mod publication;
 mod types;
 mod unanswered;
 
 pub use self::core::MonitorCore;
 pub use handshake::Greeting;
-pub use sdown::{Cause, Judgement, judge};
 pub use periods::{CROWD, Conditions, Periods, hush_ms};
+pub use sdown::{Cause, Judgement, judge};
 pub use types::{
     Assignment, Attention, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer,
     ScriptKill, probe_period_ms,

@@ -5,7 +5,6 @@ use sentinel_proto::info::ReportedRole;
 use super::types::{Assignment, Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
 use crate::time::MonoTime;
 
-
 /// Probes are sent at multiples of an eighth of their period, but of no less ...
 const MIN_GRID_MS: u64 = 5;
 /// ... and no more.
@@ -17,7 +16,6 @@ pub const CROWD: usize = 32;
 /// So many groups that follow each other have the same slot. What is kept of them lies side by side, here and in the kernel, and finding it
 /// in memory is most of what a probe costs. They take some 5 ms; with 16 a node needed a sixth more.
 const TOGETHER: u32 = 128;
-
 
 /// A healthy instance is asked for its role, and the others are told of it, this often at most: it is no news that nothing changed,
 /// and they reckon with reports that are two seconds old. Somewhat less than the second between two probes of a replica, which would
@@ -172,5 +170,4 @@ impl Assignment {
             false => REPEAT_MS,
         }
     }
-
 }

@@ -53,18 +53,35 @@ pub(super) struct Reports {
 
 impl Reports {
     pub(super) fn new(role: ReportedRole, now: MonoTime) -> Self {
-        Self { addresses: Addresses::default(), role_taken: role, answered_probe: None, report_asked: now, no_hand_over_after: None, announced: true }
+        Self {
+            addresses: Addresses::default(),
+            role_taken: role,
+            answered_probe: None,
+            report_asked: now,
+            no_hand_over_after: None,
+            announced: true,
+        }
     }
 
-    pub(super) fn answered_probe(&self) -> Option<MonoTime> { self.answered_probe }
+    pub(super) fn answered_probe(&self) -> Option<MonoTime> {
+        self.answered_probe
+    }
 
-    pub(super) fn no_hand_over_after(&self) -> Option<MonoTime> { self.no_hand_over_after }
+    pub(super) fn no_hand_over_after(&self) -> Option<MonoTime> {
+        self.no_hand_over_after
+    }
 
-    pub(super) fn announced(&self) -> bool { self.announced }
+    pub(super) fn announced(&self) -> bool {
+        self.announced
+    }
 
-    pub(super) fn set_answered_probe(&mut self, sent: Option<MonoTime>) { self.answered_probe = sent; }
+    pub(super) fn set_answered_probe(&mut self, sent: Option<MonoTime>) {
+        self.answered_probe = sent;
+    }
 
-    pub(super) fn role_assigned(&mut self, role: ReportedRole) { self.role_taken = role; }
+    pub(super) fn role_assigned(&mut self, role: ReportedRole) {
+        self.role_taken = role;
+    }
 
     /// A role that differs from the one last heard, or from the one that it was given since.
     pub(super) fn announce_role(&mut self, server: &Server, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
@@ -98,7 +115,8 @@ impl Reports {
         let (is_same, offset) = match role {
             RoleReport::Master { offset, replicas } => {
                 let is_listed = |replica| replicas.iter().any(|(address, _)| address == replica);
-                let same = replicas.len() == self.addresses.listed_raw().len() && self.addresses.listed_raw().iter().all(is_listed);
+                let same = replicas.len() == self.addresses.listed_raw().len()
+                    && self.addresses.listed_raw().iter().all(is_listed);
                 (last.role == ReportedRole::Master && same, offset)
             }
             RoleReport::Replica { master, link, offset } => {
@@ -112,7 +130,7 @@ impl Reports {
 
     /// The last report, if nothing follows from hearing it again. Host names that the log does not have are never the same: they are
     /// looked up again when they are reported.
-    pub(super) fn report_in_place(&self, server: &Server) -> Option<&Report> {
+    pub(super) fn report_in_place<'a>(&self, server: &'a Server) -> Option<&'a Report> {
         let last = server.facts.report.as_ref()?;
         let is_at_rest = match last.role {
             ReportedRole::Master => self.addresses.lists_replicas() || self.addresses.listed_raw().is_empty(),
@@ -121,7 +139,6 @@ impl Reports {
         let is_in_place = server.facts.is_identified() && last.role == server.assignment.role;
         (is_at_rest && is_in_place && !self.addresses.reports_a_host()).then_some(last)
     }
-
 
     /// Takes a `ROLE` reply in which only the offset has changed.
     pub(super) fn take_offset(&mut self, server: &mut Server, role: &RoleReport, now: MonoTime) {
@@ -140,11 +157,25 @@ impl Reports {
     }
 
     /// ROLE.
-    pub(super) fn role_seen(&mut self, server: &mut Server, schedule: &mut Schedule, role: RoleReport, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+    pub(super) fn role_seen(
+        &mut self,
+        server: &mut Server,
+        schedule: &mut Schedule,
+        role: RoleReport,
+        now: MonoTime,
+        effects: &mut Vec<MonitorEffect>,
+    ) {
         match role {
             RoleReport::Master { offset, replicas } => {
-                self.report(server, schedule, (ReportedRole::Master, None, ReplicationLink::Down), offset, now);
-                self.addresses.list(server, 
+                self.report(
+                    server,
+                    schedule,
+                    (ReportedRole::Master, None, ReplicationLink::Down),
+                    offset,
+                    now,
+                );
+                self.addresses.list(
+                    server,
                     replicas.into_iter().map(|(address, _)| address).collect(),
                     effects,
                 );
@@ -155,7 +186,13 @@ impl Reports {
                     ReplicaLink::Sync => ReplicationLink::Syncing,
                     ReplicaLink::Connect | ReplicaLink::Connecting => ReplicationLink::Down,
                 };
-                self.report(server, schedule, (ReportedRole::Replica, Some(master), link), offset, now);
+                self.report(
+                    server,
+                    schedule,
+                    (ReportedRole::Replica, Some(master), link),
+                    offset,
+                    now,
+                );
             }
             RoleReport::Sentinel { .. } => {}
         }
@@ -163,7 +200,9 @@ impl Reports {
 
     /// INFO.
     pub(super) fn informed(
-        &mut self, server: &mut Server, schedule: &mut Schedule,
+        &mut self,
+        server: &mut Server,
+        schedule: &mut Schedule,
         info: &InstanceReport,
         now: MonoTime,
         effects: &mut Vec<MonitorEffect>,
@@ -174,8 +213,8 @@ impl Reports {
                     EventName::Reboot,
                     &server.instance_ref(),
                 )));
-                let watched =
-                    server.assignment.role == ReportedRole::Master && server.assignment.reboot_down_after_ms > 0;
+                let watched = server.assignment.role == ReportedRole::Master
+                    && server.assignment.reboot_down_after_ms > 0;
                 server.facts.rebooting_since = watched.then_some(now);
             }
             server.facts.run_id.clone_from(run_id);
@@ -184,7 +223,13 @@ impl Reports {
         match info.role {
             Some(ReportedRole::Master) => {
                 let offset = info.master_repl_offset.unwrap_or(0);
-                self.report(server, schedule, (ReportedRole::Master, None, ReplicationLink::Down), offset, now);
+                self.report(
+                    server,
+                    schedule,
+                    (ReportedRole::Master, None, ReplicationLink::Down),
+                    offset,
+                    now,
+                );
             }
             Some(ReportedRole::Replica) => self.informed_replica(server, schedule, info, now),
             None => {}
@@ -194,7 +239,13 @@ impl Reports {
         self.addresses.list(server, info.replicas.clone(), effects);
     }
 
-    fn informed_replica(&mut self, server: &mut Server, schedule: &mut Schedule, info: &InstanceReport, now: MonoTime) {
+    fn informed_replica(
+        &mut self,
+        server: &mut Server,
+        schedule: &mut Schedule,
+        info: &InstanceReport,
+        now: MonoTime,
+    ) {
         let link = match (info.master_sync_in_progress, info.master_link_up) {
             (Some(true), _) => ReplicationLink::Syncing,
             (_, Some(true)) => ReplicationLink::Up,
@@ -206,7 +257,13 @@ impl Reports {
         };
         // What a server does not say excludes it from nothing (Pika, Redis 2.6): it is compared by the rest.
         let offset = info.slave_repl_offset.or(info.master_repl_offset).unwrap_or(0);
-        self.report(server, schedule, (ReportedRole::Replica, follows, link), offset, now);
+        self.report(
+            server,
+            schedule,
+            (ReportedRole::Replica, follows, link),
+            offset,
+            now,
+        );
         server.facts.priority = info
             .slave_priority
             .and_then(|p| u32::try_from(p).ok())
@@ -223,7 +280,9 @@ impl Reports {
     }
 
     fn report(
-        &mut self, server: &mut Server, schedule: &mut Schedule,
+        &mut self,
+        server: &mut Server,
+        schedule: &mut Schedule,
         (role, follows, link): (ReportedRole, Option<HostPort>, ReplicationLink),
         offset: i64,
         now: MonoTime,
@@ -279,20 +338,28 @@ impl Reports {
     }
 
     /// Takes the data fields of an `INFO`, after its role and master have been taken.
-    pub(super) fn note_shown(&mut self, server: &mut Server, schedule: &mut Schedule, info: &InstanceReport, full: bool, now: MonoTime) {
+    pub(super) fn note_shown(
+        &mut self,
+        server: &mut Server,
+        schedule: &mut Schedule,
+        info: &InstanceReport,
+        full: bool,
+        now: MonoTime,
+    ) {
         let follows = server.facts.report.as_ref().and_then(|r| r.follows.clone());
         self.no_hand_over_after = self.answered_probe.filter(|_| !info.is_handing_over());
         if full {
-self.announced = info.replica_announced.unwrap_or(true);
+            self.announced = info.replica_announced.unwrap_or(true);
             server.facts.shown = Shown::of(info, server.facts.shown.as_deref(), follows, now).map(Arc::new);
             server.facts.is_shown = server.facts.shown.is_some();
         } else if let Some(shown) = server.facts.shown.as_mut().filter(|_| server.facts.is_shown) {
             // After a full sync, the key count is out of date.
-            if info.replid.as_ref().is_some_and(|id| *id != shown.id) { schedule.want_full_info(); }
+            if info.replid.as_ref().is_some_and(|id| *id != shown.id) {
+                schedule.want_full_info();
+            }
             Arc::make_mut(shown).update(info, follows, now);
         }
     }
-
 }
 
 /// sentinel.c `sentinelPingReplyCallback`: PONG, LOADING and MASTERDOWN are acceptable, all else counts as silence.
@@ -310,4 +377,3 @@ pub(super) fn classify(ping: &PingAnswer) -> EvidenceClass {
         },
     }
 }
-

@@ -26,31 +26,55 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) fn new(now: MonoTime) -> Self {
-        Self { next_probe: now, next_info: now, info_at: None, wants_all: true, role_refused: false }
+        Self {
+            next_probe: now,
+            next_info: now,
+            info_at: None,
+            wants_all: true,
+            role_refused: false,
+        }
     }
 
-    pub(super) fn next_probe(&self) -> MonoTime { self.next_probe }
+    pub(super) fn next_probe(&self) -> MonoTime {
+        self.next_probe
+    }
 
-    pub(super) fn next_info(&self) -> MonoTime { self.next_info }
+    pub(super) fn next_info(&self) -> MonoTime {
+        self.next_info
+    }
 
-    pub(super) fn info_at(&self) -> Option<MonoTime> { self.info_at }
+    pub(super) fn info_at(&self) -> Option<MonoTime> {
+        self.info_at
+    }
 
-    pub(super) fn is_role_refused(&self) -> bool { self.role_refused }
+    pub(super) fn is_role_refused(&self) -> bool {
+        self.role_refused
+    }
 
-    pub(super) fn set_role_refused(&mut self, is_refused: bool) { self.role_refused = is_refused; }
+    pub(super) fn set_role_refused(&mut self, is_refused: bool) {
+        self.role_refused = is_refused;
+    }
 
-    pub(super) fn want_full_info(&mut self) { self.wants_all = true; }
+    pub(super) fn want_full_info(&mut self) {
+        self.wants_all = true;
+    }
 
-    pub(super) fn ask_info(&mut self, now: MonoTime) { self.next_info = now; }
+    pub(super) fn ask_info(&mut self, now: MonoTime) {
+        self.next_info = now;
+    }
 
-    pub(super) fn ask_full_info(&mut self, now: MonoTime) { (self.wants_all, self.next_info) = (true, now); }
+    pub(super) fn ask_full_info(&mut self, now: MonoTime) {
+        (self.wants_all, self.next_info) = (true, now);
+    }
 
     pub(super) fn ask_everything(&mut self, now: MonoTime) {
         self.next_probe = now;
         self.ask_full_info(now);
     }
 
-    pub(super) fn full_info_arrived(&mut self, now: MonoTime) { (self.info_at, self.wants_all) = (Some(now), false); }
+    pub(super) fn full_info_arrived(&mut self, now: MonoTime) {
+        (self.info_at, self.wants_all) = (Some(now), false);
+    }
 
     pub(super) fn periods_changed(&mut self, server: &Server, now: MonoTime) {
         let at = server.assignment.retimed_info(self.info_period_ms(server), now);
@@ -71,20 +95,27 @@ impl Schedule {
             return None;
         }
         // What may be done about a promoted replica depends on whether clients write to it.
-        let is_promoted = server.assignment.role == ReportedRole::Replica && server.facts.role() == Some(ReportedRole::Master);
-        let full = self.is_all_due(server, now) || self.wants_all || !server.facts.is_identified() || is_promoted || server.is_new_master();
+        let is_promoted = server.assignment.role == ReportedRole::Replica
+            && server.facts.role() == Some(ReportedRole::Master);
+        let full = self.is_all_due(server, now)
+            || self.wants_all
+            || !server.facts.is_identified()
+            || is_promoted
+            || server.is_new_master();
         self.next_info = server.assignment.info_within(self.info_period_ms(server), now);
         Some(MonitorEffect::SendInfo { full })
     }
 
     /// Whether time alone asks for all sections of INFO.
-    fn is_all_due(&self, server: &Server, now: MonoTime) -> bool {
+    pub(super) fn is_all_due(&self, server: &Server, now: MonoTime) -> bool {
         let usual_ms = server.assignment.conditions.periods.info_ms;
         // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
         let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
-        let can_wait = server.assignment.conditions.is_sparing && server.facts.shown.as_deref().is_some_and(is_filled);
+        let can_wait =
+            server.assignment.conditions.is_sparing && server.facts.shown.as_deref().is_some_and(is_filled);
         // Candidates may be compared by their keys.
-        let uncounted = server.facts
+        let uncounted = server
+            .facts
             .shown
             .as_deref()
             .filter(|shown| server.assignment.is_attentive() && shown.has_grown());
@@ -113,18 +144,22 @@ impl Schedule {
     fn info_period_ms(&self, server: &Server) -> u64 {
         let replica = server.assignment.role == ReportedRole::Replica;
         let link_down = replica
-            && server.facts
+            && server
+                .facts
                 .report
                 .as_ref()
                 .is_none_or(|r| r.link != ReplicationLink::Up);
         // Where it stands does not change without a master, and ROLE tells when it has one again.
         let has_said_where = server.facts.is_shown
-            && server.facts
+            && server
+                .facts
                 .shown
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
         let link_down = link_down && !(server.assignment.conditions.many_are_away && has_said_where);
-        if server.assignment.is_attentive() && replica || server.assignment.attention == Attention::Coordinated {
+        if server.assignment.is_attentive() && replica
+            || server.assignment.attention == Attention::Coordinated
+        {
             SUSPECT_PROBE_PERIOD_MS
         } else if link_down
             || self.role_refused
@@ -139,5 +174,4 @@ impl Schedule {
             server.assignment.conditions.periods.info_ms
         }
     }
-
 }

@@ -25,7 +25,8 @@ impl ScriptKiller {
     }
 
     pub(super) fn due_at(&self, Server { facts, assignment }: &Server) -> Option<MonoTime> {
-        let is_needed = facts.class == EvidenceClass::Busy && !facts.script_kill_sent && !assignment.conditions.in_tilt;
+        let is_needed =
+            facts.class == EvidenceClass::Busy && !facts.script_kill_sent && !assignment.conditions.in_tilt;
         let since = facts.silent_since.filter(|_| is_needed)?;
         Some(since.plus(assignment.down_after_ms).max(self.not_before))
     }
@@ -41,5 +42,4 @@ impl ScriptKiller {
             }
         }
     }
-
 }

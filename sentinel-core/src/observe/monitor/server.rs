@@ -31,7 +31,10 @@ impl Server {
 
     /// A probe that is unanswered for this long makes the instance suspect.
     pub(super) fn suspicion_ms(&self) -> u64 {
-        let usual_ms = self.assignment.period_ms().saturating_add(self.facts.round_trip_ms);
+        let usual_ms = self
+            .assignment
+            .period_ms()
+            .saturating_add(self.facts.round_trip_ms);
         usual_ms.clamp(50, self.assignment.down_after_ms.max(50))
     }
 
@@ -50,7 +53,6 @@ impl Server {
         let has_none = shown.is_some_and(|shown| shown.has_backlog == Some(false));
         self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
     }
-
 
     /// A server is never judged by what was seen of it in another role or config epoch.
     pub(super) fn reset_evidence(&mut self, now: MonoTime) {
@@ -72,7 +74,6 @@ impl Server {
         }
         self.facts.is_shown = false;
     }
-
 
     /// The address now leads to another server.
     pub(super) fn forget(&mut self) {
@@ -111,5 +112,4 @@ impl Server {
             }
         }
     }
-
 }

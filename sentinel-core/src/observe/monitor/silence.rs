@@ -19,18 +19,34 @@ pub(super) struct Silence {
 }
 
 impl Silence {
-    pub(super) fn new(now: MonoTime) -> Self { Self { pending_since: None, local_fault_since: None, last_reply: now, last_sign: now } }
+    pub(super) fn new(now: MonoTime) -> Self {
+        Self {
+            pending_since: None,
+            local_fault_since: None,
+            last_reply: now,
+            last_sign: now,
+        }
+    }
 
-    pub(super) fn last_reply(&self) -> MonoTime { self.last_reply }
+    pub(super) fn last_reply(&self) -> MonoTime {
+        self.last_reply
+    }
 
-    pub(super) fn restart(&mut self, now: MonoTime) { (self.pending_since, self.last_reply) = (self.pending_since.map(|_| now), now); }
+    pub(super) fn restart(&mut self, now: MonoTime) {
+        (self.pending_since, self.last_reply) = (self.pending_since.map(|_| now), now);
+    }
 
-    pub(super) fn probe_sent(&mut self, now: MonoTime) { self.pending_since.get_or_insert(now); }
+    pub(super) fn probe_sent(&mut self, now: MonoTime) {
+        self.pending_since.get_or_insert(now);
+    }
 
     pub(super) fn replied(&mut self, facts: &mut InstanceFacts, class: EvidenceClass, now: MonoTime) {
         self.last_reply = now;
         self.observe(facts, class, now);
-        if matches!(class, EvidenceClass::Alive | EvidenceClass::Loading | EvidenceClass::Auth) {
+        if matches!(
+            class,
+            EvidenceClass::Alive | EvidenceClass::Loading | EvidenceClass::Auth
+        ) {
             self.pending_since = None;
         }
     }
@@ -49,8 +65,13 @@ impl Silence {
         }
     }
 
-
-    pub(super) fn link_failed(&mut self, facts: &mut InstanceFacts, failure: LinkFailure, was_up: bool, now: MonoTime) {
+    pub(super) fn link_failed(
+        &mut self,
+        facts: &mut InstanceFacts,
+        failure: LinkFailure,
+        was_up: bool,
+        now: MonoTime,
+    ) {
         if failure == LinkFailure::OurFault {
             // A server that is already down stays down.
             if facts.sdown_since.is_none() && self.local_fault_since.is_none() {
@@ -79,7 +100,9 @@ impl Silence {
     }
 
     /// An older link still works, so it does not matter that this host cannot make a new one.
-    pub(super) fn ignore_local_fault(&mut self) { self.local_fault_since = None; }
+    pub(super) fn ignore_local_fault(&mut self) {
+        self.local_fault_since = None;
+    }
 
     /// Takes `lost_ms` off the silence.
     pub(super) fn discount(&mut self, facts: &mut InstanceFacts, lost_ms: u64, now: MonoTime) {
@@ -96,7 +119,8 @@ impl Silence {
             return None;
         }
         let is_broken = !is_link_up && facts.class != EvidenceClass::Auth;
-        self.pending_since.or_else(|| is_broken.then_some(facts.last_ok.max(self.last_sign)))
+        self.pending_since
+            .or_else(|| is_broken.then_some(facts.last_ok.max(self.last_sign)))
     }
 
     /// Marks the server as suspect after enough silence. It stays so until it replies, because suspicion changes the probe period,
@@ -104,7 +128,8 @@ impl Silence {
     pub(super) fn update(&self, server: &mut Server, link: &super::links::Link, now: MonoTime) {
         let (threshold_ms, facts) = (server.suspicion_ms(), &mut server.facts);
         let is_certain = link.has_failed() || facts.sdown_since.is_some();
-        facts.silent_since = self.start(facts, link.is_up())
-            .filter(|since| is_certain || facts.silent_since == Some(*since) || now.ms_since(*since) >= threshold_ms);
+        facts.silent_since = self.start(facts, link.is_up()).filter(|since| {
+            is_certain || facts.silent_since == Some(*since) || now.ms_since(*since) >= threshold_ms
+        });
     }
 }

@@ -19,14 +19,29 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
-    pub(super) fn new(now: MonoTime) -> Self { Self { expected_wake: None, last_step: now, lag_ms: 0 } }
+    pub(super) fn new(now: MonoTime) -> Self {
+        Self {
+            expected_wake: None,
+            last_step: now,
+            lag_ms: 0,
+        }
+    }
 
-    pub(super) fn expected_wake(&self) -> Option<MonoTime> { self.expected_wake }
+    pub(super) fn expected_wake(&self) -> Option<MonoTime> {
+        self.expected_wake
+    }
 
-    pub(super) fn step_ended(&mut self, wake: Option<MonoTime>, now: MonoTime) { (self.expected_wake, self.last_step) = (wake, now); }
+    pub(super) fn step_ended(&mut self, wake: Option<MonoTime>, now: MonoTime) {
+        (self.expected_wake, self.last_step) = (wake, now);
+    }
 
     /// If this step is late, returns the milliseconds that must not count as the server's silence.
-    pub(super) fn step_began(&mut self, Server { facts, assignment }: &Server, is_timer: bool, now: MonoTime) -> Option<u64> {
+    pub(super) fn step_began(
+        &mut self,
+        Server { facts, assignment }: &Server,
+        is_timer: bool,
+        now: MonoTime,
+    ) -> Option<u64> {
         let gap = now.ms_since(self.expected_wake.filter(|at| is_timer || *at < now)?);
         let was_stopped = gap >= assignment.down_after_ms / 2;
         // A refusal is a reply, however late it is read. Otherwise hundreds of SDOWN states would flap with this node's load.
@@ -35,7 +50,13 @@ impl Stalls {
         let lag = if is_late && !was_stopped { gap } else { 0 };
         self.lag_ms = lag.max(self.lag_ms / 2);
         // A stop may have begun at any time since the last step.
-        is_late.then(|| if was_stopped { now.ms_since(self.last_step) } else { gap })
+        is_late.then(|| {
+            if was_stopped {
+                now.ms_since(self.last_step)
+            } else {
+                gap
+            }
+        })
     }
 
     /// How long a reply may still wait in this process's queues. SDOWN and reconnecting are delayed by as much.

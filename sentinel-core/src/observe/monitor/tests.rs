@@ -1,3 +1,4 @@
+use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::MasterName;
 
@@ -627,15 +628,16 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
         assignment.number = 20 * n;
         assignment.conditions.is_crowded = true;
         let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
-        core.schedule.is_role_refused() = true;
-        let first = core.slots().next_probe(START);
+        core.schedule.set_role_refused(true);
+        let first = core.server.assignment.slots().next_probe(START);
         assert!(first.ms_since(START) <= 400 && first.0 % 50 == 0, "{first:?}");
         assert_eq!(
-            core.slots().next_probe(first.plus(3)),
+            core.server.assignment.slots().next_probe(first.plus(3)),
             first.plus(400),
             "woken late"
         );
-        assert_eq!(core.next_info(first.plus(3)), first.plus(800));
+        core.schedule.take_info(&core.server, first.plus(3));
+        assert_eq!(core.schedule.next_info(), first.plus(800));
         first_slots.insert(first);
     }
     assert_eq!(first_slots.len(), 8);
@@ -651,9 +653,25 @@ fn an_overloaded_node_asks_for_all_of_info_once_a_minute_unless_it_waits_for_new
         let report = sentinel_proto::info::InstanceReport::parse(text);
         world.give(MonitorInput::FullInfo(Box::new(report)));
         let told = world.core.info_at().unwrap();
-        assert!(world.core.is_all_due(told.plus(10_000)));
+        assert!(
+            world
+                .core
+                .schedule
+                .is_all_due(&world.core.server, told.plus(10_000))
+        );
         world.under(|node| node.is_sparing = true);
-        assert_eq!(world.core.is_all_due(told.plus(40_000)), !is_spared);
-        assert!(world.core.is_all_due(told.plus(59_900)));
+        assert_eq!(
+            world
+                .core
+                .schedule
+                .is_all_due(&world.core.server, told.plus(40_000)),
+            !is_spared
+        );
+        assert!(
+            world
+                .core
+                .schedule
+                .is_all_due(&world.core.server, told.plus(59_900))
+        );
     }
 }

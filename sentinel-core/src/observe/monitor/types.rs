@@ -276,4 +276,3 @@ pub enum MonitorEffect {
     /// Look up this host name, or again when that was long ago: the instance reported it.
     LookUp(String),
 }
-

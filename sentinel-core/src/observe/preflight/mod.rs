@@ -6,10 +6,10 @@
 //!
 //! Invariants: a finding names its remedy, and never a password; a deployment without a fault has no finding.
 
+mod deployment;
 mod sentinels;
 mod servers;
 pub mod sync;
-mod deployment;
 
 #[cfg(test)]
 mod tests;
@@ -20,8 +20,8 @@ use sentinel_proto::types::{HostPort, WallTime};
 
 use crate::commit::{Group, State};
 
-pub use sentinels::Observer;
 pub use deployment::no_recovery_token;
+pub use sentinels::Observer;
 
 /// How a server answered.
 #[derive(Debug, Clone, PartialEq, Eq)]

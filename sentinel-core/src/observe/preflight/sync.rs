@@ -3,9 +3,9 @@
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 
+use crate::commit::Group;
 use crate::model::durability::{Ledger, Receipt, Receipts};
 use crate::model::fitness::Defects;
-use crate::commit::Group;
 
 use super::{Access, Finding, Surveyed};
 

@@ -5,12 +5,12 @@
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 
+use crate::commit::{Command, Plan};
 use crate::decide::data::Loss;
+use crate::model::history::Position;
 use crate::reconcile::context::{Context, Reply};
 use crate::reconcile::steps::pause::unsigned;
 use crate::reconcile::steps::switch::LossBound;
-use crate::model::history::Position;
-use crate::commit::{Command, Plan};
 
 /// `REPLICAOF` has closed the monitor's connection, so its last report counts.
 fn is_recorded_process(cx: &Context<'_>, reply: &Reply<'_>) -> bool {

@@ -8,8 +8,8 @@ use crate::decide::data::gate::RoleChange;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::selection::is_to_serve_again;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::reconcile::context::Context;
 use crate::model::instance::ReplicationLink;
+use crate::reconcile::context::Context;
 use crate::time::MonoTime;
 
 /// A reachable server that has not reported its role for this long never will: our user may lack the permission.

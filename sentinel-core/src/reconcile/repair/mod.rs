@@ -1,11 +1,11 @@
 //! Between failovers, one sentinel corrects every server that differs from the log. That is the Raft leader, or another sentinel if
 //! the leader does not watch or reach the master ([`crate::observe::delegation`]). Every sentinel corrects a replica that this one neglects.
 
-pub(super) mod sync;
 pub(super) mod loss;
 mod master;
 pub(super) mod need;
 pub(super) mod replicas;
+pub(super) mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
 

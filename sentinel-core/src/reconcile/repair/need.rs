@@ -5,9 +5,9 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use crate::decide::data::protection::{Overwrite, overwrite};
-use crate::reconcile::context::Context;
 use crate::decide::groups::GroupSoft;
 use crate::model::instance::ReplicationLink;
+use crate::reconcile::context::Context;
 use crate::time::MonoTime;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

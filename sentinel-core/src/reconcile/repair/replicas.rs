@@ -6,14 +6,14 @@ use sentinel_proto::peer::PROTECTION_SINCE;
 use sentinel_proto::types::HostPort;
 
 use super::need::{Need, needs};
-use super::{Attempt, sync, repeat};
+use super::{Attempt, repeat, sync};
+use crate::commit::Command;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::protection::{Overwrite, left_alone_until, overwrite};
-use crate::reconcile::context::{Context, Flow, Reply};
 use crate::decide::groups::{GroupsEffect, Reconf};
-use crate::operation::OperationResult;
-use crate::commit::Command;
 use crate::observe::repair_delay::{is_followed, settled_at};
+use crate::operation::OperationResult;
+use crate::reconcile::context::{Context, Flow, Reply};
 
 /// `REPLICAOF` is repeated after this long, doubling up to the maximum.
 const RETRY_MS: u64 = 1_000;

@@ -10,13 +10,13 @@ use sentinel_proto::types::HostPort;
 
 use super::need::Need;
 use super::replicas;
+use crate::commit::{Group, LedgerChange};
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::sync;
 use crate::model::durability::{Ledger, Receipt, Receipts};
+use crate::operation::{Operation, OperationResult};
 use crate::reconcile::context::{Context, Reply};
 use crate::reconcile::steps::pause::OFFSET_POLL_MS;
-use crate::operation::{Operation, OperationResult};
-use crate::commit::{Group, LedgerChange};
 use crate::time::MonoTime;
 
 const RETRY_MS: u64 = 250;

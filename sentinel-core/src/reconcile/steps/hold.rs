@@ -3,10 +3,10 @@
 //!
 //! A proxy that is late only loses its connections. The hold ends with the switch, or when this node no longer leads the plan.
 
-use crate::deadlines::{GRACE_MS, drain_ms};
-use crate::reconcile::context::{Context, Flow};
-use crate::decide::groups::GroupsEffect;
 use crate::commit::Phase;
+use crate::deadlines::{GRACE_MS, drain_ms};
+use crate::decide::groups::GroupsEffect;
+use crate::reconcile::context::{Context, Flow};
 use crate::time::MonoTime;
 
 /// A hold that this node has asked for.

@@ -8,10 +8,10 @@ use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 use smol_str::SmolStr;
 
-use crate::reconcile::context::{Context, Flow, Reply, WAIT};
-use crate::reconcile::work::Origin;
 use crate::model::instance::ChangeMark;
 use crate::operation::{Operation, OperationResult};
+use crate::reconcile::context::{Context, Flow, Reply, WAIT};
+use crate::reconcile::work::Origin;
 use crate::time::MonoTime;
 
 /// A client that writes meanwhile sees a delay, not an error.

@@ -8,13 +8,13 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::pause::reports_role;
 use super::select::{self, may_choose};
 use super::switch::LossBound;
+use crate::commit::{Plan, PlanOutcome};
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Reply, Stop, WAIT};
-use crate::reconcile::work::{Origin, Sent};
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
-use crate::commit::{Plan, PlanOutcome};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Reply, Stop, WAIT};
+use crate::reconcile::work::{Origin, Sent};
 use crate::time::MonoTime;
 
 /// An unreachable replica is given up after this long, if there is another.
@@ -131,7 +131,9 @@ impl Promotion {
         matches!(self.status, Status::Promoted(_))
     }
 
-pub(super) fn is_unfit(&self) -> bool { self.objection == Some(Objection::Unfit) }
+    pub(super) fn is_unfit(&self) -> bool {
+        self.objection == Some(Objection::Unfit)
+    }
 
     fn note_promoted(&mut self, cx: &Context<'_>) {
         if !self.is_promoted() {
@@ -203,7 +205,10 @@ pub(super) fn is_unfit(&self) -> bool { self.objection == Some(Objection::Unfit)
         }
         if may_choose(plan)
             && is_unrelated(&cx.view(), &self.replica)
-            && (!is_master || self.is_untouched(cx)) { self.objection = Some(Objection::Unfit); }
+            && (!is_master || self.is_untouched(cx))
+        {
+            self.objection = Some(Objection::Unfit);
+        }
         let is_failing = self
             .backoff
             .failing_since

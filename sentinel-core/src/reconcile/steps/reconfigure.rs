@@ -6,14 +6,14 @@ use sentinel_proto::event::EventName;
 use sentinel_proto::types::HostPort;
 
 use super::switch::LossBound;
+use crate::commit::{Conclusion, Plan, PlanOutcome, Step};
 use crate::decide::data::protection::is_manually_promoted;
 use crate::decide::data::restart::{Verdict, verdict};
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, WAIT};
-use crate::reconcile::repair::need::{Need, needs};
-use crate::reconcile::repair::{sync, loss, replicas};
 use crate::decide::groups::Reconf;
 use crate::operation::Operation;
-use crate::commit::{Conclusion, Plan, PlanOutcome, Step};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, WAIT};
+use crate::reconcile::repair::need::{Need, needs};
+use crate::reconcile::repair::{loss, replicas, sync};
 use crate::time::MonoTime;
 
 /// `REPLICAOF` also closes the monitor's connection, so a replica may be out of sight for this long afterwards.

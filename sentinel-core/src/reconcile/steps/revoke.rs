@@ -20,12 +20,12 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::pause::{CatchUp, LONGEST_PAUSE_MS, OFFSET_POLL_MS, Pause, Progress};
 use super::promote::{Comparison, Promotion};
 use super::select::reply_within_ms;
+use crate::commit::{Plan, PlanCause, PlanOutcome};
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::selection::better_than_master;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, Stop, WAIT};
 use crate::operation::{Operation, OperationResult};
-use crate::commit::{Plan, PlanCause, PlanOutcome};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, Stop, WAIT};
 use crate::time::MonoTime;
 
 /// The replica must catch up within this percentage of the pause.

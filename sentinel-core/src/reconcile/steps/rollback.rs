@@ -7,12 +7,12 @@ use sentinel_proto::types::HostPort;
 
 use super::promote::{Promotion, Status};
 use super::revoke::Revocation;
+use crate::commit::{Plan, PlanOutcome};
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::protection::{Overwrite, overwrite};
 use crate::decide::data::restart::{Verdict, verdict};
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, WAIT};
 use crate::operation::Operation;
-use crate::commit::{Plan, PlanOutcome};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, WAIT};
 use crate::time::MonoTime;
 
 /// A promoted replica whose data cannot be compared for this long stays a master.

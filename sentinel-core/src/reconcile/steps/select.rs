@@ -10,15 +10,15 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 
 use super::promote::{Objection, Promotion};
-use crate::decide::data::Loss;
-use crate::decide::data::selection::{is_late_and_ahead, trails};
+use crate::commit::{Command, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 use crate::deadlines::{ROUND_TRIPS_TO_ASK, silence_ms};
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Stop, WAIT};
+use crate::decide::data::Loss;
+use crate::decide::data::selection::{Selection, is_late_and_ahead, trails};
 use crate::decide::groups::GroupSoft;
 use crate::decide::groups::candidates::{Candidate, FRESH_REPORT_MS};
 use crate::model::instance::{InstanceFacts, Shown};
 use crate::operation::Operation;
-use crate::commit::{Command, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Stop, WAIT};
 use crate::time::MonoTime;
 
 /// On a local network, a choice waits this long for a replica's reply if another replica qualifies.
@@ -211,8 +211,13 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
 fn needs_new_plan(cx: &Context<'_>, plan: &Plan, replica: &HostPort) -> bool {
     use RefusalReason::{Awaiting, NotAwaited};
     let is_awaited = |r: &Refusal| r.reason == NotAwaited || r.reason == Awaiting && r.replica == *replica;
-    !plan.refused.iter().any(is_awaited) && !cx.view().is_recorded_process(replica)
-        && cx.select(&plan.failed, cx.work.tenure.started).refused.iter().any(is_awaited)
+    !plan.refused.iter().any(is_awaited)
+        && !cx.view().is_recorded_process(replica)
+        && cx
+            .select(&plan.failed, cx.work.tenure.started)
+            .refused
+            .iter()
+            .any(is_awaited)
 }
 
 /// Compares a replica that was not sent anything with the others again. The master may have given one of them more since the choice.
@@ -239,10 +244,18 @@ pub(super) fn reselect(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promot
 }
 
 /// Completes if the chosen replica stays chosen, given a new selection.
-fn keep_or_replace(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion, selection: &Selection) -> Flow {
+fn keep_or_replace(
+    cx: &mut Context<'_>,
+    plan: &Plan,
+    promotion: &mut Promotion,
+    selection: &Selection,
+) -> Flow {
     use RefusalReason::{Awaiting, Disconnected, Down, StalePing, StaleReport};
     let (view, replica) = (cx.view(), &promotion.replica);
-    let is_silent = matches!(selection.refusal_of(replica), Some(Disconnected | Down | StalePing | StaleReport));
+    let is_silent = matches!(
+        selection.refusal_of(replica),
+        Some(Disconnected | Down | StalePing | StaleReport)
+    );
     // A slow replica that has just reported the most data is still the best.
     let is_better = |other: &HostPort| {
         is_silent && !is_late_and_ahead(&view, replica, other)

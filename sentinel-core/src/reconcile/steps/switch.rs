@@ -5,10 +5,10 @@ use sentinel_proto::types::{HostPort, WallTime};
 use smol_str::SmolStr;
 
 use super::promote::{Promotion, Status};
-use crate::decide::data::recording::{adopt, record};
-use crate::reconcile::context::{Context, Flow, WAIT};
-use crate::model::instance::Shown;
 use crate::commit::{Conclusion, Plan, Step};
+use crate::decide::data::recording::{adopt, record};
+use crate::model::instance::Shown;
+use crate::reconcile::context::{Context, Flow, WAIT};
 
 /// What the failover loses at most.
 #[derive(Debug, Default)]

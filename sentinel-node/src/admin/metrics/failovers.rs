@@ -1,7 +1,7 @@
 //! What `why` says, as numbers; and how the last failover went.
 
-use sentinel_core::operators::{Explanation, Obstacle};
 use sentinel_core::commit::{RefusalReason, Step};
+use sentinel_core::operators::{Explanation, Obstacle};
 
 use super::page::{Page, seconds};
 use crate::views::instances::Reader;

@@ -1,8 +1,8 @@
 //! From the applied state back to the text of the file, and onto the disk.
 
+pub(crate) mod atomic_replace;
 pub(super) mod compose;
 pub(super) mod export;
 pub(super) mod replace;
 pub(super) mod rewrite;
-pub(crate) mod atomic_replace;
 pub(super) mod wanted;

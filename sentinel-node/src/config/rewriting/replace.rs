@@ -36,7 +36,9 @@ pub(crate) fn replace(path: &Path, old: &[u8], text: &str) -> io::Result<()> {
         )),
         _ => Ok(()),
     };
-    match atomic_replace::replace(&target, text.as_bytes(), NEW_MODE, is_unchanged).map_err(|(_, error)| error) {
+    match atomic_replace::replace(&target, text.as_bytes(), NEW_MODE, is_unchanged)
+        .map_err(|(_, error)| error)
+    {
         Err(error) if in_place_may_do(&error) && target.exists() => {
             is_unchanged().and_then(|()| in_place(&target, text))
         }

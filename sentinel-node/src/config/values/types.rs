@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use sentinel_core::commit::{GroupOptions, OptionChange};
 pub use sentinel_core::clients::stale_reads::StaleReads;
+use sentinel_core::commit::{GroupOptions, OptionChange};
 use sentinel_proto::command::Renames;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 

@@ -3,9 +3,9 @@
 //!
 //! Source: docs/MONITORING.md, `why` and the timeline of a failover.
 
+use sentinel_core::commit::{Command, Group, PlanCause};
 use sentinel_core::decide::groups::GroupsEffect;
 use sentinel_core::operation::Operation;
-use sentinel_core::commit::{Command, Group, PlanCause};
 use sentinel_proto::types::HostPort;
 
 use super::super::world::World;

@@ -4,8 +4,8 @@
 //!
 //! Source: docs/dev/ARCHITECTURE.md (intent is committed before the act); `sentinel-core/src/reconcile/steps/revoke.rs`.
 
-use sentinel_core::operation::{Guard, Operation};
 use sentinel_core::commit::{ClosedPlan, Phase, Plan, State};
+use sentinel_core::operation::{Guard, Operation};
 use sentinel_proto::types::HostPort;
 
 use super::super::log::node_id;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::operation::Guard;
 use sentinel_core::commit::Command;
+use sentinel_core::operation::Guard;
 
 use super::super::log::node_id;
 use super::super::world::World;

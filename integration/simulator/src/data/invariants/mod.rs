@@ -2,6 +2,7 @@
 
 mod addresses;
 mod audit;
+mod authorized_promotion;
 mod confirmed;
 mod convergence;
 mod events;
@@ -11,7 +12,6 @@ mod heals;
 mod healthy;
 mod never_held;
 mod paused;
-mod authorized_promotion;
 mod planned_loss;
 mod reach;
 mod reads;
@@ -21,9 +21,9 @@ mod unanswered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use sentinel_core::commit::State;
 use sentinel_core::operation::Condition;
 use sentinel_core::operation::{Guard, Operation};
-use sentinel_core::commit::State;
 use sentinel_proto::types::HostPort;
 
 use super::links::Sent;
@@ -163,7 +163,10 @@ impl Invariants {
         committed: &State,
         to: &HostPort,
     ) {
-        self.check(Kind::Permit, authorized_promotion::sent(node, what, guard, committed, to));
+        self.check(
+            Kind::Permit,
+            authorized_promotion::sent(node, what, guard, committed, to),
+        );
     }
 
     pub(crate) fn published(&mut self, node: usize, entries: Range<usize>, counts: (usize, usize)) {
