@@ -18,9 +18,11 @@ pub(super) fn warn(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let view = soft.view(group, now, wall);
+    // Without a recorded history, this sentinel's own file may be wrong. It keeps sending hellos, to learn that from the others.
+    let has_history = !group.lineage.line.is_empty();
     let unrelated: Vec<&HostPort> = group
         .servers()
-        .filter(|server| is_unrelated(&view, server))
+        .filter(|server| has_history && is_unrelated(&view, server))
         .collect();
     if unrelated.len() != soft.unrelated.len()
         || unrelated
