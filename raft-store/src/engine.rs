@@ -81,7 +81,7 @@ impl Running {
 /// openraft and what it works with, in one generation.
 pub(crate) struct GroupEngine {
     pub(crate) me: NodeId,
-    pub(crate) gid: u64,
+    pub(crate) cluster_id: u64,
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) observer: Observer,
@@ -137,7 +137,11 @@ impl GroupEngine {
         let me = generation.raft_id;
         let may_vote = !stores.found.has_voted;
         let config = context.settings.config()?;
-        let peers = Arc::new(Peers::new(me.0, Arc::clone(&context.transport), generation.gid));
+        let peers = Arc::new(Peers::new(
+            me.0,
+            Arc::clone(&context.transport),
+            generation.cluster_id,
+        ));
         let recovering = Arc::new(AtomicBool::new(true));
         let (view_sender, view) = watch::channel(View {
             index: None,
@@ -172,7 +176,7 @@ impl GroupEngine {
         let (status_sender, status) = watch::channel(observer.status());
         let engine = Self {
             me,
-            gid: generation.gid,
+            cluster_id: generation.cluster_id,
             raft,
             peers,
             observer,

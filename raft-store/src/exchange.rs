@@ -66,11 +66,11 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`].
-    pub async fn found<F>(&self, gid: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
+    pub async fn found<F>(&self, cluster_id: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, State) -> State + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.found(gid, rank, base).await })
+        self.perform(move |shared| async move { shared.found(cluster_id, rank, base).await })
             .await
     }
 
@@ -84,14 +84,14 @@ impl RaftHandle {
     /// [`ExchangeError`].
     pub async fn refound<F>(
         &self,
-        gid: u64,
+        cluster_id: u64,
         others: Vec<HostPort>,
         base: F,
     ) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.refound(gid, false, others, base).await })
+        self.perform(move |shared| async move { shared.refound(cluster_id, false, others, base).await })
             .await
     }
 
@@ -102,14 +102,14 @@ impl RaftHandle {
     /// [`ExchangeError`].
     pub async fn succeed<F>(
         &self,
-        gid: u64,
+        cluster_id: u64,
         others: Vec<HostPort>,
         base: F,
     ) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.refound(gid, true, others, base).await })
+        self.perform(move |shared| async move { shared.refound(cluster_id, true, others, base).await })
             .await
     }
 
@@ -118,8 +118,8 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`]; a member of another group has to leave that first.
-    pub async fn enter(&self, gid: u64, rank: u64) -> Result<Generation, ExchangeError> {
-        self.perform(move |shared| async move { shared.enter(gid, rank).await })
+    pub async fn enter(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
+        self.perform(move |shared| async move { shared.enter(cluster_id, rank).await })
             .await
     }
 
@@ -164,16 +164,16 @@ impl RaftHandle {
 }
 
 impl Shared {
-    async fn found<F>(&self, gid: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
+    async fn found<F>(&self, cluster_id: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, State) -> State,
     {
         let mut slot = self.dir.lock().await;
-        let lone = self.lone(&slot, gid)?;
+        let lone = self.lone(&slot, cluster_id)?;
         let Engine::Lone(engine) = &lone.engine else {
-            return Err(ExchangeError::InGroup(lone.generation.gid));
+            return Err(ExchangeError::InGroup(lone.generation.cluster_id));
         };
-        let next = lone.generation.joined(gid, rank);
+        let next = lone.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
         let state = base(next.raft_id, State::clone(&settings));
         let prepared = match founding(&next, state) {
@@ -190,17 +190,20 @@ impl Shared {
         self.first_entry(&group).await
     }
 
-    async fn enter(&self, gid: u64, rank: u64) -> Result<Generation, ExchangeError> {
+    async fn enter(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
         let mut slot = self.dir.lock().await;
         let present = self.running.load_full();
-        if gid != 0 && present.generation.gid == gid && matches!(present.engine, Engine::Group(_)) {
+        if cluster_id != 0
+            && present.generation.cluster_id == cluster_id
+            && matches!(present.engine, Engine::Group(_))
+        {
             return Ok(present.generation.clone());
         }
-        let lone = self.lone(&slot, gid)?;
+        let lone = self.lone(&slot, cluster_id)?;
         let Engine::Lone(engine) = &lone.engine else {
-            return Err(ExchangeError::InGroup(lone.generation.gid));
+            return Err(ExchangeError::InGroup(lone.generation.cluster_id));
         };
-        let next = lone.generation.joined(gid, rank);
+        let next = lone.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
         let prepared = with_dir(&mut slot, move |dir| {
             dir.prepare(&next, &Content::EmptyLog).map(|()| next)
@@ -274,7 +277,7 @@ impl Shared {
 
     async fn refound<F>(
         &self,
-        gid: u64,
+        cluster_id: u64,
         is_automatic: bool,
         others: Vec<HostPort>,
         base: F,
@@ -287,8 +290,10 @@ impl Shared {
         let Engine::Group(engine) = &member.engine else {
             return Err(ExchangeError::NotInGroup);
         };
-        if gid == 0 || gid == member.generation.gid {
-            return Err(ExchangeError::Refused(format!("{gid} is not a new cluster")));
+        if cluster_id == 0 || cluster_id == member.generation.cluster_id {
+            return Err(ExchangeError::Refused(format!(
+                "{cluster_id} is not a new cluster"
+            )));
         }
         let (rank, why) = match is_automatic {
             true => (
@@ -299,7 +304,7 @@ impl Shared {
         };
         let next = member
             .generation
-            .followed(gid, rank, left(&member.generation, why, others));
+            .followed(cluster_id, rank, left(&member.generation, why, others));
         engine.stop().await;
         let content = match held(engine).await {
             Err(e) => Err(e.to_string()),
@@ -327,15 +332,15 @@ impl Shared {
     }
 
     /// The present generation, which must be lone, to go on as a member of `gid`.
-    fn lone(&self, slot: &Option<DataDir>, gid: u64) -> Result<Arc<Running>, ExchangeError> {
+    fn lone(&self, slot: &Option<DataDir>, cluster_id: u64) -> Result<Arc<Running>, ExchangeError> {
         let present = self.present(slot)?;
-        if gid == 0 {
+        if cluster_id == 0 {
             return Err(ExchangeError::Refused("0 is not a cluster ID".to_owned()));
         }
         if present.generation.is_lone() {
             Ok(present)
         } else {
-            Err(ExchangeError::InGroup(present.generation.gid))
+            Err(ExchangeError::InGroup(present.generation.cluster_id))
         }
     }
 
@@ -491,7 +496,7 @@ fn commands(entries: Vec<Entry>) -> Vec<(u64, Command)> {
 fn left(generation: &Generation, why: LeftBecause, others: Vec<HostPort>) -> Left {
     Left {
         raft_id: generation.raft_id,
-        gid: generation.gid,
+        cluster_id: generation.cluster_id,
         why,
         others,
     }
@@ -506,7 +511,7 @@ fn founding(next: &Generation, mut state: State) -> Result<Content, ExchangeErro
             "the cluster's initial state does not include this sentinel".to_owned(),
         ));
     }
-    Arc::make_mut(&mut state.membership).gid = next.gid;
+    Arc::make_mut(&mut state.membership).cluster_id = next.cluster_id;
     // 0 means "none" elsewhere.
     state.last_applied = state.last_applied.max(1);
     configured(&mut state, &[me].into(), &[].into());

@@ -43,7 +43,7 @@ pub struct Generation {
     /// Raft identity: random, never 0, never used by another log.
     pub raft_id: NodeId,
     /// The group; 0 = none, the node is lone.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The group's place in the order of groups, smaller first; 0 while lone.
     pub rank: u64,
     /// Generations of this directory that took part in a group and were left, oldest first, the last 64.
@@ -56,7 +56,7 @@ impl Generation {
         Self {
             number: 1,
             raft_id: new_raft_id(&left),
-            gid: 0,
+            cluster_id: 0,
             rank: 0,
             left,
         }
@@ -65,20 +65,20 @@ impl Generation {
     /// Whether the node is in no group.
     #[must_use]
     pub fn is_lone(&self) -> bool {
-        self.gid == 0
+        self.cluster_id == 0
     }
 
     /// This lone generation as a member of a group.
-    pub(crate) fn joined(&self, gid: u64, rank: u64) -> Self {
+    pub(crate) fn joined(&self, cluster_id: u64, rank: u64) -> Self {
         Self {
-            gid,
+            cluster_id,
             rank,
             ..self.clone()
         }
     }
 
     /// The generation after this one.
-    pub(crate) fn followed(&self, gid: u64, rank: u64, leaving: Left) -> Self {
+    pub(crate) fn followed(&self, cluster_id: u64, rank: u64, leaving: Left) -> Self {
         let mut left = self.left.clone();
         left.push(leaving);
         let surplus = left.len().saturating_sub(LEFT_KEPT);
@@ -86,7 +86,7 @@ impl Generation {
         Self {
             number: self.number.saturating_add(1),
             raft_id: new_raft_id(&left),
-            gid,
+            cluster_id,
             rank,
             left,
         }
@@ -194,7 +194,7 @@ mod tests {
     fn leaving(generation: &Generation) -> Left {
         Left {
             raft_id: generation.raft_id,
-            gid: generation.gid,
+            cluster_id: generation.cluster_id,
             why: LeftBecause::HalfMade,
             others: Vec::new(),
         }
@@ -204,14 +204,14 @@ mod tests {
     fn what_was_left_is_remembered_for_long_but_not_for_ever() {
         let mut generation = Generation::first(Vec::new());
         let mut ids = vec![generation.raft_id];
-        for gid in 1..=70 {
-            generation = generation.joined(gid, gid);
+        for cluster_id in 1..=70 {
+            generation = generation.joined(cluster_id, cluster_id);
             generation = generation.followed(0, 0, leaving(&generation));
             assert!(!ids.contains(&generation.raft_id), "a raft id came back");
             ids.push(generation.raft_id);
         }
         assert_eq!((generation.number, generation.left.len()), (71, LEFT_KEPT));
-        assert_eq!(generation.left.last().unwrap().gid, 70);
+        assert_eq!(generation.left.last().unwrap().cluster_id, 70);
     }
 
     #[test]

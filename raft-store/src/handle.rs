@@ -165,14 +165,14 @@ impl RaftHandle {
 
     /// The group this node belongs to; 0 = none.
     #[must_use]
-    pub fn gid(&self) -> u64 {
-        self.shared.running.load().generation.gid
+    pub fn cluster_id(&self) -> u64 {
+        self.shared.running.load().generation.cluster_id
     }
 
     /// The same, once an exchange that is under way has ended.
-    pub async fn gid_after_exchange(&self) -> u64 {
+    pub async fn cluster_id_after_exchange(&self) -> u64 {
         drop(self.shared.dir.lock().await);
-        self.gid()
+        self.cluster_id()
     }
 
     /// Whether this node holds a group's log: it founded one, or a Raft leader sent it entries.

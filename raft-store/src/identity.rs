@@ -198,8 +198,8 @@ impl DataDir {
 
     /// The group of the present generation; 0 = none.
     #[must_use]
-    pub fn gid(&self) -> u64 {
-        self.generation.gid
+    pub fn cluster_id(&self) -> u64 {
+        self.generation.cluster_id
     }
 
     /// How many times this directory was opened, this time included.

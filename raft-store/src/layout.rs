@@ -309,7 +309,7 @@ mod tests {
             understood: sentinel_proto::peer::LOG_VERSION,
             ..State::default()
         };
-        Arc::make_mut(&mut state.membership).gid = 7;
+        Arc::make_mut(&mut state.membership).cluster_id = 7;
         Arc::make_mut(&mut state.provenance).included.insert(6, 100);
         apply(&mut state, 1, &monitor());
         let group = Arc::make_mut(state.groups.values_mut().next().unwrap());

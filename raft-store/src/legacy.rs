@@ -175,7 +175,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
         });
     }
     // The old rules asked for no permission; `apply` asks for a group in which the name is settled.
-    Arc::make_mut(&mut state.membership).gid = group.unwrap_or(1);
+    Arc::make_mut(&mut state.membership).cluster_id = group.unwrap_or(1);
     for entry in entries.into_iter().filter(|e| e.log_id.index >= expected) {
         apply_old(&mut state, entry);
     }
@@ -218,7 +218,7 @@ fn left(old: &OldIdentity, group: Option<u64>, state: Option<&State>) -> Vec<Lef
     let others = members.filter(|(node, _)| **node != old.node);
     vec![Left {
         raft_id: old.node,
-        gid: group.unwrap_or(0),
+        cluster_id: group.unwrap_or(0),
         why: LeftBecause::Upgraded,
         others: others.map(|(_, member)| member.address.clone()).collect(),
     }]

@@ -42,7 +42,7 @@ pub(crate) struct Peers {
     me: u64,
     transport: Arc<dyn Transport>,
     /// This node's group.
-    gid: u64,
+    cluster_id: u64,
     /// When a peer was last heard, in either direction.
     contacts: watch::Sender<BTreeMap<u64, Instant>>,
     /// Appends are withheld: see [`crate::observe`].
@@ -54,11 +54,11 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    pub(crate) fn new(me: u64, transport: Arc<dyn Transport>, gid: u64) -> Self {
+    pub(crate) fn new(me: u64, transport: Arc<dyn Transport>, cluster_id: u64) -> Self {
         Self {
             me,
             transport,
-            gid,
+            cluster_id,
             contacts: watch::Sender::default(),
             quiet: AtomicBool::new(false),
             acknowledged: watch::Sender::default(),
@@ -92,10 +92,10 @@ impl Peers {
     /// Asks a peer.
     pub(crate) async fn call(&self, to: u64, body: Request, deadline: Duration) -> Result<Reply, CallError> {
         let envelope = Envelope {
-            gid: if self.transport.checks_receiver(NodeId(to)) {
-                self.gid ^ to
+            cluster_id: if self.transport.checks_receiver(NodeId(to)) {
+                self.cluster_id ^ to
             } else {
-                self.gid
+                self.cluster_id
             },
             from: self.me,
             body,

@@ -79,7 +79,7 @@ impl Observer {
         let ours = applied.is_some();
         RaftStatus {
             generation: self.generation.number,
-            gid: self.generation.gid,
+            cluster_id: self.generation.cluster_id,
             rank: self.generation.rank,
             role: if running {
                 role(metrics.state)

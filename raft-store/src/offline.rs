@@ -88,11 +88,12 @@ fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
         .unwrap_or_default();
     sealed::create_dir(&aside)?;
     let old = generation::read(dir).ok().flatten();
-    let (raft_id, gid, mut left) =
-        old.map_or((NodeId(0), 0, Vec::new()), |old| (old.raft_id, old.gid, old.left));
+    let (raft_id, cluster_id, mut left) = old.map_or((NodeId(0), 0, Vec::new()), |old| {
+        (old.raft_id, old.cluster_id, old.left)
+    });
     left.push(Left {
         raft_id,
-        gid,
+        cluster_id,
         why: LeftBecause::Removed,
         others: Vec::new(),
     });

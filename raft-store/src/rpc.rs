@@ -18,7 +18,7 @@ use crate::wire::{Append, Appended, SnapshotMeta, Transfer, TransferError, Vote,
 pub(crate) struct Envelope {
     /// Group of the sender, XOR the receiver's Raft ID. A sentinel that has rejoined keeps its connections, and must not answer
     /// for its former ID. Release c481cb4 sends and expects the group alone.
-    pub(crate) gid: u64,
+    pub(crate) cluster_id: u64,
     /// Raft id of the sender; must be that of the connection's other end.
     pub(crate) from: u64,
     /// What is asked.

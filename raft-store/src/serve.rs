@@ -39,16 +39,17 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
 
 impl GroupEngine {
     async fn admit(&self, envelope: Envelope) -> Reply {
-        let has_rejoined =
-            || {
-                self.observer.generation.left.iter().any(|left| {
-                    left.gid == self.gid && left.why == sentinel_proto::peer::LeftBecause::Removed
-                })
-            };
-        if envelope.gid != self.gid ^ self.me.0 && (envelope.gid != self.gid || has_rejoined()) {
+        let has_rejoined = || {
+            self.observer.generation.left.iter().any(|left| {
+                left.cluster_id == self.cluster_id && left.why == sentinel_proto::peer::LeftBecause::Removed
+            })
+        };
+        if envelope.cluster_id != self.cluster_id ^ self.me.0
+            && (envelope.cluster_id != self.cluster_id || has_rejoined())
+        {
             return Reply::Refused(format!(
                 "this node belongs to cluster {:016x} as {}; the request is for another",
-                self.gid, self.me
+                self.cluster_id, self.me
             ));
         }
         if envelope.from == self.me.0 {

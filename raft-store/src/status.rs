@@ -78,7 +78,7 @@ pub struct RaftStatus {
     /// Number of the present generation.
     pub generation: u64,
     /// Its group; 0 = none.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The group's rank; 0 while lone.
     pub rank: u64,
     /// Role of this node.
@@ -142,7 +142,7 @@ impl Default for RaftStatus {
         let nobody = Generation {
             number: 0,
             raft_id: NodeId(0),
-            gid: 0,
+            cluster_id: 0,
             rank: 0,
             left: Vec::new(),
         };
@@ -155,7 +155,7 @@ impl RaftStatus {
     pub(crate) fn without_engine(generation: &Generation, failed: Option<String>) -> Self {
         Self {
             generation: generation.number,
-            gid: generation.gid,
+            cluster_id: generation.cluster_id,
             rank: generation.rank,
             role: if generation.is_lone() {
                 RaftRole::Lone

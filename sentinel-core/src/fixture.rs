@@ -62,7 +62,7 @@ pub(crate) fn three_nodes(options: GroupOptions) -> State {
 /// A group of sentinels that may act.
 pub(crate) fn settled() -> Arc<Membership> {
     Arc::new(Membership {
-        gid: 1,
+        cluster_id: 1,
         settled: std::iter::once(name()).collect(),
         ..Membership::default()
     })
@@ -85,7 +85,7 @@ pub(crate) fn every_membership() -> impl Iterator<Item = Membership> {
     (0..16u8).map(|bits| {
         let has = |bit: u8| bits & (1 << bit) != 0;
         let mut membership = Membership {
-            gid: u64::from(has(0)),
+            cluster_id: u64::from(has(0)),
             dissolved: has(3).then_some(9),
             ..Membership::default()
         };

@@ -101,7 +101,7 @@ pub struct GroupHello {
     /// Fingerprint of its key.
     pub key: KeyHash,
     /// Its group; 0 = none.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The group's rank.
     pub rank: u64,
     /// The master spoken about.
@@ -124,7 +124,7 @@ impl fmt::Display for GroupHello {
             self.address.port,
             self.id,
             self.key,
-            self.gid,
+            self.cluster_id,
             self.rank,
             self.master_name,
             u8::from(self.settled),
@@ -141,7 +141,7 @@ impl FromStr for GroupHello {
         let (rest, odown_quorum) = text.rsplit_once(',').ok_or(HelloError)?;
         let (rest, settled) = rest.rsplit_once(',').ok_or(HelloError)?;
         let fields: Vec<&str> = rest.splitn(8, ',').collect();
-        let [GROUP_HELLO, host, port, id, key, gid, rank, name] = fields.as_slice() else {
+        let [GROUP_HELLO, host, port, id, key, cluster_id, rank, name] = fields.as_slice() else {
             return Err(HelloError);
         };
         let hex = |text: &str| u64::from_str_radix(text, 16).map_err(|_| HelloError);
@@ -149,7 +149,7 @@ impl FromStr for GroupHello {
             address: address(host, port)?,
             id: SentinelId::new(*id).map_err(|_| HelloError)?,
             key: key.parse().map_err(|_| HelloError)?,
-            gid: hex(gid)?,
+            cluster_id: hex(cluster_id)?,
             rank: hex(rank)?,
             master_name: MasterName::new(*name).map_err(|_| HelloError)?,
             settled: match settled {
@@ -190,7 +190,7 @@ mod tests {
         for name in ["mymaster", "a,b"] {
             let text = format!("2,::1,26379,{id},{key},00000000000000ff,0000000000000001,{name},1,2");
             let hello: GroupHello = text.parse().unwrap();
-            assert_eq!((hello.gid, hello.rank, hello.settled), (255, 1, true));
+            assert_eq!((hello.cluster_id, hello.rank, hello.settled), (255, 1, true));
             assert_eq!(hello.master_name.as_str(), name);
             assert_eq!(hello.to_string(), text);
             assert!(text.parse::<Hello>().is_err());

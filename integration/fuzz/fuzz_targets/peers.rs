@@ -55,7 +55,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
         ("vote", PeerBody::Raft(vec![1, 5, 7, 2, 2, 7, 0, 0, 0])),
         ("read", PeerBody::Raft(vec![1, 5, 7, 6, 100])),
         ("reply", PeerBody::RaftReply(vec![1, 5, 0, 100])),
-        ("join", PeerBody::Join { gid: 5 }),
+        ("join", PeerBody::Join { cluster_id: 5 }),
         (
             "answer",
             answer(JoinAnswer::See {
@@ -80,7 +80,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
 }
 
 fn answer(answer: JoinAnswer) -> PeerBody {
-    PeerBody::JoinAnswer { gid: 5, answer }
+    PeerBody::JoinAnswer { cluster_id: 5, answer }
 }
 
 fn other_data(name: MasterName, ours: HostPort) -> JoinRefusal {
@@ -121,7 +121,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         met: vec![MetGroup {
             joinable: false,
             rank: 2,
-            gid: 6,
+            cluster_id: 6,
             names: [(master.clone(), true)].into(),
         }],
     };
@@ -129,11 +129,11 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         version: PEER_VERSION,
         myid: SentinelId::from_bytes([7; 20]),
         raft_id: NodeId(7),
-        gid: 5,
+        cluster_id: 5,
         rank: 5,
         left: vec![Left {
             raft_id: NodeId(1),
-            gid: 2,
+            cluster_id: 2,
             why: LeftBecause::HalfMade,
             others: vec![address.clone()],
         }],

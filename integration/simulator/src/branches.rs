@@ -80,9 +80,12 @@ impl Node {
     /// The cluster whose state this running node has, as a member or after it has left, and that state.
     fn held(&self) -> Option<(u64, &Arc<State>)> {
         let (disk, memory) = (&self.storage.disk, self.memory.as_ref()?);
-        match disk.gid {
-            0 => Some((disk.settings.provenance.departure.as_ref()?.gid, &disk.settings)),
-            gid => Some((gid, &memory.raft.state)),
+        match disk.cluster_id {
+            0 => Some((
+                disk.settings.provenance.departure.as_ref()?.cluster_id,
+                &disk.settings,
+            )),
+            cluster_id => Some((cluster_id, &memory.raft.state)),
         }
     }
 }
@@ -96,16 +99,23 @@ impl World {
             let is_member = |state: &State| {
                 state.members.contains_key(&disk.raft_id) && !state.membership.settled.is_empty()
             };
-            let Some((gid, state)) = node.held().filter(|(_, state)| disk.gid != 0 && is_member(state))
+            let Some((cluster_id, state)) = node
+                .held()
+                .filter(|(_, state)| disk.cluster_id != 0 && is_member(state))
             else {
                 continue;
             };
             let before = merged.shows(disk.key, state, |other| {
-                succession.origin(other) == succession.origin(gid)
+                succession.origin(other) == succession.origin(cluster_id)
             })?;
-            let left = disk.settings.provenance.departure.as_ref().map(|left| left.gid);
-            if let Some(before) = before.filter(|before| Some(before.membership.gid) == left) {
-                let (other, name) = (before.membership.gid, &self.directory.names[0]);
+            let left = disk
+                .settings
+                .provenance
+                .departure
+                .as_ref()
+                .map(|left| left.cluster_id);
+            if let Some(before) = before.filter(|before| Some(before.membership.cluster_id) == left) {
+                let (other, name) = (before.membership.cluster_id, &self.directory.names[0]);
                 let master = |state: &State| state.groups.get(name).map(|group| group.address.clone());
                 // The states of this world record no offsets. So nobody knows of writes to an unreachable server that both knew as a master.
                 let is_known = |rival: &_| {
@@ -114,7 +124,9 @@ impl World {
                 };
                 let rival =
                     master(&before).filter(|rival| Some(rival) != master(state).as_ref() && is_known(rival));
-                merged.brought.extend(rival.map(|rival| (gid, other, rival)));
+                merged
+                    .brought
+                    .extend(rival.map(|rival| (cluster_id, other, rival)));
             }
         }
         let claims = self.claims_in_reach();
@@ -124,16 +136,18 @@ impl World {
                 self.with(actor.node, |node, cx| node.obey(Order::Record, cx));
             }
             let node = &self.nodes[actor.node];
-            let Some((gid, state)) = node.held() else { continue };
+            let Some((cluster_id, state)) = node.held() else {
+                continue;
+            };
             let Some(group) = state.groups.get(&self.directory.names[0]) else {
                 continue;
             };
-            for server in self.replication.serve(&self.net, node.place, gid, group) {
-                if let Some(writer) = server.written.filter(|writer| *writer != gid) {
+            for server in self.replication.serve(&self.net, node.place, cluster_id, group) {
+                if let Some(writer) = server.written.filter(|writer| *writer != cluster_id) {
                     self.coverage.note("another cluster's master overwritten");
                     self.invariants
                         .merged
-                        .overwrites(&(gid, writer, server.address))?;
+                        .overwrites(&(cluster_id, writer, server.address))?;
                 }
             }
         }
@@ -146,17 +160,17 @@ impl World {
         let is_leader = |node: &&Node| node.memory.as_ref().is_some_and(|memory| memory.raft.is_leader());
         let mut claims = BTreeSet::new();
         for node in self.nodes.iter().filter(is_leader) {
-            let own = node.storage.disk.gid;
+            let own = node.storage.disk.cluster_id;
             let reached = self
                 .nodes
                 .iter()
                 .filter(|other| self.net.both_ways(node.place, other.place));
-            for (gid, state) in reached.filter_map(Node::held) {
+            for (cluster_id, state) in reached.filter_map(Node::held) {
                 let group = state
                     .groups
                     .get(name)
-                    .filter(|_| gid != own && succession.origin(gid) == succession.origin(own));
-                claims.extend(group.map(|group| (own, gid, group.address.clone())));
+                    .filter(|_| cluster_id != own && succession.origin(cluster_id) == succession.origin(own));
+                claims.extend(group.map(|group| (own, cluster_id, group.address.clone())));
             }
         }
         claims

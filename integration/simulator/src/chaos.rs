@@ -56,11 +56,11 @@ impl World {
             key: PublicKey(self.rng.bytes()),
             myid: myid(id),
             raft_id: NodeId(raft_id),
-            gid: 0,
+            cluster_id: 0,
             rank: 0,
             left: Vec::new(),
             settings: Arc::new(settings),
-            lines_gid: 0,
+            lines_cluster_id: 0,
             term: 0,
             vote: None,
             log: Vec::new(),
@@ -139,7 +139,7 @@ impl World {
             Chaos::Pause { ms, .. } => self.nodes[i].paused_until = self.now + ms,
             Chaos::DiskFull { ms, .. } => self.nodes[i].disk_full_until = self.now + ms,
             Chaos::Reset { .. } => self.with(i, |node, cx| node.reset(cx)),
-            Chaos::Found { .. } if self.nodes[i].storage.disk.gid == 0 => {
+            Chaos::Found { .. } if self.nodes[i].storage.disk.cluster_id == 0 => {
                 self.with(i, |node, cx| node.step([Input::Operator(Request::Bootstrap)], cx));
             }
             Chaos::Failover { .. } => self.with(i, Node::fail_over),
@@ -260,7 +260,7 @@ impl World {
             self.nodes[of].storage.disk.key.fingerprint()
         };
         let place = self.rng.index(PLACES);
-        let gid = if self.rng.chance(5_000) {
+        let cluster_id = if self.rng.chance(5_000) {
             0
         } else {
             self.rng.next() | 1
@@ -269,8 +269,8 @@ impl World {
             address: self.directory.places[place].clone(),
             id: myid(7),
             key,
-            gid,
-            rank: gid,
+            cluster_id,
+            rank: cluster_id,
             master_name: self.directory.names[name].clone(),
             settled: self.rng.chance(5_000),
             odown_quorum: 2,

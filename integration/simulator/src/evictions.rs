@@ -226,10 +226,10 @@ impl World {
         let clusters = self
             .nodes
             .iter()
-            .map(|node| node.storage.disk.gid)
-            .filter(|gid| *gid != 0);
+            .map(|node| node.storage.disk.cluster_id)
+            .filter(|cluster_id| *cluster_id != 0);
         let origins: BTreeSet<u64> = clusters
-            .map(|gid| self.invariants.succession.origin(gid))
+            .map(|cluster_id| self.invariants.succession.origin(cluster_id))
             .collect();
         let has_sync = self.nodes.iter().any(Node::has_sync);
         if acting > 1 {

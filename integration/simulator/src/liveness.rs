@@ -53,8 +53,12 @@ impl World {
                 let named = &self.directory.names[name];
                 let may = state.may_act(named) || anything && state.groups.contains_key(named);
                 if may {
-                    let (gid, node) = (node.storage.disk.gid, node.number);
-                    actors.push(Actor { gid, node, name });
+                    let (cluster_id, node) = (node.storage.disk.cluster_id, node.number);
+                    actors.push(Actor {
+                        cluster_id,
+                        node,
+                        name,
+                    });
                 }
             }
         }
@@ -81,7 +85,7 @@ impl World {
         };
         // What a member meets it reports to its raft_leader.
         let reports = |i: usize, to: &Actor| {
-            let fellow = nodes[i].is_up() && nodes[i].storage.disk.gid == to.gid;
+            let fellow = nodes[i].is_up() && nodes[i].storage.disk.cluster_id == to.cluster_id;
             let joined = |i: usize, j: usize| nodes[i].link(j).is_some_and(|link| link.said.is_some());
             i == to.node || fellow && joined(i, to.node) && joined(to.node, i)
         };
@@ -134,8 +138,8 @@ impl World {
             self.watch.stable_since = None;
         }
         self.operate(elapsed);
-        let gids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.gid).collect();
-        let one_group = gids.len() == 1 && !gids.contains(&0);
+        let cluster_ids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.cluster_id).collect();
+        let one_group = cluster_ids.len() == 1 && !cluster_ids.contains(&0);
         let stable = self
             .watch
             .stable_since
@@ -155,11 +159,11 @@ impl World {
     fn end(&mut self) {
         self.ended = true;
         let nodes = &self.nodes;
-        let is_there = |gid: u64, raft_id: NodeId| {
+        let is_there = |cluster_id: u64, raft_id: NodeId| {
             // A host that never comes back has no disk any more.
             nodes.iter().filter(|node| !node.dead).any(|node| {
                 let disk = &node.storage.disk;
-                disk.gid == gid && disk.raft_id == raft_id
+                disk.cluster_id == cluster_id && disk.raft_id == raft_id
             })
         };
         if let Err(broken) = self.invariants.majority().check(is_there) {
@@ -185,14 +189,12 @@ impl World {
         }
         self.watch.reset_at = Some(self.now);
         for i in 0..self.nodes.len() {
-            let waits =
-                self.nodes[i]
-                    .memory
-                    .as_ref()
-                    .is_some_and(|memory| match self.nodes[i].storage.disk.gid {
-                        0 => !self.nodes[i].storage.disk.settings.membership.expected.is_empty(),
-                        _ => !memory.raft.state.membership.expected.is_empty(),
-                    });
+            let waits = self.nodes[i].memory.as_ref().is_some_and(|memory| {
+                match self.nodes[i].storage.disk.cluster_id {
+                    0 => !self.nodes[i].storage.disk.settings.membership.expected.is_empty(),
+                    _ => !memory.raft.state.membership.expected.is_empty(),
+                }
+            });
             if waits {
                 self.with(i, |node, cx| node.reset(cx));
             }
@@ -293,9 +295,9 @@ impl World {
     /// Groups of nodes that run, with the raft ids there.
     fn live_groups(&self) -> BTreeMap<u64, BTreeSet<NodeId>> {
         let mut live: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
-        for node in self.up().filter(|node| node.storage.disk.gid != 0) {
+        for node in self.up().filter(|node| node.storage.disk.cluster_id != 0) {
             let disk = &node.storage.disk;
-            live.entry(disk.gid).or_default().insert(disk.raft_id);
+            live.entry(disk.cluster_id).or_default().insert(disk.raft_id);
         }
         live
     }
@@ -307,7 +309,7 @@ impl World {
         let settled_live: Vec<u64> = live
             .keys()
             .copied()
-            .filter(|gid| self.invariants.has_settled(*gid))
+            .filter(|cluster_id| self.invariants.has_settled(*cluster_id))
             .collect();
         if self.schedule.domains {
             return Some("end: different secrets");
@@ -318,7 +320,10 @@ impl World {
         if self.runs_classic(name) {
             return Some("end: classic sentinels");
         }
-        if live.iter().any(|(gid, there)| self.is_lost(*gid, there)) {
+        if live
+            .iter()
+            .any(|(cluster_id, there)| self.is_lost(*cluster_id, there))
+        {
             return Some("end: a majority is lost (recover)");
         }
         if settled_live.len() >= 2 {
@@ -349,8 +354,11 @@ impl World {
     }
 
     /// Its voters that run are no majority, and nothing but a word gets it going again.
-    fn is_lost(&self, gid: u64, there: &BTreeSet<NodeId>) -> bool {
-        let nodes = || self.up().filter(|node| node.storage.disk.gid == gid);
+    fn is_lost(&self, cluster_id: u64, there: &BTreeSet<NodeId>) -> bool {
+        let nodes = || {
+            self.up()
+                .filter(|node| node.storage.disk.cluster_id == cluster_id)
+        };
         let votes = nodes().filter_map(|node| node.memory.as_ref()?.raft.votes_in_use(&node.storage));
         let Some((_, votes)) = votes.max_by_key(|(index, _)| *index) else {
             return false;
@@ -360,7 +368,7 @@ impl World {
         }
         let settled = nodes().any(Node::has_settled);
         let voters = votes.voters();
-        let gone = |node: &NodeId| there.contains(node) || self.is_accounted_for(gid, *node);
+        let gone = |node: &NodeId| there.contains(node) || self.is_accounted_for(cluster_id, *node);
         let survives = voters.iter().any(|voter| there.contains(voter));
         match voters.len() {
             // R7.
@@ -369,7 +377,8 @@ impl World {
             // half-made group cannot know where a voter is that nobody answers for.
             2 if settled
                 && voters.iter().any(|other| {
-                    self.is_at_anothers(gid, &voters, *other) || self.is_unheard(gid, &voters, *other)
+                    self.is_at_anothers(cluster_id, &voters, *other)
+                        || self.is_unheard(cluster_id, &voters, *other)
                 }) =>
             {
                 true
@@ -380,8 +389,10 @@ impl World {
     }
 
     /// A member that is not there any more, and of which that can be known: its key says so, or another is at its address.
-    fn is_accounted_for(&self, gid: u64, raft_id: NodeId) -> bool {
-        let nodes = self.up().filter(|node| node.storage.disk.gid == gid);
+    fn is_accounted_for(&self, cluster_id: u64, raft_id: NodeId) -> bool {
+        let nodes = self
+            .up()
+            .filter(|node| node.storage.disk.cluster_id == cluster_id);
         let mut states = nodes.filter_map(|node| node.memory.as_ref().map(|m| &m.raft.state));
         let member = states.find_map(|state| state.members.get(&raft_id));
         member.is_some_and(|member| {
@@ -392,16 +403,16 @@ impl World {
     }
 
     /// The other voter is gone, its key says nothing, and the one that is left has taken its address.
-    fn is_at_anothers(&self, gid: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
-        self.is_left_of(gid, voters, other, |node, state| {
+    fn is_at_anothers(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
+        self.is_left_of(cluster_id, voters, other, |node, state| {
             let member = state.members.get(&other);
             member.is_some_and(|member| self.directory.place_of(&member.address) == Some(node.place))
         })
     }
 
     /// The other voter is gone, its key says nothing, and the servers of every name that both watch refuse hellos.
-    fn is_unheard(&self, gid: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
-        self.is_left_of(gid, voters, other, |node, state| {
+    fn is_unheard(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
+        self.is_left_of(cluster_id, voters, other, |node, state| {
             let named = |name: usize| &self.directory.names[name];
             let both = |name: &usize| node.watches(*name) && state.watches(other, named(*name));
             let mut common = (0..self.schedule.names).filter(both);
@@ -412,14 +423,14 @@ impl World {
     /// The other voter's key says nothing, and that holds for the one that is left.
     fn is_left_of(
         &self,
-        gid: u64,
+        cluster_id: u64,
         voters: &BTreeSet<NodeId>,
         other: NodeId,
         holds: impl Fn(&Node, &State) -> bool,
     ) -> bool {
         let mut left = self.up().filter(|node| {
             let disk = &node.storage.disk;
-            disk.gid == gid && disk.raft_id != other && voters.contains(&disk.raft_id)
+            disk.cluster_id == cluster_id && disk.raft_id != other && voters.contains(&disk.raft_id)
         });
         left.any(|node| {
             let state = node.memory.as_ref().map(|memory| &memory.raft.state);
@@ -433,9 +444,9 @@ impl World {
 
     /// Somebody who is in no group with the others, for no reason.
     fn stray(&self) -> Option<String> {
-        let gids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.gid).collect();
+        let cluster_ids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.cluster_id).collect();
         let overlap = self.up().all(|node| node.file.watch & 1 == 1) || self.schedule.names == 1;
-        if gids.len() <= 1 && !gids.contains(&0) || self.schedule.domains {
+        if cluster_ids.len() <= 1 && !cluster_ids.contains(&0) || self.schedule.domains {
             return None;
         }
         let silent = self.up().find(|node| {
@@ -454,9 +465,11 @@ impl World {
         let settled: Vec<u64> = live
             .keys()
             .copied()
-            .filter(|gid| self.invariants.has_settled(*gid))
+            .filter(|cluster_id| self.invariants.has_settled(*cluster_id))
             .collect();
-        let lost = live.iter().any(|(gid, there)| self.is_lost(*gid, there));
+        let lost = live
+            .iter()
+            .any(|(cluster_id, there)| self.is_lost(*cluster_id, there));
         let other_data = self
             .nodes
             .iter()
@@ -473,7 +486,9 @@ impl World {
             self.up()
                 .any(|other| other.number != node.number && other.file.watch & node.file.watch != 0)
         };
-        let outside = self.up().filter(|node| !settled.contains(&node.storage.disk.gid));
+        let outside = self
+            .up()
+            .filter(|node| !settled.contains(&node.storage.disk.cluster_id));
         let outside = outside.filter(near).count();
         (outside > 0 && !excused).then(|| format!("{outside} nodes are outside of the group"))
     }
@@ -490,12 +505,12 @@ impl World {
                 node.is_up(),
                 node.dead,
                 disk.raft_id,
-                disk.gid >> 48,
+                disk.cluster_id >> 48,
                 disk.log.len(),
                 disk.committed,
                 disk.left
                     .iter()
-                    .map(|l| (l.raft_id, l.gid >> 48, l.why))
+                    .map(|l| (l.raft_id, l.cluster_id >> 48, l.why))
                     .collect::<Vec<_>>(),
             );
             let Some(memory) = &node.memory else { continue };

@@ -130,12 +130,12 @@ pub(crate) enum Note {
     /// A raft id is used in a group.
     Enters {
         raft_id: NodeId,
-        gid: u64,
+        cluster_id: u64,
         rank: u64,
     },
     Leaves {
         raft_id: NodeId,
-        gid: u64,
+        cluster_id: u64,
         half_made: bool,
     },
     /// Entries of the old group that are in the state of the new one.
@@ -285,7 +285,7 @@ impl Node {
             auto_recover: cx.auto_recover,
             has_sync: false,
             settings: Arc::clone(&disk.settings),
-            imported_by: disk.lines_gid,
+            imported_by: disk.lines_cluster_id,
         };
         let mut core = MembershipCore::new(own, facts, address, now);
         if let Some(mutant) = cx.mutant.and_then(AnyMutant::core) {

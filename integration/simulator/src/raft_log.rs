@@ -78,7 +78,7 @@ pub(crate) struct Entry {
 /// Between the Raft of two nodes of one group.
 #[derive(Debug, Clone)]
 pub(crate) struct Envelope {
-    pub(crate) gid: u64,
+    pub(crate) cluster_id: u64,
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) term: u64,

@@ -50,7 +50,7 @@ struct Progress {
 /// An entry that was applied, for the invariants.
 #[derive(Debug)]
 pub(crate) struct Applied {
-    pub(crate) gid: u64,
+    pub(crate) cluster_id: u64,
     pub(crate) index: u64,
     pub(crate) entry: Rc<Entry>,
     pub(crate) outcome: Option<Outcome>,
@@ -164,9 +164,9 @@ impl Raft {
 
     fn send(&mut self, storage: &Storage, to: NodeId, message: Message) {
         let disk = &storage.disk;
-        let (gid, from, term) = (disk.gid, disk.raft_id, disk.term);
+        let (cluster_id, from, term) = (disk.cluster_id, disk.raft_id, disk.term);
         self.out.push(Envelope {
-            gid,
+            cluster_id,
             from,
             to,
             term,
@@ -342,7 +342,7 @@ impl Raft {
             let outcome = mutants::apply(&mut state, self.applied, &next.payload, mutant);
             self.state = Arc::new(state);
             self.news.push(Applied {
-                gid: storage.disk.gid,
+                cluster_id: storage.disk.cluster_id,
                 index: self.applied,
                 entry: next,
                 outcome,
@@ -504,7 +504,7 @@ impl Raft {
         self.dirty = false;
         self.told = Some(now);
         let facts = changed.then(|| RaftFacts {
-            state: match storage.disk.gid {
+            state: match storage.disk.cluster_id {
                 0 => Arc::clone(&storage.disk.settings),
                 _ => Arc::clone(&self.shown),
             },
@@ -537,7 +537,7 @@ impl Raft {
         let used = self.votes_in_use(storage);
         RaftFacts {
             raft_id: disk.raft_id,
-            gid: disk.gid,
+            cluster_id: disk.cluster_id,
             rank: disk.rank,
             left: disk.left.clone(),
             has_log: !disk.log.is_empty(),
@@ -558,7 +558,7 @@ impl Raft {
             leads: self.leads(storage, t),
             raft_leader: self.known_leader(storage, t),
             matched: self.progress.iter().map(|(node, p)| (*node, p.matched)).collect(),
-            state: match disk.gid {
+            state: match disk.cluster_id {
                 0 => Arc::clone(&disk.settings),
                 _ => Arc::clone(&self.state),
             },

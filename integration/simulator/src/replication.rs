@@ -62,22 +62,22 @@ impl Replication {
             .collect()
     }
 
-    pub(crate) fn was_promoted_by(&self, address: &HostPort, gid: u64) -> bool {
+    pub(crate) fn was_promoted_by(&self, address: &HostPort, cluster_id: u64) -> bool {
         self.servers
             .iter()
-            .any(|server| server.address == *address && server.promoted_by == Some(gid))
+            .any(|server| server.address == *address && server.promoted_by == Some(cluster_id))
     }
 
     /// A failover by a sentinel at `place`, which attaches the replicas that it reaches. Its cluster gives up the old master.
     pub(crate) fn promote(
         &mut self,
         net: &Net,
-        (place, gid): (usize, u64),
+        (place, cluster_id): (usize, u64),
         (old, chosen): &(HostPort, HostPort),
     ) {
         for server in self.servers.iter_mut().filter(|server| server.address == *old) {
             server.written = None;
-            server.deposed_by.insert(gid);
+            server.deposed_by.insert(cluster_id);
         }
         for server in self
             .servers
@@ -85,7 +85,7 @@ impl Replication {
             .filter(|server| net.reaches_server(place, server.number))
         {
             if server.address == *chosen {
-                (server.source, server.promoted_by) = (None, Some(gid));
+                (server.source, server.promoted_by) = (None, Some(cluster_id));
                 server.deposed_by.clear();
             } else if server.source.is_some() {
                 server.source = Some(chosen.clone());

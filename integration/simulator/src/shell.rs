@@ -66,8 +66,10 @@ impl Node {
                     inputs.push_back(Input::Lost(key));
                 }
             }
-            Effect::AskJoin(key, gid) => self.send(memory, key, Item::Ask(gid), cx),
-            Effect::AnswerJoin(key, gid, answer) => self.send(memory, key, Item::Answer(gid, answer), cx),
+            Effect::AskJoin(key, cluster_id) => self.send(memory, key, Item::Ask(cluster_id), cx),
+            Effect::AnswerJoin(key, cluster_id, answer) => {
+                self.send(memory, key, Item::Answer(cluster_id, answer), cx)
+            }
             Effect::Bootstrap { .. }
             | Effect::Enter { .. }
             | Effect::Leave { .. }
@@ -82,8 +84,8 @@ impl Node {
                     inputs.push_back(Input::Changed(false));
                 }
             }
-            Effect::FileImported(gid) => {
-                self.storage.disk.lines_gid = gid;
+            Effect::FileImported(cluster_id) => {
+                self.storage.disk.lines_cluster_id = cluster_id;
                 self.storage.wrote(Write::Lines);
             }
             Effect::Back(key, backing) => self.send(memory, key, Item::Back(backing), cx),
@@ -125,7 +127,7 @@ impl Node {
         );
         let is_working =
             cluster.raft_leader.is_some() && raft.has_log && raft.state.membership.suspended.is_empty();
-        is_working.then_some(Note::Deserts(raft.gid))
+        is_working.then_some(Note::Deserts(raft.cluster_id))
     }
 
     fn publish(
@@ -386,15 +388,15 @@ impl Node {
     pub(crate) fn exchange(&mut self, effect: Effect, applied: &Arc<State>, cx: &mut Context<'_>) {
         match effect {
             Effect::Bootstrap { base, member, .. } => {
-                let gid = self.rng.next() | 1;
-                let rank = self.draw_rank(gid, cx);
+                let cluster_id = self.rng.next() | 1;
+                let rank = self.draw_rank(cluster_id, cx);
                 let raft_id = self.storage.disk.raft_id;
-                let state = founded(&base, gid, raft_id, &member);
-                self.begin(gid, rank, raft_id, Some(state), cx);
+                let state = founded(&base, cluster_id, raft_id, &member);
+                self.begin(cluster_id, rank, raft_id, Some(state), cx);
             }
-            Effect::Enter { gid, rank } => {
+            Effect::Enter { cluster_id, rank } => {
                 let raft_id = self.storage.disk.raft_id;
-                self.begin(gid, rank, raft_id, None, cx);
+                self.begin(cluster_id, rank, raft_id, None, cx);
             }
             Effect::Leave { why, others } => {
                 if why == LeftBecause::SuccessorMet {
@@ -443,8 +445,8 @@ impl Node {
             cx.coverage.note("refound with an uncommitted tail");
         }
         let (held, kept) = self.with_tail(applied, cx);
-        let (old, survivor, gid) = (
-            self.storage.disk.gid,
+        let (old, survivor, cluster_id) = (
+            self.storage.disk.cluster_id,
             self.storage.disk.raft_id,
             self.rng.next() | 1,
         );
@@ -456,38 +458,42 @@ impl Node {
         };
         self.note_left(why, others, cx);
         let raft_id = self.fresh_raft_id(cx);
-        let mut state = refounded((&held, applied.last_applied), gid, raft_id, member);
+        let mut state = refounded((&held, applied.last_applied), cluster_id, raft_id, member);
         let roles = self.roles(&held, cx);
         let at = sentinel_proto::WallTime(cx.now);
         match cause {
             RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
             RebuildCause::Automatic => recovery::resume(&mut state, &roles, &recovery::Reports::new(), at),
-            RebuildCause::PartnerGone => cx.notes.push(Note::Refounds { old, new: gid, kept }),
+            RebuildCause::PartnerGone => cx.notes.push(Note::Refounds {
+                old,
+                new: cluster_id,
+                kept,
+            }),
         }
         cx.notes
             .push(Note::Succeeds(crate::invariants::succession::Succeeds {
                 old,
-                new: gid,
+                new: cluster_id,
                 survivor,
                 cause,
                 has_sync: held.has_sync(),
             }));
-        self.begin(gid, rank, raft_id, Some(state), cx);
+        self.begin(cluster_id, rank, raft_id, Some(state), cx);
     }
 
     fn note_left(&mut self, why: LeftBecause, others: Vec<HostPort>, cx: &mut Context<'_>) {
         let disk = &mut self.storage.disk;
-        let (raft_id, gid) = (disk.raft_id, disk.gid);
+        let (raft_id, cluster_id) = (disk.raft_id, disk.cluster_id);
         disk.left.push(Left {
             raft_id,
-            gid,
+            cluster_id,
             why,
             others,
         });
         let half_made = why == LeftBecause::HalfMade;
         cx.notes.push(Note::Leaves {
             raft_id,
-            gid,
+            cluster_id,
             half_made,
         });
     }
@@ -499,16 +505,23 @@ impl Node {
         }
     }
 
-    fn draw_rank(&mut self, gid: u64, cx: &Context<'_>) -> u64 {
+    fn draw_rank(&mut self, cluster_id: u64, cx: &Context<'_>) -> u64 {
         match cx.world_mutant() {
             Some(WorldMutant::RanksTie) => self.rng.range(1, 3),
             Some(WorldMutant::RankByTime) => 1 + cx.now / 1_000,
-            _ => gid,
+            _ => cluster_id,
         }
     }
 
     /// One rename: another raft id, group, rank and log.
-    fn begin(&mut self, gid: u64, rank: u64, raft_id: NodeId, base: Option<State>, cx: &mut Context<'_>) {
+    fn begin(
+        &mut self,
+        cluster_id: u64,
+        rank: u64,
+        raft_id: NodeId,
+        base: Option<State>,
+        cx: &mut Context<'_>,
+    ) {
         let mut log = Vec::new();
         if let Some(base) = base {
             let votes = Votes {
@@ -528,10 +541,14 @@ impl Node {
         let disk = &mut self.storage.disk;
         disk.committed = log.len() as u64;
         disk.log = log;
-        (disk.gid, disk.rank, disk.raft_id) = (gid, rank, raft_id);
+        (disk.cluster_id, disk.rank, disk.raft_id) = (cluster_id, rank, raft_id);
         (disk.term, disk.vote) = (0, None);
-        if gid != 0 {
-            cx.notes.push(Note::Enters { raft_id, gid, rank });
+        if cluster_id != 0 {
+            cx.notes.push(Note::Enters {
+                raft_id,
+                cluster_id,
+                rank,
+            });
         }
     }
 
@@ -540,7 +557,7 @@ impl Node {
         let masters = cx.directory.names.clone();
         let t = self.mono(cx.now).0;
         let Some(memory) = &mut self.memory else { return };
-        if self.storage.disk.gid != 0 {
+        if self.storage.disk.cluster_id != 0 {
             if memory.raft.is_leader() && memory.exchange.is_none() {
                 let forgotten = memory.core.forgotten_by_reset();
                 let is_free =

@@ -11,7 +11,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::Raft(facts) => format!(
             "raft id {:?} gid {:x} term {} last {:?} committed {} config {:?} leads {} leader {:?} settled {:?} dissolved {:?}",
             facts.raft_id,
-            facts.gid >> 48,
+            facts.cluster_id >> 48,
             facts.term,
             facts.last,
             facts.committed,
@@ -25,9 +25,11 @@ pub(crate) fn input(input: &Input) -> String {
             "met {:?} at {} gid {:x}",
             met.key,
             met.address,
-            met.statement.gid >> 48
+            met.statement.cluster_id >> 48
         ),
-        Input::Stated(key, said) => format!("stated {key:?} gid {:x} {:?}", said.gid >> 48, said.group),
+        Input::Stated(key, said) => {
+            format!("stated {key:?} gid {:x} {:?}", said.cluster_id >> 48, said.group)
+        }
         other => short(format!("{other:?}")),
     }
 }
@@ -37,7 +39,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
         Effect::Publish { hello, .. } => format!("publish {hello}"),
         Effect::Say(said) => format!(
             "say gid {:x} {:?} names {:?}",
-            said.gid >> 48,
+            said.cluster_id >> 48,
             said.group,
             said.names
         ),

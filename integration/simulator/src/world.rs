@@ -294,7 +294,7 @@ impl World {
                 }
             }
             if let Note::Promotes(server) = &note {
-                let by = (self.nodes[i].place, self.nodes[i].storage.disk.gid);
+                let by = (self.nodes[i].place, self.nodes[i].storage.disk.cluster_id);
                 self.replication.promote(&self.net, by, server);
             }
             self.invariants.note(i, note, &self.schedule, &mut self.coverage);
@@ -336,10 +336,14 @@ impl World {
         out.retain(|(tag, _)| *tag < writes || *tag == writes && rng.chance(5_000));
         let disk = &self.nodes[i].storage.disk;
         notes.retain(|note| match note {
-            Note::Applied(applied) => applied.gid == disk.gid && applied.index <= disk.committed,
-            Note::Enters { gid, .. } | Note::Refounds { new: gid, .. } => *gid == disk.gid,
+            Note::Applied(applied) => {
+                applied.cluster_id == disk.cluster_id && applied.index <= disk.committed
+            }
+            Note::Enters { cluster_id, .. } | Note::Refounds { new: cluster_id, .. } => {
+                *cluster_id == disk.cluster_id
+            }
             Note::Leaves { raft_id, .. } => disk.left.iter().any(|left| left.raft_id == *raft_id),
-            Note::Succeeds(event) => event.new == disk.gid,
+            Note::Succeeds(event) => event.new == disk.cluster_id,
             Note::Settles(_) | Note::Deserts(_) | Note::Promotes(_) | Note::Broken(_) => true,
         });
         self.kill(i);
@@ -531,8 +535,10 @@ impl World {
             Item::Back(backing) => self.told(from, to, |key| Input::Backed(key, backing)),
             Item::Offer(offer) => self.told(from, to, |key| Input::Offered(key, offer)),
             Item::Take(part) => self.told(from, to, |key| Input::Taken(key, part)),
-            Item::Ask(gid) => self.told(from, to, |key| Input::AskedJoin(key, gid)),
-            Item::Answer(gid, answer) => self.told(from, to, |key| Input::JoinAnswer(key, gid, answer)),
+            Item::Ask(cluster_id) => self.told(from, to, |key| Input::AskedJoin(key, cluster_id)),
+            Item::Answer(cluster_id, answer) => {
+                self.told(from, to, |key| Input::JoinAnswer(key, cluster_id, answer))
+            }
             Item::Raft(envelope) => self.with(to, |node, cx| {
                 let now = node.mono(cx.now);
                 let Some(mut memory) = node.memory.take() else {
@@ -541,7 +547,7 @@ impl World {
                 let key = memory.links[from].as_ref().map(|link| link.key);
                 let speaker = key.and_then(|key| node.may_speak(key, &memory, now, cx));
                 let disk = &node.storage.disk;
-                let for_us = envelope.gid == disk.gid && envelope.to == disk.raft_id;
+                let for_us = envelope.cluster_id == disk.cluster_id && envelope.to == disk.raft_id;
                 if for_us && memory.exchange.is_none() && speaker == Some(envelope.from) {
                     memory
                         .raft

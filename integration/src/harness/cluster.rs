@@ -158,7 +158,7 @@ impl Cluster {
 
     /// All nodes say that one and the same group acts on all that it knows, and all vote (so one may fail). Before that nothing is done to any server.
     pub fn acts(&self) -> Result<()> {
-        let mut gids = BTreeSet::new();
+        let mut cluster_ids = BTreeSet::new();
         for node in &self.nodes {
             let members = node.members()?;
             let mut names = members.names.keys();
@@ -166,9 +166,9 @@ impl Cluster {
                 .try_for_each(|name| members.acts_on(name))
                 .with_context(|| format!("node {}", node.index()))?;
             ensure!(members.count("learner") == 0, "some do not vote yet");
-            gids.insert(members.gid);
+            cluster_ids.insert(members.cluster_id);
         }
-        ensure!(gids.len() == 1, "several groups: {gids:?}");
+        ensure!(cluster_ids.len() == 1, "several groups: {cluster_ids:?}");
         Ok(())
     }
 

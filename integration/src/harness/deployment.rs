@@ -147,16 +147,19 @@ impl Deployment {
 
     /// All of these nodes say that one and the same group acts on `name`; which.
     pub fn acting(&self, nodes: &[usize], name: &str) -> Result<String> {
-        let mut gids = Vec::new();
+        let mut cluster_ids = Vec::new();
         for index in nodes {
             let members = self.nodes[*index].members()?;
             members
                 .acts_on(name)
                 .with_context(|| format!("node {index} does not say that its group acts on {name}"))?;
-            gids.extend(members.gid);
+            cluster_ids.extend(members.cluster_id);
         }
-        let first = gids.first().context("no node")?;
-        ensure!(gids.iter().all(|gid| gid == first), "several groups: {gids:?}");
+        let first = cluster_ids.first().context("no node")?;
+        ensure!(
+            cluster_ids.iter().all(|cluster_id| cluster_id == first),
+            "several groups: {cluster_ids:?}"
+        );
         Ok(first.clone())
     }
 

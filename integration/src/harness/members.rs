@@ -10,7 +10,7 @@ use super::resp::{Client, Value};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     /// The group, in hex; `None` = the node is lone.
-    pub gid: Option<String>,
+    pub cluster_id: Option<String>,
     /// Voters that may fail.
     pub failures_tolerated: i64,
     /// Why nothing acts at all; empty = see the names.
@@ -62,7 +62,7 @@ impl Members {
     /// Reads the reply of RESP2.
     pub fn parse(reply: &Value) -> Result<Self> {
         let fields = Fields::of(reply)?;
-        let gid = fields.text("gid")?;
+        let cluster_id = fields.text("gid")?;
         let mut names = BTreeMap::new();
         for name in fields.get("names")?.array()? {
             let name = Fields::of(name)?;
@@ -76,7 +76,7 @@ impl Members {
         }
         let members = fields.get("members")?.array()?;
         Ok(Self {
-            gid: (gid != "-" && !gid.is_empty()).then_some(gid),
+            cluster_id: (cluster_id != "-" && !cluster_id.is_empty()).then_some(cluster_id),
             failures_tolerated: fields.number("failures-tolerated")?,
             reason: fields.text("reason")?,
             names,
@@ -86,7 +86,7 @@ impl Members {
 
     /// The group acts on `name`, as far as this node knows: it is settled, nothing is said against it, and somebody leads.
     pub fn acts_on(&self, name: &str) -> Result<()> {
-        ensure!(self.gid.is_some(), "it is lone: {}", self.why(name));
+        ensure!(self.cluster_id.is_some(), "it is lone: {}", self.why(name));
         let seen = self
             .names
             .get(name)

@@ -157,17 +157,19 @@ impl Rounds {
             if node.life.load(Ordering::Relaxed) != life || members.acts_on(&name).is_err() {
                 continue;
             }
-            let Some(gid) = members.gid.clone() else { continue };
+            let Some(cluster_id) = members.cluster_id.clone() else {
+                continue;
+            };
             self.seen.acting += 1;
             if members.commands(&name) {
-                claims.insert(gid.clone(), place);
+                claims.insert(cluster_id.clone(), place);
             }
-            self.note_epoch(place, &gid, epoch, address);
+            self.note_epoch(place, &cluster_id, epoch, address);
         }
         claims
     }
 
-    fn note_epoch(&mut self, place: usize, gid: &str, epoch: u64, address: String) {
+    fn note_epoch(&mut self, place: usize, cluster_id: &str, epoch: u64, address: String) {
         let Some(node) = self.nodes.get_mut(place) else {
             return;
         };
@@ -178,11 +180,11 @@ impl Rounds {
         }
         let known = self
             .addresses
-            .entry((gid.to_owned(), epoch))
+            .entry((cluster_id.to_owned(), epoch))
             .or_insert_with(|| address.clone());
         if *known != address {
             self.seen.wrong.push(format!(
-                "config epoch {epoch} of group {gid} means {known} and {address}"
+                "config epoch {epoch} of group {cluster_id} means {known} and {address}"
             ));
         }
     }
@@ -191,15 +193,15 @@ impl Rounds {
     fn look_again(&mut self, claims: &BTreeMap<String, usize>) {
         let name = self.name.clone();
         let mut still = Vec::new();
-        for (gid, place) in claims {
+        for (cluster_id, place) in claims {
             let Some(node) = self.nodes.get_mut(*place) else {
                 continue;
             };
             let Some((members, ..)) = node.ask(&name) else {
                 continue;
             };
-            if members.commands(&name) && members.gid.as_ref() == Some(gid) {
-                still.push(format!("{gid} (led by node {place})"));
+            if members.commands(&name) && members.cluster_id.as_ref() == Some(cluster_id) {
+                still.push(format!("{cluster_id} (led by node {place})"));
             }
         }
         if still.len() > 1 {

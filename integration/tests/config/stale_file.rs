@@ -72,9 +72,14 @@ fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
         cluster.node_mut(*index)?.launch()?;
     }
     wait_for("the two with stale files are one group", PATIENCE, || {
-        let gids = stale.iter().map(|index| Ok(cluster.node(*index)?.members()?.gid));
-        let gids: BTreeSet<Option<String>> = gids.collect::<Result<_>>()?;
-        ensure!(gids.len() == 1 && !gids.contains(&None), "{gids:?}");
+        let cluster_ids = stale
+            .iter()
+            .map(|index| Ok(cluster.node(*index)?.members()?.cluster_id));
+        let cluster_ids: BTreeSet<Option<String>> = cluster_ids.collect::<Result<_>>()?;
+        ensure!(
+            cluster_ids.len() == 1 && !cluster_ids.contains(&None),
+            "{cluster_ids:?}"
+        );
         Ok(())
     })?;
     // Longer than it takes to settle, to look at a server, and to re-point one.

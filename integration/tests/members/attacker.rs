@@ -51,10 +51,10 @@ pub(crate) fn connect(port: u16) -> Result<TcpStream> {
 
 impl Link {
     /// Asks for the upgrade; `Err` is what was answered instead.
-    pub(crate) fn open(port: u16, gid: &str, login: &[&str]) -> Result<Result<Self, String>> {
+    pub(crate) fn open(port: u16, cluster_id: &str, login: &[&str]) -> Result<Result<Self, String>> {
         let mut stream = connect(port)?;
         let version = PEER_VERSION.to_string();
-        let mut words = vec!["SENTINEL", "PEER", &version, gid];
+        let mut words = vec!["SENTINEL", "PEER", &version, cluster_id];
         words.extend_from_slice(login);
         stream.write_all(&encode(&words))?;
         let mut reader = BufReader::new(stream.try_clone()?);

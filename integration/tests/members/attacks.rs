@@ -32,7 +32,7 @@ const HALF_OPEN: usize = 200;
 /// What must not change.
 #[derive(Debug, PartialEq, Eq)]
 struct Group {
-    gid: Option<String>,
+    cluster_id: Option<String>,
     roll: BTreeMap<String, String>,
     master: u16,
     config_epoch: u64,
@@ -48,7 +48,7 @@ fn group(world: &Deployment, node: usize) -> Result<Group> {
     let mut master = daemon.master_of(NAME)?;
     Ok(Group {
         roll: members.roll(),
-        gid: members.gid,
+        cluster_id: members.cluster_id,
         master: daemon.master_port_of(NAME)?,
         config_epoch: daemon.master_number(NAME, "config-epoch")?,
         flags: master.remove("flags").unwrap_or_default(),
@@ -60,7 +60,7 @@ fn group(world: &Deployment, node: usize) -> Result<Group> {
 #[derive(Debug, Clone)]
 struct Target {
     ports: Vec<u16>,
-    gid: String,
+    cluster_id: String,
     ids: Vec<String>,
     master: u16,
     replicas: Vec<u16>,
@@ -71,7 +71,7 @@ fn target(world: &Deployment, nodes: &[usize]) -> Result<Target> {
     let servers = world.servers.iter().map(|server| server.port());
     Ok(Target {
         ports: nodes.iter().map(|node| world.nodes[*node].port()).collect(),
-        gid: world.acting(nodes, NAME)?,
+        cluster_id: world.acting(nodes, NAME)?,
         ids: nodes
             .iter()
             .map(|node| world.nodes[*node].myid())
@@ -146,7 +146,10 @@ fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static st
     wait_for("the group is content", PATIENCE, || {
         for (node, before) in nodes.iter().zip(&before) {
             let seen = group(world, *node)?;
-            ensure!(seen.gid == before.gid && seen.roll == before.roll, "{seen:?}");
+            ensure!(
+                seen.cluster_id == before.cluster_id && seen.roll == before.roll,
+                "{seen:?}"
+            );
             ensure!(
                 seen.config_epoch == before.config_epoch + 1,
                 "{seen:?}: more than one failover"
@@ -176,12 +179,12 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         meets_lone: false,
         classic: BTreeMap::new(),
     };
-    let gid = u64::from_str_radix(&target.gid, 16)?;
+    let cluster_id = u64::from_str_radix(&target.cluster_id, 16)?;
     Ok(Statement {
         version: sentinel_proto::peer::PEER_VERSION,
         myid: SentinelId::new(id)?,
         raft_id: NodeId(raft_id),
-        gid,
+        cluster_id,
         rank: 1,
         left: Vec::new(),
         watches_all: true,
@@ -196,7 +199,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
             raft_leader_key: Some(KeyHash::default()),
             settle_in_log: true,
             dissolved: true,
-            predecessors: vec![gid],
+            predecessors: vec![cluster_id],
             met: Vec::new(),
         }),
         expects: None,
@@ -232,8 +235,8 @@ fn speak_as_member(link: &mut Link, target: &Target) -> Result<()> {
     }
     let _ = link.say(PeerBody::Raft(vec![2; 64]));
     let _ = link.say(PeerBody::RaftReply(vec![2; 64]));
-    let gid = u64::from_str_radix(&target.gid, 16)?;
-    let _ = link.say(PeerBody::Join { gid });
+    let cluster_id = u64::from_str_radix(&target.cluster_id, 16)?;
+    let _ = link.say(PeerBody::Join { cluster_id });
     let _ = link.say(PeerBody::Ping);
     let mut length = 0;
     while let Ok(body) = link.hear() {
@@ -251,8 +254,8 @@ fn speak_as_member(link: &mut Link, target: &Target) -> Result<()> {
 /// Without a word of who one is.
 fn refused(login: &'static [&'static str]) -> Attack {
     Box::new(move |target, port| {
-        for gid in ["-", target.gid.as_str()] {
-            match Link::open(port, gid, login)? {
+        for cluster_id in ["-", target.cluster_id.as_str()] {
+            match Link::open(port, cluster_id, login)? {
                 Ok(_) => return Err(anyhow!("SENTINEL PEER with {login:?} was answered OK")),
                 Err(text) => ensure!(text.starts_with('-') || text.is_empty(), "answered {text:?}"),
             }
@@ -270,7 +273,7 @@ fn in_anothers_name(login: &'static [&'static str], number: u8) -> Attack {
             .enumerate()
             .flat_map(|claim| [(claim, false), (claim, true)]);
         for ((index, id), boast) in claims {
-            let Ok(mut link) = Link::open(port, &target.gid, login)? else {
+            let Ok(mut link) = Link::open(port, &target.cluster_id, login)? else {
                 continue;
             };
             // Handshakes may be limited while others are under way.
@@ -290,7 +293,7 @@ fn in_anothers_name(login: &'static [&'static str], number: u8) -> Attack {
 fn as_a_new_member(login: &'static [&'static str], number: u8) -> Attack {
     Box::new(move |target, port| {
         for boast in [false, true] {
-            let Ok(mut link) = Link::open(port, &target.gid, login)? else {
+            let Ok(mut link) = Link::open(port, &target.cluster_id, login)? else {
                 continue;
             };
             let Ok(_) = link.prove(&Key::new(number)?, |_| ()) else {
@@ -311,7 +314,7 @@ fn as_a_new_member(login: &'static [&'static str], number: u8) -> Attack {
 fn broken_handshakes(login: &'static [&'static str]) -> Attack {
     let half_open = RefCell::new(VecDeque::new());
     Box::new(move |target, port| {
-        let open = || Link::open(port, &target.gid, login);
+        let open = || Link::open(port, &target.cluster_id, login);
         if let Ok(mut link) = open()? {
             let proved = link.prove(&Key::new(9)?, |signed| signed.push(0));
             let more = proved.and_then(|_| link.state(statement(target, &target.ids[0], 1, false)?));
@@ -374,7 +377,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             address: HostPort::new("127.0.0.1", 1),
             id: SentinelId::new("e".repeat(40))?,
             key: Key::new(7)?.fingerprint()?,
-            gid: 1,
+            cluster_id: 1,
             rank: 1,
             master_name: MasterName::new(NAME)?,
             settled: true,
@@ -392,19 +395,19 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             id: SentinelId::new(target.ids[0].clone())?,
             ..group.clone()
         };
-        let same_gid = GroupHello {
-            gid: u64::from_str_radix(&target.gid, 16)?,
+        let same_cluster_id = GroupHello {
+            cluster_id: u64::from_str_radix(&target.cluster_id, 16)?,
             ..group.clone()
         };
         let texts = [
             group.to_string(),
             GroupHello {
-                gid: 0,
+                cluster_id: 0,
                 ..group.clone()
             }
             .to_string(),
             in_name.to_string(),
-            same_gid.to_string(),
+            same_cluster_id.to_string(),
             classic.to_string(),
             String::from("2,,,,,,,,,"),
             String::from("garbage"),

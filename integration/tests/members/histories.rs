@@ -194,7 +194,7 @@ fn acts_or_says_why(world: &Deployment, nodes: &[usize], healed: Instant) -> Res
         let why = members.why(NAME);
         println!(
             "  node {node} ({}): {why}",
-            members.gid.as_deref().unwrap_or("lone")
+            members.cluster_id.as_deref().unwrap_or("lone")
         );
         ensure!(
             !why.is_empty(),

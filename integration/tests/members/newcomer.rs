@@ -17,7 +17,7 @@ use super::files::{self, MENDED, NAME, PATIENCE};
 
 /// How far a newcomer was, as the one that stays says.
 fn step(seen: &Members) -> &'static str {
-    match (&seen.gid, seen.count("voter"), seen.count("learner")) {
+    match (&seen.cluster_id, seen.count("voter"), seen.count("learner")) {
         (None, ..) => "both lone",
         (Some(_), 0 | 1, 0) => "founded",
         (Some(_), _, 1..) => "learner",

@@ -54,7 +54,10 @@ fn forms(world: &mut Deployment) -> Result<()> {
     world.nodes[0].start()?;
     world.wait_info(&[0], NAME, "status=ok,slaves=2,sentinels=1", PATIENCE)?;
     let members = world.nodes[0].members()?;
-    ensure!(members.gid.is_none(), "a lone node founded a group: {members:?}");
+    ensure!(
+        members.cluster_id.is_none(),
+        "a lone node founded a group: {members:?}"
+    );
     ensure!(
         !members.why(NAME).is_empty(),
         "it does not say why nothing acts: {members:?}"

@@ -85,7 +85,7 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
         nothing_was_ordered(world)
     })?;
     let members = world.nodes[node].members()?;
-    ensure!(members.gid.is_none(), "it founded a group: {members:?}");
+    ensure!(members.cluster_id.is_none(), "it founded a group: {members:?}");
     ensure!(
         !members.why(NAME).is_empty(),
         "it does not say why nothing acts: {members:?}"

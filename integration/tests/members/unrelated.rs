@@ -30,7 +30,7 @@ fn one_name_for_two_data_sets(world: &mut Deployment) -> Result<()> {
     wait_for("the stranger says why it is not let in", PATIENCE, || {
         let seen = world.nodes[stranger].members()?;
         let why = seen.why(NAME);
-        ensure!(seen.gid.is_none(), "it joined: {seen:?}");
+        ensure!(seen.cluster_id.is_none(), "it joined: {seen:?}");
         ensure!(
             why.contains("neither the cluster's master") && why.contains(&second.to_string()),
             "it says: {why}"
@@ -96,7 +96,7 @@ fn overlapping(world: &mut Deployment) -> Result<()> {
         let seen = world.members(&nodes)?;
         ensure!(
             seen.iter()
-                .all(|one| one.gid == seen[0].gid && one.count("voter") == 3),
+                .all(|one| one.cluster_id == seen[0].cluster_id && one.count("voter") == 3),
             "{seen:?}"
         );
         Ok(())

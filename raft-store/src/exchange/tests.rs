@@ -139,7 +139,7 @@ impl Exchange {
 
     /// Whole, and as it was before.
     async fn check_old(self, node: &RaftHandle) {
-        assert_eq!(node.gid(), u64::from(self.is_of_group()));
+        assert_eq!(node.cluster_id(), u64::from(self.is_of_group()));
         assert!(has(&node.state(), "lone"));
         assert_eq!(has(&node.state(), "grouped"), self.is_of_group());
         if self.is_of_group() {
@@ -153,10 +153,10 @@ impl Exchange {
         let status = node.status();
         assert!(has(&node.state(), "lone"));
         match self {
-            Self::Leave => assert_eq!((node.gid(), status.role), (0, RaftRole::Lone)),
-            Self::Enter => assert_eq!((node.gid(), status.role), (7, RaftRole::Learner)),
+            Self::Leave => assert_eq!((node.cluster_id(), status.role), (0, RaftRole::Lone)),
+            Self::Enter => assert_eq!((node.cluster_id(), status.role), (7, RaftRole::Learner)),
             Self::Found | Self::Refound => {
-                assert_eq!(node.gid(), 7);
+                assert_eq!(node.cluster_id(), 7);
                 assert_eq!(has(&node.state(), "grouped"), self.is_of_group());
                 wait(node, |s| s.role == RaftRole::Leader).await;
             }
@@ -214,7 +214,11 @@ async fn enters_with_an_empty_log(crashed: &Path) {
     assert!(!node.is_initialised(), "{:?}", node.status());
     node.shutdown().await;
     let (node, _applied) = open(&path, StepHook::default()).await;
-    assert!(node.gid() == 8 && !node.is_initialised(), "{:?}", node.status());
+    assert!(
+        node.cluster_id() == 8 && !node.is_initialised(),
+        "{:?}",
+        node.status()
+    );
     node.shutdown().await;
 }
 

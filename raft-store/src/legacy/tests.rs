@@ -164,7 +164,7 @@ fn old_with_log(in_snapshot: Option<u64>) -> Old {
     );
     if let Some(upto) = in_snapshot {
         let mut state = State::default();
-        Arc::make_mut(&mut state.membership).gid = CLUSTER;
+        Arc::make_mut(&mut state.membership).cluster_id = CLUSTER;
         for entry in entries.iter().filter(|e| e.log_id.index <= upto) {
             apply_old(&mut state, entry.clone());
         }
@@ -193,7 +193,7 @@ fn settings(path: &Path) -> Option<State> {
 fn check_taken_over(old: &Old) {
     let dir = open(&old.path).unwrap();
     assert_eq!(*dir.myid(), myid(1));
-    assert_eq!((dir.gid(), dir.generation().number), (0, 1));
+    assert_eq!((dir.cluster_id(), dir.generation().number), (0, 1));
     assert_ne!(dir.raft_id(), NodeId(NODE));
     assert!(!dir.is_first_start());
     assert_ne!(*dir.secret_key(), [0; 32]);
@@ -206,7 +206,7 @@ fn check_taken_over(old: &Old) {
         panic!("{:?}", dir.generation())
     };
     assert_eq!(
-        (left.raft_id, left.gid, left.why),
+        (left.raft_id, left.cluster_id, left.why),
         (NodeId(NODE), CLUSTER, LeftBecause::Upgraded)
     );
     assert_eq!(left.others, [at(26_380)]);
@@ -337,7 +337,7 @@ fn the_old_files_survive_every_exchange() {
     for _ in 0..6 {
         let left = Left {
             raft_id: dir.raft_id(),
-            gid: 1,
+            cluster_id: 1,
             why: LeftBecause::HalfMade,
             others: Vec::new(),
         };
@@ -369,7 +369,7 @@ fn what_that_build_wrote_is_read() {
             .map(unhex)
     };
     let mut replayed = State::default();
-    Arc::make_mut(&mut replayed.membership).gid = CLUSTER;
+    Arc::make_mut(&mut replayed.membership).cluster_id = CLUSTER;
     for bytes in of("entry ") {
         let entry: OldEntry = codec::decode_version(OLD_VERSION, &bytes).unwrap();
         apply_old(&mut replayed, entry.into());

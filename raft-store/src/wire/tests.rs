@@ -147,7 +147,7 @@ fn requests_are_those_of_b786344() {
         check(
             name,
             Envelope {
-                gid: 1,
+                cluster_id: 1,
                 from: 7,
                 body,
             },

@@ -484,7 +484,7 @@ async fn a_node_of_another_group_is_not_served() {
     let stranger = crate::common::open(net, cluster.root.path().join("raft-x"), RaftSettings::default())
         .await
         .unwrap();
-    assert_eq!(stranger.handle.gid(), 0);
+    assert_eq!(stranger.handle.cluster_id(), 0);
     stranger.handle.enter(0xbad, 0xbad).await.unwrap();
     let answer = stranger.handle.propose(monitor("m"), SECOND / 20).await;
     assert_eq!(
@@ -510,7 +510,7 @@ async fn a_node_of_another_group_is_not_served() {
         .expect("its consent is not asked for");
     cluster.nodes[0].must_set("ours").await;
     assert!(!stranger.handle.is_initialised());
-    assert_eq!(stranger.handle.status().gid, 0xbad);
+    assert_eq!(stranger.handle.status().cluster_id, 0xbad);
     stranger.stop(net).await;
     cluster.stop().await;
 }

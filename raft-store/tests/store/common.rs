@@ -194,7 +194,10 @@ pub(crate) async fn found(node: &Node) {
 
 /// Adds a lone node to the group that `leader` leads.
 pub(crate) async fn join(leader: &Node, node: &Node) {
-    node.handle.enter(leader.handle.gid(), CLUSTER).await.unwrap();
+    node.handle
+        .enter(leader.handle.cluster_id(), CLUSTER)
+        .await
+        .unwrap();
     let index = leader.handle.status().config.index;
     let config = leader
         .handle

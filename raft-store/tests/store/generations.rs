@@ -60,12 +60,12 @@ fn peers() -> Vec<HostPort> {
 }
 
 /// What a group that is made anew begins with.
-fn anew(gid: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static {
+fn anew(cluster_id: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static {
     move |node, held| {
         let mut state = first_state(node, held.state);
         let membership = Arc::make_mut(&mut state.membership);
-        membership.predecessors.push(membership.gid);
-        membership.gid = gid;
+        membership.predecessors.push(membership.cluster_id);
+        membership.cluster_id = cluster_id;
         Ok(state)
     }
 }
@@ -75,7 +75,7 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
     let (net, _root, node) = one().await;
     let status = node.handle.status();
     assert_eq!((status.role, status.node), (RaftRole::Lone, node.id));
-    assert_eq!((status.gid, status.generation), (0, 1));
+    assert_eq!((status.cluster_id, status.generation), (0, 1));
     assert!(!status.has_majority && status.voters.is_empty() && status.raft_majority() == 0);
     node.must_set("m").await;
     assert_eq!(
@@ -126,7 +126,7 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
     found(&node).await;
     let status = node.handle.status();
     assert_eq!(
-        (status.role, status.gid, status.rank),
+        (status.role, status.cluster_id, status.rank),
         (RaftRole::Leader, CLUSTER, CLUSTER)
     );
     assert_eq!(status.node, node.id, "it never had a log under this raft id");
@@ -135,7 +135,7 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
     assert!(status.has_majority && status.leader_heard_ms == Some(0));
     let seen = tokio::time::timeout(SECOND, statuses.wait_for(|s| s.role == RaftRole::Leader));
     assert_eq!(
-        seen.await.unwrap().unwrap().gid,
+        seen.await.unwrap().unwrap().cluster_id,
         CLUSTER,
         "one channel for all generations"
     );
@@ -146,8 +146,8 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
         a.last().is_some_and(|a| a.state.groups.len() == 2)
     })
     .await;
-    let gids: Vec<u64> = applied.iter().map(|a| a.state.membership.gid).collect();
-    assert_eq!(gids[..2], [0, CLUSTER], "{gids:?}");
+    let cluster_ids: Vec<u64> = applied.iter().map(|a| a.state.membership.cluster_id).collect();
+    assert_eq!(cluster_ids[..2], [0, CLUSTER], "{cluster_ids:?}");
     assert!(
         applied[1].changes.is_empty() && !applied[1].replayed,
         "{:?}",
@@ -173,17 +173,17 @@ async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
     b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
     b.handle.enter(CLUSTER, CLUSTER).await.expect("again");
     let status = b.handle.status();
-    assert_eq!((status.role, status.gid), (RaftRole::Learner, CLUSTER));
+    assert_eq!((status.role, status.cluster_id), (RaftRole::Learner, CLUSTER));
     assert!(!b.handle.is_initialised());
     assert!(b.has("of-the-lone"), "nothing else is known");
     // Durable before anything is answered.
     let b = reopen(&net, b).await;
-    assert_eq!((b.handle.gid(), b.handle.status().node), (CLUSTER, b.id));
+    assert_eq!((b.handle.cluster_id(), b.handle.status().node), (CLUSTER, b.id));
     assert!(b.recovered.groups.contains_key(&master("of-the-lone")));
     join(&a, &b).await;
     wait("its log", SECOND, || async { b.has("of-the-group") }).await;
     let applied = published(&b, "its log", |a| !a.is_empty()).await;
-    assert!(applied.iter().all(|a| a.state.membership.gid == CLUSTER));
+    assert!(applied.iter().all(|a| a.state.membership.cluster_id == CLUSTER));
     assert!(!b.has("of-the-lone"));
     let status = a.handle.status();
     assert_eq!(status.voters, BTreeSet::from([a.id, b.id]));
@@ -216,16 +216,16 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
         matches!(&refused, Err(ExchangeError::Refused(why)) if why == "not now"),
         "{refused:?}"
     );
-    assert_eq!(b.handle.gid(), CLUSTER);
+    assert_eq!(b.handle.cluster_id(), CLUSTER);
     wait("in progress", 5 * SECOND, || async {
         b.handle.status().has_majority
     })
     .await;
     let generation = b.handle.leave(LeftBecause::HalfMade, peers()).await.unwrap();
-    assert_eq!((generation.number, generation.gid), (2, 0));
+    assert_eq!((generation.number, generation.cluster_id), (2, 0));
     assert_ne!(generation.raft_id, b.id);
     let left = generation.left.last().unwrap();
-    assert_eq!((left.raft_id, left.gid), (b.id, CLUSTER));
+    assert_eq!((left.raft_id, left.cluster_id), (b.id, CLUSTER));
     assert_eq!((left.why, &left.others), (LeftBecause::HalfMade, &peers()));
     assert!(b.has("of-the-lone") && !b.has("of-the-group"));
     assert_eq!(b.handle.status().role, RaftRole::Lone);
@@ -290,10 +290,10 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
         .refound(2, peers(), |_, _| Err("not sure".to_owned()))
         .await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
-    assert_eq!((a.handle.gid(), a.handle.status().node), (CLUSTER, a.id));
+    assert_eq!((a.handle.cluster_id(), a.handle.status().node), (CLUSTER, a.id));
     let generation = a.handle.refound(2, peers(), anew(2)).await.unwrap();
     assert_eq!(
-        (generation.number, generation.gid, generation.rank),
+        (generation.number, generation.cluster_id, generation.rank),
         (2, 2, CLUSTER)
     );
     assert_ne!(generation.raft_id, a.id);
@@ -479,7 +479,7 @@ async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usi
         if accepted.is_closed() {
             break;
         }
-        let (name, before) = (format!("p{n}"), handle.gid());
+        let (name, before) = (format!("p{n}"), handle.cluster_id());
         let asked = handle.propose(monitor(&name), 2 * SECOND);
         let answer = tokio::time::timeout(5 * SECOND, asked).await.expect("it hangs");
         if matches!(answer, Proposal::Yes { .. }) {
@@ -487,7 +487,7 @@ async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usi
         } else {
             let _ = tokio::time::timeout(SECOND / 100, statuses.changed()).await;
         }
-        given.push((name, before == 0 && handle.gid() == 0, answer));
+        given.push((name, before == 0 && handle.cluster_id() == 0, answer));
     }
     given
 }
@@ -502,7 +502,7 @@ async fn some_more(accepted: &mut watch::Receiver<usize>) {
 /// Generations are sent one after the other, and each without a gap. An engine that goes on after a refusal sends its state
 /// once more.
 fn check_order(applied: &[Applied]) {
-    let of = |a: &Applied| (a.generation, a.state.membership.gid);
+    let of = |a: &Applied| (a.generation, a.state.membership.cluster_id);
     let mut runs: Vec<(u64, u64)> = applied.iter().map(of).collect();
     runs.dedup();
     let distinct: BTreeSet<_> = runs.iter().copied().collect();
@@ -525,18 +525,22 @@ async fn proposals_and_statuses_survive_every_exchange() {
     let proposing = tokio::spawn(propose_all(node.handle.clone(), counter));
     let mut statuses = node.handle.watch();
     let mut seen_ids = BTreeSet::new();
-    for gid in 1..=6 {
-        let founded = node.handle.found(gid, gid, first_state).await.unwrap();
+    for cluster_id in 1..=6 {
+        let founded = node
+            .handle
+            .found(cluster_id, cluster_id, first_state)
+            .await
+            .unwrap();
         assert!(seen_ids.insert(founded.raft_id), "a raft id came back");
         some_more(&mut accepted).await;
-        let anew_gid = gid + 100;
+        let anew_cluster_id = cluster_id + 100;
         let anew = node
             .handle
-            .refound(anew_gid, Vec::new(), anew(anew_gid))
+            .refound(anew_cluster_id, Vec::new(), anew(anew_cluster_id))
             .await
             .unwrap();
         assert!(seen_ids.insert(anew.raft_id), "a raft id came back");
-        let shown = statuses.wait_for(|s| s.gid == anew_gid && s.role == RaftRole::Leader);
+        let shown = statuses.wait_for(|s| s.cluster_id == anew_cluster_id && s.role == RaftRole::Leader);
         tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
         some_more(&mut accepted).await;
         node.handle
@@ -625,8 +629,11 @@ async fn times() {
         lap("promote");
         b.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
         lap("leave");
-        let gid = round + 100;
-        a.handle.refound(gid, Vec::new(), anew(gid)).await.unwrap();
+        let cluster_id = round + 100;
+        a.handle
+            .refound(cluster_id, Vec::new(), anew(cluster_id))
+            .await
+            .unwrap();
         lap("refound");
         a.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
         // The network of the tests has to learn the new raft ids.

@@ -62,7 +62,7 @@ impl<'a> Seen<'a> {
 /// The events of an entry, or of a snapshot (no changes), or of the first state of another group that this node shows.
 #[must_use]
 pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
-    let other_group = before.state.membership.gid != after.state.membership.gid;
+    let other_group = before.state.membership.cluster_id != after.state.membership.cluster_id;
     if changes.is_empty() || other_group {
         return jumped(before, after);
     }
@@ -126,7 +126,7 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
         Change::MemberMoved(node, member, _) => member_moved(*node, member, seen),
         Change::MemberGone(node, member) => about_sentinel(EventName::SentinelEnd, *node, member, before),
         Change::Settled(master) => about_watched(seen, master, |_| {
-            vec![Event::settled(master, seen.state.membership.gid)]
+            vec![Event::settled(master, seen.state.membership.cluster_id)]
         }),
         Change::Suspended(master, BY_OPERATOR) => {
             about_watched(seen, master, |_| vec![Event::paused(master, true)])

@@ -33,7 +33,7 @@ struct Transcript {
 impl Transcript {
     fn new() -> Self {
         let membership = Membership {
-            gid: 0xabc,
+            cluster_id: 0xabc,
             settled: std::iter::once(name()).collect(),
             ..Membership::default()
         };

@@ -99,7 +99,7 @@ pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Res
     // Only an automatic recovery can leave a predecessor running.
     let is_ended = state.understood < sentinel_proto::peer::RECOVERY_SINCE
         && state.membership.predecessors.contains(&other);
-    if other == state.membership.gid || is_ended {
+    if other == state.membership.cluster_id || is_ended {
         return Err(Rejection::Stale(format!(
             "cluster {other:016x} is this cluster or its predecessor"
         )));

@@ -41,7 +41,7 @@ fn settle_is_never_taken_back_and_excludes_dissolve() {
     done(&mut state, &Command::Settle { master: name() });
     refused(&mut state, &Command::Dissolve { into: 9 }, Rejection::Settled);
     assert!(!state.may_act(&name()), "a lone node never acts");
-    of(&mut state).gid = 7;
+    of(&mut state).cluster_id = 7;
     assert!(state.may_act(&name()));
     done(
         &mut state,

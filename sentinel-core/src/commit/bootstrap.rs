@@ -14,13 +14,13 @@ const PREDECESSORS_KEPT: usize = 64;
 
 /// The first state of a new group: the settings of a lone node, with that node as the only member.
 #[must_use]
-pub fn founded(settings: &State, gid: u64, node: NodeId, member: &Member) -> State {
+pub fn founded(settings: &State, cluster_id: u64, node: NodeId, member: &Member) -> State {
     let lone = &settings.membership;
     let mut state = settings.clone();
     state.members.clear();
     state.provenance = Arc::default();
     state.membership = Arc::new(Membership {
-        gid,
+        cluster_id,
         expected: lone.expected.clone(),
         watched_by_all: lone.watched_by_all.clone(),
         ..Membership::default()
@@ -34,22 +34,22 @@ pub fn founded(settings: &State, gid: u64, node: NodeId, member: &Member) -> Sta
 ///
 /// `committed` is the last index that is known to be committed. The old cluster may replace the entries after it.
 #[must_use]
-pub fn refounded((held, committed): (&State, u64), gid: u64, node: NodeId, member: &Member) -> State {
+pub fn refounded((held, committed): (&State, u64), cluster_id: u64, node: NodeId, member: &Member) -> State {
     let mut state = held.clone();
     state.members.clear();
     state.recovery.unstored_sync = None;
     if held.understood >= sentinel_proto::peer::MERGE_SINCE {
         Arc::make_mut(&mut state.provenance)
             .included
-            .insert(held.membership.gid, committed);
+            .insert(held.membership.cluster_id, committed);
     }
-    restamp_tail(&mut state, (held.membership.gid, committed), gid);
+    restamp_tail(&mut state, (held.membership.cluster_id, committed), cluster_id);
     let membership = Arc::make_mut(&mut state.membership);
-    membership.predecessors.push(membership.gid);
+    membership.predecessors.push(membership.cluster_id);
     if membership.predecessors.len() > PREDECESSORS_KEPT {
         membership.predecessors.remove(0);
     }
-    membership.gid = gid;
+    membership.cluster_id = cluster_id;
     membership.dissolved = None;
     membership.voters.clear();
     admit(&mut state, node, member);
@@ -57,8 +57,8 @@ pub fn refounded((held, committed): (&State, u64), gid: u64, node: NodeId, membe
 }
 
 /// A cluster may never commit the end of its log, so those changes count as those of cluster `gid`.
-fn restamp_tail(state: &mut State, (old, committed): (u64, u64), gid: u64) {
-    let is_uncommitted = |stamp: &Stamp| stamp.gid == old && stamp.index > committed;
+fn restamp_tail(state: &mut State, (old, committed): (u64, u64), cluster_id: u64) {
+    let is_uncommitted = |stamp: &Stamp| stamp.cluster_id == old && stamp.index > committed;
     for group in state
         .groups
         .values_mut()
@@ -67,7 +67,7 @@ fn restamp_tail(state: &mut State, (old, committed): (u64, u64), gid: u64) {
         let stamps = Arc::make_mut(group).stamps.values_mut();
         stamps
             .filter(|stamp| is_uncommitted(stamp))
-            .for_each(|stamp| *stamp = Stamp { gid, index: 0 });
+            .for_each(|stamp| *stamp = Stamp { cluster_id, index: 0 });
     }
 }
 
@@ -125,18 +125,26 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
             .insert(group.name.clone(), Arc::new(unjoined(group)));
     }
     // An ID that no cluster has, so every cluster takes them for news.
-    restamp_tail(&mut settings, (membership.gid, committed), !membership.gid);
+    restamp_tail(
+        &mut settings,
+        (membership.cluster_id, committed),
+        !membership.cluster_id,
+    );
     settings.current_epoch = left.current_epoch;
     Arc::make_mut(&mut settings.membership).watched_by_all = membership.watched_by_all.clone();
-    let mut included: BTreeMap<u64, u64> = membership.predecessors.iter().map(|gid| (*gid, 0)).collect();
+    let mut included: BTreeMap<u64, u64> = membership
+        .predecessors
+        .iter()
+        .map(|cluster_id| (*cluster_id, 0))
+        .collect();
     included.extend(&left.provenance.included);
-    included.insert(membership.gid, committed);
+    included.insert(membership.cluster_id, committed);
     let paused = membership
         .suspended
         .iter()
         .filter(|(_, held)| **held == BY_OPERATOR);
     let departure = Some(Departure {
-        gid: membership.gid,
+        cluster_id: membership.cluster_id,
         own,
         ledgers: groups()
             .filter(|group| group.ledger.is_some())

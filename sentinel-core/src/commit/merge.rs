@@ -31,7 +31,7 @@ pub enum MergeStep {
         /// The Raft leader.
         by: Signature,
         /// The other cluster.
-        gid: u64,
+        cluster_id: u64,
         /// What that cluster's state contained, itself included.
         included: BTreeMap<u64, u64>,
         /// Its current epoch.
@@ -106,15 +106,15 @@ pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Re
         MergeStep::Lost(by, master, what) => audit(state, index, by, Some(master), what.clone()),
         MergeStep::Done {
             by,
-            gid,
+            cluster_id,
             included,
             current_epoch,
         } => {
-            let own = state.membership.gid;
-            for (gid, last) in included.iter().filter(|(gid, _)| **gid != own) {
+            let own = state.membership.cluster_id;
+            for (cluster_id, last) in included.iter().filter(|(cluster_id, _)| **cluster_id != own) {
                 let known = Arc::make_mut(&mut state.provenance)
                     .included
-                    .entry(*gid)
+                    .entry(*cluster_id)
                     .or_default();
                 *known = (*known).max(*last);
             }
@@ -123,7 +123,7 @@ pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Re
                 index,
                 by,
                 None,
-                format!("merged the state of cluster {gid:016x}"),
+                format!("merged the state of cluster {cluster_id:016x}"),
             );
             if *current_epoch > state.current_epoch {
                 state.current_epoch = *current_epoch;

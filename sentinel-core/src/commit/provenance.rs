@@ -20,7 +20,7 @@ use super::state::{BY_OPERATOR, State};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// The cluster's ID.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The entry's index.
     pub index: u64,
 }
@@ -67,7 +67,7 @@ pub struct Provenance {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
     /// That cluster's ID.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The masters in these settings that come from the sentinel's own file, and not from that cluster.
     pub own: BTreeSet<MasterName>,
     /// The masters that had a ledger.
@@ -80,9 +80,9 @@ impl State {
     /// Whether this state contains an entry.
     #[must_use]
     pub fn has_seen(&self, stamp: Stamp) -> bool {
-        let last = match stamp.gid == self.membership.gid {
+        let last = match stamp.cluster_id == self.membership.cluster_id {
             true => Some(&self.last_applied),
-            false => self.provenance.included.get(&stamp.gid),
+            false => self.provenance.included.get(&stamp.cluster_id),
         };
         last.is_some_and(|last| stamp.index <= *last)
     }
@@ -94,9 +94,12 @@ impl State {
         provenance
             .departure
             .as_ref()
-            .is_some_and(|Departure { gid, .. }| {
-                let index = provenance.included.get(gid).copied().unwrap_or(0);
-                self.has_seen(Stamp { gid: *gid, index })
+            .is_some_and(|Departure { cluster_id, .. }| {
+                let index = provenance.included.get(cluster_id).copied().unwrap_or(0);
+                self.has_seen(Stamp {
+                    cluster_id: *cluster_id,
+                    index,
+                })
             })
     }
 }
@@ -106,7 +109,7 @@ pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
     if state.is_lone() || state.understood < MERGE_SINCE {
         return;
     }
-    let gid = state.membership.gid;
+    let cluster_id = state.membership.cluster_id;
     for change in changes {
         let (master, setting) = match change {
             Change::Monitored(group) => (&group.name, Setting::Monitor),
@@ -118,7 +121,9 @@ pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
             _ => continue,
         };
         if let Some(group) = state.groups.get_mut(master) {
-            Arc::make_mut(group).stamps.insert(setting, Stamp { gid, index });
+            Arc::make_mut(group)
+                .stamps
+                .insert(setting, Stamp { cluster_id, index });
         }
     }
 }

@@ -63,7 +63,7 @@ pub struct Recovery {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
     /// Identity of the group; 0 = none: the settings of a lone node.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// Sentinels that a member's file names and that did not come yet. Shared: each Settle copies the rest.
     pub expected: Arc<BTreeSet<Expected>>,
     /// Names that this group may act on. Never taken back.
@@ -132,7 +132,7 @@ impl State {
     /// Whether this is the state of a lone node: settings, not decisions.
     #[must_use]
     pub fn is_lone(&self) -> bool {
-        self.membership.gid == 0
+        self.membership.cluster_id == 0
     }
 
     /// Whether changes can be signed. A lone node asks nobody; in a group that is being upgraded a member of an earlier build could
@@ -177,7 +177,7 @@ impl State {
     #[must_use]
     pub fn may_act(&self, master: &MasterName) -> bool {
         let membership = &self.membership;
-        membership.gid != 0
+        membership.cluster_id != 0
             && membership.dissolved.is_none()
             && membership.settled.contains(master)
             && !membership.suspended.contains_key(master)

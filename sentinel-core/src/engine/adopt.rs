@@ -37,9 +37,9 @@ impl super::Engine {
 
     /// Takes over a state; returns the groups that differ from before (unchanged ones are shared).
     pub(super) fn adopt(&mut self, state: Arc<State>, now: MonoTime) -> BTreeSet<MasterName> {
-        let other_gid = state.membership.gid != self.core.state.membership.gid;
+        let other_cluster_id = state.membership.cluster_id != self.core.state.membership.cluster_id;
         // Who counts, who watches, and what may be done, is asked for each group again.
-        let concerned = concerned(&state, &self.core.state).filter(|_| !other_gid);
+        let concerned = concerned(&state, &self.core.state).filter(|_| !other_cluster_id);
         let touched = state
             .groups_changed_since(&self.core.state)
             .map(|group| group.name.clone());
@@ -56,7 +56,7 @@ impl super::Engine {
             let soft = self.core.groups.entry(name.clone()).or_default();
             let (opinions, executor) = (soft.opinions.len(), self.executor.group(name));
             match before {
-                Some(before) if other_gid => {
+                Some(before) if other_cluster_id => {
                     soft.change_cluster(group, before.address == group.address, now);
                     executor.forget_plan();
                 }
@@ -68,7 +68,9 @@ impl super::Engine {
                 _ => {}
             }
             // The listing may be older than a replica's removal, and would bring it back. The master's monitor lists anew.
-            if let Some((before, (_, listing))) = before.zip(soft.listed.as_mut()).filter(|_| !other_gid) {
+            if let Some((before, (_, listing))) =
+                before.zip(soft.listed.as_mut()).filter(|_| !other_cluster_id)
+            {
                 listing
                     .replicas
                     .retain(|server| group.has_server(server) || !before.has_server(server));
@@ -88,11 +90,11 @@ impl super::Engine {
             self.core.attended.keep(|name| state.groups.contains_key(name));
         }
         touched.extend(self.see_applied(state.last_applied));
-        self.core.proposed_epoch = match other_gid {
+        self.core.proposed_epoch = match other_cluster_id {
             true => state.current_epoch,
             false => self.core.proposed_epoch.max(state.current_epoch),
         };
-        if other_gid {
+        if other_cluster_id {
             self.core.presence = Presence::default();
         }
         self.core.state = state;

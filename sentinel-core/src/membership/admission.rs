@@ -40,32 +40,32 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    pub(super) fn record(&mut self, gid: u64, refusal: Refusal) {
+    pub(super) fn record(&mut self, cluster_id: u64, refusal: Refusal) {
         if !is_transient(&refusal.why) {
             self.by_cluster
                 .retain(|_, at| refusal.at.ms_since(*at) < REFUSED_MS);
             if self.by_cluster.len() < MAX_REFUSALS {
-                self.by_cluster.insert(gid, refusal.at);
+                self.by_cluster.insert(cluster_id, refusal.at);
             }
         }
         self.received = Some(refusal);
     }
 
-    pub(super) fn admitted_to(&mut self, gid: u64) {
+    pub(super) fn admitted_to(&mut self, cluster_id: u64) {
         self.received = None;
-        self.by_cluster.remove(&gid);
+        self.by_cluster.remove(&cluster_id);
     }
 
-    pub(super) fn is_refused_by(&self, gid: u64, now: MonoTime) -> bool {
+    pub(super) fn is_refused_by(&self, cluster_id: u64, now: MonoTime) -> bool {
         self.by_cluster
-            .get(&gid)
+            .get(&cluster_id)
             .is_some_and(|at| now.ms_since(*at) < REFUSED_MS)
     }
 
     pub(super) fn judge_clusters(&mut self, raft: &RaftFacts, peers: &Peers) {
         let refused = (self.given.iter())
             .filter(|(_, refusal)| matches!(refusal.why, JoinRefusal::OtherData { .. }))
-            .filter_map(|(key, _)| Some(peers.get(key)?.statement.gid));
+            .filter_map(|(key, _)| Some(peers.get(key)?.statement.cluster_id));
         self.judged.extend(refused.chain(raft.state.membership.dissolved));
         while self.judged.len() > MAX_REFUSALS {
             self.judged.pop_first();
@@ -96,11 +96,11 @@ pub(super) fn is_worth_logging(why: &JoinRefusal, previous: Option<&Refusal>) ->
 }
 
 /// Answers a peer's request to join the cluster `gid`.
-pub(super) fn answer(known: &mut Knowledge, key: PublicKey, gid: u64, out: &mut Output<'_>) {
+pub(super) fn answer(known: &mut Knowledge, key: PublicKey, cluster_id: u64, out: &mut Output<'_>) {
     let Some(peer) = known
         .peers
         .get(&key)
-        .filter(|_| gid != 0 && gid == known.raft.gid)
+        .filter(|_| cluster_id != 0 && cluster_id == known.raft.cluster_id)
     else {
         return;
     };
@@ -125,7 +125,7 @@ pub(super) fn answer(known: &mut Knowledge, key: PublicKey, gid: u64, out: &mut 
         JoinAnswer::No(_) => {}
         JoinAnswer::Yes { .. } | JoinAnswer::See { .. } => drop(given.remove(&key)),
     }
-    out.push(Effect::AnswerJoin(key, gid, answer));
+    out.push(Effect::AnswerJoin(key, cluster_id, answer));
 }
 
 fn judge(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinAnswer {
@@ -134,7 +134,9 @@ fn judge(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinA
     }
     // A node that has just left a cluster may ask before its new statement arrives.
     let statement = &peer.statement;
-    if ![0, known.raft.gid].contains(&statement.gid) && unrelated_master(known, statement).is_some() {
+    if ![0, known.raft.cluster_id].contains(&statement.cluster_id)
+        && unrelated_master(known, statement).is_some()
+    {
         return JoinAnswer::No(JoinRefusal::Dissolving);
     }
     match known.raft_leader() {
@@ -169,7 +171,7 @@ pub(super) fn objection(
         Some(JoinRefusal::Dissolving)
     } else if let Some(member) = duplicate {
         Some(JoinRefusal::SameId(member.address.clone()))
-    } else if statement.gid != 0 {
+    } else if statement.cluster_id != 0 {
         None
     } else if !known.is_related(key, peer) {
         Some(JoinRefusal::NothingInCommon)
@@ -209,8 +211,8 @@ pub fn may_speak_raft(
     is_trusted: bool,
 ) -> Option<NodeId> {
     let node = statement.raft_id;
-    if own.gid == 0
-        || statement.gid != own.gid
+    if own.cluster_id == 0
+        || statement.cluster_id != own.cluster_id
         || node == own.raft_id
         || own.state.membership.removed.contains(&key)
     {

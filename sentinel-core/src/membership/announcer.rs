@@ -78,9 +78,9 @@ impl Announcer {
     /// Reacts to another sentinel's hello.
     pub(super) fn answer(&mut self, known: &Knowledge, hello: &GroupHello, now: MonoTime) -> Option<Effect> {
         let name = &hello.master_name;
-        let is_stranger = match known.raft.gid {
+        let is_stranger = match known.raft.cluster_id {
             0 => known.peers.find(hello.key).is_none(),
-            gid => gid != hello.gid,
+            cluster_id => cluster_id != hello.cluster_id,
         };
         if !known.watches(name) {
             return None;
@@ -91,7 +91,7 @@ impl Announcer {
         // `Settle` needs several members to hear themselves at the same time, so in long rounds they all follow the first.
         let round_ms = round_ms(known);
         let is_old = |at: &MonoTime| now.ms_since(*at) >= round_ms / 2;
-        if hello.gid != 0
+        if hello.cluster_id != 0
             && !hello.settled
             && round_ms > HELLO_MS
             && self.sent_at.get(name).is_none_or(is_old)
@@ -145,7 +145,7 @@ impl Announcer {
         let is_older = |at: Option<&MonoTime>, ms| at.is_none_or(|at| now.ms_since(*at) >= ms);
         let is_due = interval_ms(known, name, now).is_some_and(|ms| is_older(self.sent_at.get(name), ms));
         let is_answer = answers && is_older(self.answered_at.get(name).map(|(_, last)| last), HELLO_MS);
-        let mut is_unheard = known.raft.gid == 0 && now.ms_since(known.started) >= STARTUP_MS;
+        let mut is_unheard = known.raft.cluster_id == 0 && now.ms_since(known.started) >= STARTUP_MS;
         if is_answer {
             let run = self
                 .answered_at
@@ -184,7 +184,7 @@ pub(super) fn round_ms(known: &Knowledge) -> u64 {
 
 /// Whether this node may still have to find other sentinels of a master.
 fn is_discovering(known: &Knowledge, name: &MasterName, now: MonoTime) -> bool {
-    known.raft.gid == 0 || !known.is_settled(name) || known.leaderless_ms(now) >= NO_LEADER_MS
+    known.raft.cluster_id == 0 || !known.is_settled(name) || known.leaderless_ms(now) >= NO_LEADER_MS
 }
 
 fn interval_ms(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<u64> {
@@ -208,7 +208,7 @@ fn hello(known: &Knowledge, name: &MasterName) -> GroupHello {
         address: known.address.clone(),
         id: known.local.myid.clone(),
         key: known.local.key.fingerprint(),
-        gid: known.raft.gid,
+        cluster_id: known.raft.cluster_id,
         rank: known.raft.rank,
         master_name: name.clone(),
         settled: known.is_settled(name),

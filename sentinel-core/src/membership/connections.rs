@@ -59,7 +59,7 @@ impl Connections {
                 why = JoinRefusal::Removed;
                 effects.push(Effect::AnswerJoin(
                     *key,
-                    known.raft.gid,
+                    known.raft.cluster_id,
                     JoinAnswer::No(why.clone()),
                 ));
             }

@@ -184,9 +184,12 @@ impl MembershipCore {
             }
             Input::Published(name, result) => known.hellos.record_publish(name, result, now),
             Input::Backed(key, backing) => known.peers.record_backing(&key, backing, now),
-            Input::AskedJoin(key, gid) => admission::answer(known, key, gid, out),
-            Input::JoinAnswer(key, gid, answer) if !is_leaving && known.copy_at.is_none() => {
-                let transition = self.phase.request().take_answer(known, (key, gid), answer, out);
+            Input::AskedJoin(key, cluster_id) => admission::answer(known, key, cluster_id, out),
+            Input::JoinAnswer(key, cluster_id, answer) if !is_leaving && known.copy_at.is_none() => {
+                let transition = self
+                    .phase
+                    .request()
+                    .take_answer(known, (key, cluster_id), answer, out);
                 self.begin(transition, now, effects);
             }
             Input::ExchangeFailed(why) => {
@@ -227,8 +230,8 @@ impl MembershipCore {
         let (phase, has_file) = take(&mut self.phase).arrive(&self.known.raft);
         (self.phase, self.pending) = (phase, Pending::default());
         if has_file {
-            self.known.local.imported_by = self.known.raft.gid;
-            effects.push(Effect::FileImported(self.known.raft.gid));
+            self.known.local.imported_by = self.known.raft.cluster_id;
+            effects.push(Effect::FileImported(self.known.raft.cluster_id));
         }
         true
     }
@@ -255,7 +258,7 @@ impl MembershipCore {
         known.peers.hear(hello.key, now);
         let sender = Sender {
             address: hello.address.clone(),
-            gid: hello.gid,
+            cluster_id: hello.cluster_id,
             is_settled: hello.settled,
             is_shared,
             was_shared: false,

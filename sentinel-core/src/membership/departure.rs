@@ -54,10 +54,10 @@ pub(super) fn on_news(known: &Knowledge, now: MonoTime) -> Option<Transition> {
             statement
                 .left
                 .iter()
-                .any(|left| left.gid == raft.gid && left.why == why)
+                .any(|left| left.cluster_id == raft.cluster_id && left.why == why)
         };
         // An automatic successor has a larger rank, and R19 decides between the two.
-        let is_successor = succeeds(statement, raft.gid)
+        let is_successor = succeeds(statement, raft.cluster_id)
             && (statement.rank <= raft.rank || !raft.has_log && !fellow_has_leader(known, now));
         if is_successor || has_left(LeftBecause::Refounded) {
             return Some(LeftBecause::SuccessorMet);
@@ -68,11 +68,11 @@ pub(super) fn on_news(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     news.last().map(Transition::Leave)
 }
 
-fn succeeds(statement: &Statement, gid: u64) -> bool {
+fn succeeds(statement: &Statement, cluster_id: u64) -> bool {
     statement
         .group
         .as_ref()
-        .is_some_and(|cluster| cluster.predecessors.contains(&gid))
+        .is_some_and(|cluster| cluster.predecessors.contains(&cluster_id))
 }
 
 /// R10: rebuilds the cluster if the other of two voters is gone.
@@ -83,7 +83,7 @@ pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Tra
     }
     if known
         .trusted(now)
-        .any(|(_, peer)| succeeds(&peer.statement, raft.gid))
+        .any(|(_, peer)| succeeds(&peer.statement, raft.cluster_id))
     {
         return None;
     }
@@ -124,7 +124,7 @@ pub(super) fn if_half_formed(
         known
             .peers
             .statements()
-            .filter(|statement| statement.gid == raft.gid)
+            .filter(|statement| statement.cluster_id == raft.cluster_id)
     };
     let has_settled = |statement: &Statement| statement.names.values().any(|about| about.settled);
     let has_settle_in_log = |statement: &Statement| {
@@ -179,7 +179,7 @@ fn survivors_are_no_majority(known: &Knowledge, now: MonoTime) -> bool {
                 .group
                 .as_ref()
                 .is_some_and(|cluster| cluster.last > raft.last);
-            statement.gid == raft.gid && statement.raft_id == *node && !is_newer
+            statement.cluster_id == raft.cluster_id && statement.raft_id == *node && !is_newer
         })
     };
     let (here, others): (BTreeSet<NodeId>, BTreeSet<NodeId>) =

@@ -60,7 +60,7 @@ impl Knowledge {
         let own = self.local.key.fingerprint();
         expected.iter().filter(|hash| **hash != own).all(|hash| {
             self.peers.find(*hash).is_some_and(|(key, peer)| {
-                [0, self.raft.gid].contains(&peer.statement.gid)
+                [0, self.raft.cluster_id].contains(&peer.statement.cluster_id)
                     && peer.statement.expects.as_ref() == Some(&expected)
                     && self.is_trusted(key, peer, now)
             })

@@ -100,7 +100,11 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
     if let Some(refusal) = received.filter(|refusal| now.ms_since(refusal.at) < GONE_MS) {
         return Some(refused(refusal));
     }
-    if let Some((_, key, sender)) = known.hellos.senders().find(|(_, _, sender)| sender.gid != 0) {
+    if let Some((_, key, sender)) = known
+        .hellos
+        .senders()
+        .find(|(_, _, sender)| sender.cluster_id != 0)
+    {
         // A sentinel that has a state to hand over asks only once there is a Raft leader.
         if known
             .peers
@@ -119,7 +123,7 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
         };
         return Some(Reason::GroupNotReached {
             at: sender.address.clone(),
-            gid: sender.gid,
+            cluster_id: sender.cluster_id,
             why,
         });
     }

@@ -68,8 +68,8 @@ impl FileImport {
         };
         if commands.is_empty() {
             warn_of_ignored_masters(known, out);
-            known.local.imported_by = known.raft.gid;
-            out.push(Effect::FileImported(known.raft.gid));
+            known.local.imported_by = known.raft.cluster_id;
+            out.push(Effect::FileImported(known.raft.cluster_id));
         } else {
             out.propose(Topic::File, commands);
         }
@@ -130,8 +130,8 @@ fn commands(known: &Knowledge, out: &mut Output<'_>) -> Vec<Command> {
 fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
     let (state, current_epoch) = (&known.raft.state, known.local.settings.current_epoch);
     let departure = known.local.settings.provenance.departure.as_ref();
-    let is_unread =
-        departure.is_some_and(|left| left.own.contains(&own.name) && left.gid != known.local.imported_by);
+    let is_unread = departure
+        .is_some_and(|left| left.own.contains(&own.name) && left.cluster_id != known.local.imported_by);
     match state.groups.get(&own.name) {
         // The merge has left out the masters that either cluster removed.
         _ if state.has_merged(&known.local.settings) && !is_unread => None,

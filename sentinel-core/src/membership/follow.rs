@@ -19,7 +19,7 @@ pub(super) fn replica(
     out: &mut Output<'_>,
 ) {
     let raft = &known.raft;
-    let decides = (raft.gid == 0 || raft.leads)
+    let decides = (raft.cluster_id == 0 || raft.leads)
         && !known.is_settled(&master)
         && known.hellos.classics(&master).is_empty();
     let Some(group) = raft
@@ -50,7 +50,8 @@ pub(super) fn replica(
 /// Anybody who may `PUBLISH` can forge this. So while our master still reports that role, the announced server must report it too.
 pub(super) fn classic(known: &Knowledge, name: &MasterName, hello: &Hello, out: &mut Output<'_>) {
     let raft = &known.raft;
-    let decides = (raft.gid == 0 || raft.has_log && raft.raft_leader.is_some()) && !raft.dissolve_in_log;
+    let decides =
+        (raft.cluster_id == 0 || raft.has_log && raft.raft_leader.is_some()) && !raft.dissolve_in_log;
     let Some(group) = raft.state.groups.get(name).filter(|_| decides) else {
         return;
     };

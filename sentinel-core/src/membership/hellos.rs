@@ -19,7 +19,7 @@ const REFUSED_MS: u64 = 5_000;
 #[derive(Debug, Clone)]
 pub(super) struct Sender {
     pub(super) address: HostPort,
-    pub(super) gid: u64,
+    pub(super) cluster_id: u64,
     /// Its cluster has enabled failover for the master.
     pub(super) is_settled: bool,
     /// It was heard on a server of this group, and not on a foreign one.
@@ -131,14 +131,14 @@ impl Hellos {
     ) -> impl Iterator<Item = (&KeyHash, &Sender)> {
         let senders = self.senders.get(name).into_iter().flatten();
         senders.filter(move |(_, sender)| {
-            now.ms_since(sender.at) < RECENT_MS && sender.is_shared && ![0, own].contains(&sender.gid)
+            now.ms_since(sender.at) < RECENT_MS && sender.is_shared && ![0, own].contains(&sender.cluster_id)
         })
     }
 
     /// Whether this cluster publishes on the group's servers. One hello may reach a reused address before its sender notices.
-    pub(super) fn hears_cluster(&self, name: &MasterName, gid: u64) -> bool {
+    pub(super) fn hears_cluster(&self, name: &MasterName, cluster_id: u64) -> bool {
         self.senders_of(name)
-            .any(|sender| sender.gid == gid && sender.is_shared && sender.was_shared)
+            .any(|sender| sender.cluster_id == cluster_id && sender.is_shared && sender.was_shared)
     }
 
     /// Whether any other sentinel, of either kind, has published about a master within this time.

@@ -19,7 +19,7 @@ const ASK_AGAIN_MS: u64 = 1_500;
 /// A member's answer that another node is the Raft leader.
 #[derive(Debug)]
 struct Referral {
-    gid: u64,
+    cluster_id: u64,
     address: HostPort,
     key: KeyHash,
     at: MonoTime,
@@ -35,9 +35,14 @@ pub(super) struct JoinRequest {
 
 impl JoinRequest {
     /// Asks a member of the cluster that [`best_cluster`] has chosen.
-    pub(super) fn ask(&mut self, known: &Knowledge, (key, gid): (PublicKey, u64), out: &mut Output<'_>) {
+    pub(super) fn ask(
+        &mut self,
+        known: &Knowledge,
+        (key, cluster_id): (PublicKey, u64),
+        out: &mut Output<'_>,
+    ) {
         if self.is_due(ASK_MS, out.now) {
-            self.send(known, gid, Some(key), out);
+            self.send(known, cluster_id, Some(key), out);
         }
     }
 
@@ -46,9 +51,9 @@ impl JoinRequest {
         if self.is_due(ASK_AGAIN_MS, out.now) {
             let members = known
                 .trusted(out.now)
-                .filter(|(_, peer)| peer.statement.gid == known.raft.gid);
+                .filter(|(_, peer)| peer.statement.cluster_id == known.raft.cluster_id);
             let best = members.max_by_key(|(_, peer)| leads(&peer.statement));
-            self.send(known, known.raft.gid, best.map(|(key, _)| key), out);
+            self.send(known, known.raft.cluster_id, best.map(|(key, _)| key), out);
         }
     }
 
@@ -57,19 +62,22 @@ impl JoinRequest {
     }
 
     /// Asks the node that we were referred to, or else `member`.
-    fn send(&mut self, known: &Knowledge, gid: u64, member: Option<PublicKey>, out: &mut Output<'_>) {
-        let referral = self.referral.take().filter(|referral| referral.gid == gid);
+    fn send(&mut self, known: &Knowledge, cluster_id: u64, member: Option<PublicKey>, out: &mut Output<'_>) {
+        let referral = self
+            .referral
+            .take()
+            .filter(|referral| referral.cluster_id == cluster_id);
         let referred = referral.and_then(|referral| known.peers.find(referral.key));
         if let Some(key) = referred.map(|(key, _)| key).or(member) {
             self.asked_at = Some(out.now);
-            out.push(Effect::AskJoin(key, gid));
+            out.push(Effect::AskJoin(key, cluster_id));
         }
     }
 
     pub(super) fn take_answer(
         &mut self,
         known: &mut Knowledge,
-        (key, gid): (PublicKey, u64),
+        (key, cluster_id): (PublicKey, u64),
         answer: JoinAnswer,
         out: &mut Output<'_>,
     ) -> Option<Transition> {
@@ -80,7 +88,10 @@ impl JoinRequest {
             .filter(|peer| known.is_trusted(key, peer, now))?;
         let peer = sender.address.clone();
         // An operator removed this node while it was unreachable.
-        if answer == JoinAnswer::No(JoinRefusal::Removed) && gid == raft.gid && raft.raft_leader.is_none() {
+        if answer == JoinAnswer::No(JoinRefusal::Removed)
+            && cluster_id == raft.cluster_id
+            && raft.raft_leader.is_none()
+        {
             known.refusals.received = Some(Refusal {
                 peer,
                 why: JoinRefusal::Removed,
@@ -88,20 +99,20 @@ impl JoinRequest {
             });
             return None;
         }
-        let is_unjoined = raft.gid == 0;
-        if gid == 0 || !(is_unjoined || gid == raft.gid && !raft.has_log) {
+        let is_unjoined = raft.cluster_id == 0;
+        if cluster_id == 0 || !(is_unjoined || cluster_id == raft.cluster_id && !raft.has_log) {
             return None;
         }
         match answer {
             JoinAnswer::Yes { rank } => {
-                known.refusals.admitted_to(gid);
+                known.refusals.admitted_to(cluster_id);
                 self.admitted_by = Some((peer, now));
-                return is_unjoined.then_some(Transition::Enter { gid, rank });
+                return is_unjoined.then_some(Transition::Enter { cluster_id, rank });
             }
             JoinAnswer::See { address, key } => {
                 known.peers.refer_to(key, now);
                 self.referral = Some(Referral {
-                    gid,
+                    cluster_id,
                     address,
                     key,
                     at: now,
@@ -116,7 +127,7 @@ impl JoinRequest {
                 }
                 // An election is probably under way.
                 self.asked_at.take_if(|_| why == JoinRefusal::NoRaftLeader);
-                known.refusals.record(gid, Refusal { peer, why, at: now });
+                known.refusals.record(cluster_id, Refusal { peer, why, at: now });
             }
         }
         None
@@ -147,18 +158,18 @@ pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKe
             .group
             .as_ref()
             .is_some_and(|cluster| cluster.dissolved);
-        peer.statement.gid != 0 && !is_dissolved && known.is_related(*key, peer)
+        peer.statement.cluster_id != 0 && !is_dissolved && known.is_related(*key, peer)
     });
     let members = members.map(|(key, peer)| (key, &*peer.statement));
     members.min_by_key(|(_, statement)| {
         let is_settled = statement.names.values().any(|about| about.settled);
         let is_vain =
-            known.refusals.is_refused_by(statement.gid, now) && !manages_our_servers(known, statement);
+            known.refusals.is_refused_by(statement.cluster_id, now) && !manages_our_servers(known, statement);
         (
             is_vain,
             !is_settled,
             statement.rank,
-            statement.gid,
+            statement.cluster_id,
             !leads(statement),
         )
     })

@@ -69,7 +69,7 @@ pub(super) struct Knowledge {
 
 impl Knowledge {
     pub(super) fn new(mut local: Local, raft: RaftFacts, address: HostPort, now: MonoTime) -> Self {
-        local.settings = match raft.gid {
+        local.settings = match raft.cluster_id {
             0 => Arc::clone(&raft.state),
             _ => without_lineages(&local.settings),
         };
@@ -97,7 +97,7 @@ impl Knowledge {
 
     /// Takes Raft's status, and returns whether the node has changed its cluster.
     pub(super) fn set_raft(&mut self, raft: RaftFacts, now: MonoTime) -> bool {
-        let has_moved = (raft.raft_id, raft.gid) != (self.raft.raft_id, self.raft.gid);
+        let has_moved = (raft.raft_id, raft.cluster_id) != (self.raft.raft_id, self.raft.cluster_id);
         // A status is sent only when it changes, so the previous leader was in office until now.
         if has_moved || raft.raft_leader.is_some() || self.raft.raft_leader.is_some() {
             self.leader_seen_at = now;
@@ -108,7 +108,7 @@ impl Knowledge {
         if has_moved {
             self.store_error = None;
         }
-        if raft.gid == 0 {
+        if raft.cluster_id == 0 {
             self.local.settings = Arc::clone(&raft.state);
         } else if has_moved {
             self.local.settings = without_lineages(&self.local.settings);
@@ -180,7 +180,7 @@ impl Knowledge {
     }
 
     pub(super) fn is_file_imported(&self) -> bool {
-        self.local.imported_by == self.raft.gid
+        self.local.imported_by == self.raft.cluster_id
     }
 
     /// Whether this node receives its own hellos. Where the servers refuse them, complete `peer` lines count instead.
@@ -202,7 +202,7 @@ impl Knowledge {
     pub(super) fn has_idle_leader(&self) -> bool {
         let raft_leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
         raft_leader.is_some_and(|peer| {
-            peer.statement.gid != self.raft.gid
+            peer.statement.cluster_id != self.raft.cluster_id
                 || peer
                     .statement
                     .group

@@ -34,7 +34,7 @@ pub struct Offer {
 /// The progress of the hand-over to one cluster.
 #[derive(Debug, Default)]
 pub(super) struct Offering {
-    gid: u64,
+    cluster_id: u64,
     /// Since when that cluster has had a Raft leader, or has last taken a part.
     since: Option<MonoTime>,
     sent: Option<(PublicKey, MonoTime)>,
@@ -48,9 +48,9 @@ impl Offering {
         if settings.provenance.departure.is_none() || known.mutants.has(Mutant::NoMerge) {
             return true;
         }
-        if self.gid != target.gid {
+        if self.cluster_id != target.cluster_id {
             *self = Self {
-                gid: target.gid,
+                cluster_id: target.cluster_id,
                 ..Self::default()
             };
         }
@@ -58,7 +58,7 @@ impl Offering {
             return true;
         };
         let raft_leader = known.trusted(now).find(|(_, peer)| {
-            peer.statement.gid == target.gid
+            peer.statement.cluster_id == target.cluster_id
                 && peer.statement.group.as_ref().is_some_and(|cluster| cluster.leads)
         });
         let is_led = raft_leader.is_some() || super::succession::has_leader(target);
@@ -69,7 +69,7 @@ impl Offering {
             out.log(format!(
                 "Cluster {:016x} has not merged the state of this sentinel's former cluster. Check its masters and their options, \
                  because changes since the two parted are lost",
-                target.gid
+                target.cluster_id
             ));
             self.part = u32::MAX;
             return true;

@@ -25,7 +25,7 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
     let mut outsiders = known
         .peers
         .iter()
-        .filter(|(_, peer)| ![0, known.raft.gid].contains(&peer.statement.gid));
+        .filter(|(_, peer)| ![0, known.raft.cluster_id].contains(&peer.statement.cluster_id));
     let (_, outsider) = outsiders.find(|(key, peer)| {
         // If both clusters have settled this master, R8 applies instead.
         peer.statement

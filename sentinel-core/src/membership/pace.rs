@@ -65,7 +65,7 @@ impl Pace {
             Input::Measured(measured) => {
                 Infrastructure::of(measured).stalled != Infrastructure::of(&known.measured).stalled
             }
-            Input::Heard(_, hello) => hello.gid != known.raft.gid,
+            Input::Heard(_, hello) => hello.cluster_id != known.raft.cluster_id,
             Input::Foreign(servers) => *servers != known.foreign,
             Input::Tick | Input::Hellos | Input::Masters(_) | Input::Roles(_) | Input::HeardOnForeign(..) => {
                 false
@@ -107,7 +107,7 @@ fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
         &membership.suspended,
     );
     (
-        raft.gid,
+        raft.cluster_id,
         raft.raft_leader,
         raft.leads,
         raft.is_reverted,
@@ -121,7 +121,7 @@ fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
 pub(super) fn is_urgent(new: &RaftFacts, old: &RaftFacts) -> bool {
     new.leads != old.leads
         || new.config != old.config
-        || new.gid == 0
+        || new.cluster_id == 0
         || concerns_members(&new.state, &old.state)
         // The next newcomer can be admitted.
         || old.state.last_applied < new.config.index && new.state.last_applied >= new.config.index
@@ -158,7 +158,7 @@ pub(super) fn is_urgent_statement(new: &Statement, old: &Statement) -> bool {
         version,
         myid,
         raft_id,
-        gid,
+        cluster_id,
         rank,
         left,
         watches_all,
@@ -168,7 +168,7 @@ pub(super) fn is_urgent_statement(new: &Statement, old: &Statement) -> bool {
         lines_applied,
         vouches,
     } = new;
-    (version, myid, raft_id, gid) != (&old.version, &old.myid, &old.raft_id, &old.gid)
+    (version, myid, raft_id, cluster_id) != (&old.version, &old.myid, &old.raft_id, &old.cluster_id)
         || (rank, left, group) != (&old.rank, &old.left, &old.group)
         || (watches_all, expects, lines_applied) != (&old.watches_all, &old.expects, &old.lines_applied)
         || !names.keys().eq(old.names.keys())

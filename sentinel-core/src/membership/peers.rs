@@ -132,7 +132,9 @@ impl Peers {
     pub(super) fn update(&mut self, key: PublicKey, statement: Arc<Statement>, now: MonoTime) {
         self.hear(key.fingerprint(), now);
         if let Some(peer) = self.connected.get_mut(&key) {
-            if (peer.statement.raft_id, peer.statement.gid) != (statement.raft_id, statement.gid) {
+            if (peer.statement.raft_id, peer.statement.cluster_id)
+                != (statement.raft_id, statement.cluster_id)
+            {
                 peer.since = now;
             }
             peer.statement = statement;

@@ -56,8 +56,9 @@ impl Knowledge {
     pub(super) fn connected_members(&self) -> BTreeSet<NodeId> {
         let raft = &self.raft;
         let statements = self.peers.statements();
-        let fellows =
-            statements.filter(|statement| statement.gid == raft.gid && raft.config.has(statement.raft_id));
+        let fellows = statements.filter(|statement| {
+            statement.cluster_id == raft.cluster_id && raft.config.has(statement.raft_id)
+        });
         // A Raft ID counts only if the key that the log records for it is connected.
         let is_proven = |node: &NodeId| {
             raft.state
@@ -136,7 +137,7 @@ impl Knowledge {
 
     /// How many more voters may fail, once those in `without` are removed.
     pub(super) fn failures_tolerated(&self, without: &BTreeSet<NodeId>) -> u64 {
-        if self.raft.gid == 0 {
+        if self.raft.cluster_id == 0 {
             return 0;
         }
         let mut working = self.connected_members();

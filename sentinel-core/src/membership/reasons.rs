@@ -36,7 +36,7 @@ pub enum Reason {
         /// The address in the hello.
         at: HostPort,
         /// The cluster's ID.
-        gid: u64,
+        cluster_id: u64,
         /// The result of connecting.
         why: String,
     },
@@ -96,7 +96,7 @@ pub enum Reason {
     /// Another cluster monitors the master.
     OtherGroup {
         /// Its ID, if it is connected.
-        gid: Option<u64>,
+        cluster_id: Option<u64>,
     },
     /// The files of these members are not imported yet.
     LinesUnread(Vec<HostPort>),
@@ -189,9 +189,9 @@ impl fmt::Display for Reason {
             Self::Exchange(why) => write!(f, "the data directory cannot be written: {why}. Free or repair the disk of 'dir'"),
             Self::Refused { by, why } => write!(f, "the sentinel at {by} refuses to let this one join: {why}"),
             Self::Refusing { whom, why } => write!(f, "the sentinel at {whom} may not join: {why}"),
-            Self::GroupNotReached { at, gid, why } => write!(
+            Self::GroupNotReached { at, cluster_id, why } => write!(
                 f,
-                "a sentinel cluster ({gid:016x}) announces itself at {at} but is unreachable: {why}. Open the ports between the sentinels, and give them all the same requirepass (or sentinel-pass)"
+                "a sentinel cluster ({cluster_id:016x}) announces itself at {at} but is unreachable: {why}. Open the ports between the sentinels, and give them all the same requirepass (or sentinel-pass)"
             ),
             Self::NotReached(at, why) => write!(
                 f,
@@ -229,8 +229,8 @@ impl fmt::Display for Reason {
                 write!(f, "{voters} voter(s), the quorum is {odown_quorum}: new members are joining")
             }
             Self::NoMajorityOfSentinels { .. } => f.write_str(&self.who_is_missing()),
-            Self::OtherGroup { gid: Some(gid) } => write!(f, "another sentinel cluster ({gid:016x}) monitors it; the two will merge"),
-            Self::OtherGroup { gid: None } => f.write_str(
+            Self::OtherGroup { cluster_id: Some(cluster_id) } => write!(f, "another sentinel cluster ({cluster_id:016x}) monitors it; the two will merge"),
+            Self::OtherGroup { cluster_id: None } => f.write_str(
                 "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",
             ),
             Self::LinesUnread(_) | Self::Rival { .. } => f.write_str(&self.whose_files_are_missing()),

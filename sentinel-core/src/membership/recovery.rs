@@ -51,7 +51,7 @@ pub(super) fn check(known: &Knowledge, now: MonoTime) -> Result<(), RecoverRefus
     let mut fellows = known
         .trusted(now)
         .map(|(_, peer)| peer)
-        .filter(|peer| peer.statement.gid == raft.gid);
+        .filter(|peer| peer.statement.cluster_id == raft.cluster_id);
     if !raft.has_log {
         Err(RecoverRefusal::NoState)
     } else if known.has_working_leader() || raft.config.is_majority(&known.connected_members()) {

@@ -93,7 +93,7 @@ pub(super) fn check(
     is_changing: bool,
 ) -> Result<Removal, RemoveRefusal> {
     let raft = &known.raft;
-    if raft.gid == 0 {
+    if raft.cluster_id == 0 {
         return Err(RemoveRefusal::Lone);
     }
     if *myid == known.local.myid {
@@ -174,8 +174,9 @@ pub(super) fn forgotten_by_reset(known: &Knowledge) -> BTreeSet<NodeId> {
 /// Whether stopping this voter now would cost a majority that a pending change is about to secure.
 pub(super) fn is_needed_for_change(known: &Knowledge, has_surplus_voter: bool, now: MonoTime) -> bool {
     let (raft, config) = (&known.raft, &known.raft.config);
-    let is_newcomer =
-        |statement: &Statement| [0, raft.gid].contains(&statement.gid) && !config.is_voter(statement.raft_id);
+    let is_newcomer = |statement: &Statement| {
+        [0, raft.cluster_id].contains(&statement.cluster_id) && !config.is_voter(statement.raft_id)
+    };
     let mut others = known.connected_members();
     let has_majority = config.is_majority(&others);
     others.remove(&raft.raft_id);

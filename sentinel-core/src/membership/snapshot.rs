@@ -88,7 +88,7 @@ pub struct NameShown {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MembersShown {
     /// The cluster's ID, or 0.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The members, then the expected and the unjoined sentinels.
     pub members: Vec<MemberShown>,
     /// The masters.
@@ -117,7 +117,7 @@ impl MembersShown {
 
 pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now: MonoTime) -> MembersShown {
     let raft = &known.raft;
-    let mut members: Vec<MemberShown> = match raft.gid {
+    let mut members: Vec<MemberShown> = match raft.cluster_id {
         0 => vec![this_node(known, Role::Lone, Arc::new(known.watched()))],
         _ => raft
             .config
@@ -138,7 +138,7 @@ pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now
     }));
     let reason = reasons.get(&None).map(ToString::to_string);
     MembersShown {
-        gid: raft.gid,
+        cluster_id: raft.cluster_id,
         members,
         names: masters(known, reasons, reason.as_deref()),
         failures_tolerated: known.failures_tolerated(&BTreeSet::new()),
@@ -175,7 +175,7 @@ pub(super) fn newcomers(
     let mut newcomers: BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> = BTreeMap::new();
     for (key, peer) in known.peers.iter() {
         let statement = &peer.statement;
-        let may_join = raft.gid == 0 || [0, raft.gid].contains(&statement.gid);
+        let may_join = raft.cluster_id == 0 || [0, raft.cluster_id].contains(&statement.cluster_id);
         // Trust is checked last, because it may look at every master.
         if may_join
             && statement.myid != known.local.myid
@@ -259,7 +259,8 @@ fn member(
     }
     let (member, measured) = (raft.state.members.get(&node)?, known.measured_of(node));
     let peer = known.peers.get(&member.key);
-    let fellow = peer.filter(|peer| (peer.statement.gid, peer.statement.raft_id) == (raft.gid, node));
+    let fellow =
+        peer.filter(|peer| (peer.statement.cluster_id, peer.statement.raft_id) == (raft.cluster_id, node));
     Some(MemberShown {
         node: Some(node),
         myid: Some(member.myid.clone()),

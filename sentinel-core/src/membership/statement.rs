@@ -16,12 +16,12 @@ pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
         version: LOG_VERSION,
         myid: known.local.myid.clone(),
         raft_id: raft.raft_id,
-        gid: raft.gid,
+        cluster_id: raft.cluster_id,
         rank: raft.rank,
         left: raft.left.clone(),
         watches_all: !known.local.peers.is_empty(),
         names: masters(known, now),
-        group: (raft.gid != 0 && raft.has_log).then(|| cluster(known, now)),
+        group: (raft.cluster_id != 0 && raft.has_log).then(|| cluster(known, now)),
         expects: known.expected_keys(),
         lines_applied: known.is_file_imported(),
         vouches: vouches(known, now),
@@ -46,13 +46,13 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
             let name = &group.name;
             // Once a master is settled, its hellos no longer matter. Reporting them would resend the whole statement for each.
             let settled = known.is_settled(name);
-            let others = || hellos.other_members(name, raft.gid, now);
+            let others = || hellos.other_members(name, raft.cluster_id, now);
             let about = NameStatement {
                 watched: known.watches(name),
                 settled,
                 address: group.address.clone(),
                 config_epoch: group.config_epoch,
-                replicas: match raft.gid {
+                replicas: match raft.cluster_id {
                     0 => group.replicas.keys().cloned().collect(),
                     _ => BTreeSet::new(),
                 },
@@ -108,7 +108,7 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
             !cluster.dissolved
                 && (has_leader(statement) || cluster.settle_in_log && !is_branch(known, statement))
         });
-        ![0, known.raft.gid].contains(&statement.gid)
+        ![0, known.raft.cluster_id].contains(&statement.cluster_id)
             && is_alive
             && known.is_related(*key, peer)
             && !known.is_other_deployment(statement, now)
@@ -125,9 +125,9 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
             .filter(|(name, _)| !known.is_settled(name) || conflicts(name));
         MetGroup {
             joinable: known.is_related_by_file(key, peer)
-                && !known.refusals.is_refused_by(statement.gid, now),
+                && !known.refusals.is_refused_by(statement.cluster_id, now),
             rank: statement.rank,
-            gid: statement.gid,
+            cluster_id: statement.cluster_id,
             names: names.map(|(name, about)| (name.clone(), about.settled)).collect(),
         }
     });
@@ -138,7 +138,7 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
 fn vouches(known: &Knowledge, now: MonoTime) -> BTreeMap<KeyHash, BTreeSet<MasterName>> {
     let mut vouches: BTreeMap<KeyHash, BTreeSet<MasterName>> = BTreeMap::new();
     let mut peers = known.peers.iter().peekable();
-    if known.raft.gid == 0 || peers.peek().is_some() && peers.all(|(_, peer)| peer.secret) {
+    if known.raft.cluster_id == 0 || peers.peek().is_some() && peers.all(|(_, peer)| peer.secret) {
         return vouches;
     }
     for (name, key, _) in known.hellos.senders() {

@@ -37,7 +37,7 @@ pub(super) struct Backer {
 
 impl Backer {
     pub(super) fn step(&mut self, known: &Knowledge, now: MonoTime) -> Option<Effect> {
-        let (key, gid) = survivor(known, now)?;
+        let (key, cluster_id) = survivor(known, now)?;
         // The previous survivor's backing must expire first, so that no key backs two.
         let is_due = self.last.is_none_or(|(previous, at)| {
             now.ms_since(at)
@@ -53,7 +53,7 @@ impl Backer {
         self.last = Some((key, now));
         // The survivor may miss a hello that this node receives, so the objection lasts until the next one.
         let objects = objects(known, HELLO_SETTLED_MS + HELLO_MS, now);
-        Some(Effect::Back(key, Backing { gid, objects }))
+        Some(Effect::Back(key, Backing { cluster_id, objects }))
     }
 }
 
@@ -111,7 +111,7 @@ fn has_lost_majority(known: &Knowledge, now: MonoTime) -> bool {
 pub(super) fn fellow_has_leader(known: &Knowledge, now: MonoTime) -> bool {
     known
         .trusted(now)
-        .any(|(_, peer)| peer.statement.gid == known.raft.gid && has_leader(&peer.statement))
+        .any(|(_, peer)| peer.statement.cluster_id == known.raft.cluster_id && has_leader(&peer.statement))
 }
 
 pub(super) fn has_leader(statement: &Statement) -> bool {
@@ -134,11 +134,12 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
     let members = || {
         known
             .trusted(now)
-            .filter(|(key, peer)| peer.statement.gid != 0 && known.is_related(*key, peer))
+            .filter(|(key, peer)| peer.statement.cluster_id != 0 && known.is_related(*key, peer))
             .filter(|(_, peer)| !known.is_other_deployment(&peer.statement, now))
     };
     if members().any(|(_, peer)| {
-        has_leader(&peer.statement) && (peer.statement.gid == raft.gid || is_rival(&peer.statement))
+        has_leader(&peer.statement)
+            && (peer.statement.cluster_id == raft.cluster_id || is_rival(&peer.statement))
     }) {
         return None;
     }
@@ -148,20 +149,23 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
             .group
             .as_ref()
             .filter(|cluster| cluster.settle_in_log && cluster.raft_leader.is_none())?;
-        [0, statement.gid].contains(&raft.gid).then_some((
+        [0, statement.cluster_id].contains(&raft.cluster_id).then_some((
             statement.rank,
-            statement.gid,
+            statement.cluster_id,
             cluster.last,
             Reverse(key),
         ))
     });
     let own = (raft.has_log && raft.settle_in_log).then_some((
         raft.rank,
-        raft.gid,
+        raft.cluster_id,
         raft.last,
         Reverse(known.local.key),
     ));
-    peers.chain(own).max().map(|(_, gid, _, Reverse(key))| (key, gid))
+    peers
+        .chain(own)
+        .max()
+        .map(|(_, cluster_id, _, Reverse(key))| (key, cluster_id))
 }
 
 /// Whether this node forbids a recovery: it is turned off, `durability sync` is in use, or a cluster may run elsewhere.
@@ -169,7 +173,7 @@ fn objects(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
     let raft = &known.raft;
     let has_sync = raft.has_unapplied_sync || raft.state.has_sync() || known.local.has_sync;
     let hears_unreachable_member = known.hellos.senders().any(|(_, key, sender)| {
-        let is_member = sender.gid != 0 && (sender.is_shared || sender.gid == raft.gid);
+        let is_member = sender.cluster_id != 0 && (sender.is_shared || sender.cluster_id == raft.cluster_id);
         is_member && now.ms_since(sender.at) < hello_window_ms && known.peers.find(*key).is_none()
     });
     !known.local.auto_recover
@@ -204,7 +208,7 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
 
 fn backing(known: &Knowledge, peer: &Peer, now: MonoTime) -> Option<Backing> {
     let (backing, at) = peer.backing?;
-    (backing.gid == known.raft.gid && now.ms_since(at) < BACKING_LASTS_MS).then_some(backing)
+    (backing.cluster_id == known.raft.cluster_id && now.ms_since(at) < BACKING_LASTS_MS).then_some(backing)
 }
 
 /// One known sentinel.
@@ -218,7 +222,7 @@ struct Seat<'a> {
 fn is_backed_by_majority(known: &Knowledge, now: MonoTime) -> bool {
     let is_backer = |key: PublicKey| {
         let is_admissible = |peer: &Peer| {
-            [0, known.raft.gid].contains(&peer.statement.gid)
+            [0, known.raft.cluster_id].contains(&peer.statement.cluster_id)
                 && admission::objection(known, key, peer, now).is_none()
         };
         key == known.local.key
@@ -324,10 +328,13 @@ pub(super) fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
     let (raft, ours) = (&known.raft, &known.raft.state.membership.predecessors);
     let is_related = statement.group.as_ref().is_some_and(|cluster| {
         let theirs = &cluster.predecessors;
-        ours.contains(&statement.gid) || theirs.iter().any(|gid| *gid == raft.gid || ours.contains(gid))
+        ours.contains(&statement.cluster_id)
+            || theirs
+                .iter()
+                .any(|cluster_id| *cluster_id == raft.cluster_id || ours.contains(cluster_id))
     });
     is_related
-        && statement.gid != raft.gid
+        && statement.cluster_id != raft.cluster_id
         && (statement.rank != raft.rank || raft.state.recovery.recovered_at.is_some())
 }
 
@@ -340,19 +347,26 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
         let is_paused = |name: &_| membership.suspended.get(name) == Some(&BY_OPERATOR);
         let is_all_paused = !membership.settled.is_empty() && membership.settled.iter().all(is_paused);
         // The cluster that caused the suspension may have a successor by now.
-        let is_suspended = membership.suspended.values().any(|gid| is_cluster(*gid));
+        let is_suspended = membership
+            .suspended
+            .values()
+            .any(|cluster_id| is_cluster(*cluster_id));
         let has_suspended_us = raft.state.recovery.recovered_at.is_some()
-            && (membership.suspended.values().any(|gid| *gid == other.gid)
-                || (is_all_paused || is_suspended) && (other.rank, other.gid) < (raft.rank, raft.gid));
+            && (membership
+                .suspended
+                .values()
+                .any(|cluster_id| *cluster_id == other.cluster_id)
+                || (is_all_paused || is_suspended)
+                    && (other.rank, other.cluster_id) < (raft.rank, raft.cluster_id));
         // Of two branches without a Raft leader the later one remains, and can recover with the other's members.
-        let is_later =
-            (other.rank, other.gid) > (raft.rank, raft.gid) && !membership.predecessors.contains(&other.gid);
+        let is_later = (other.rank, other.cluster_id) > (raft.rank, raft.cluster_id)
+            && !membership.predecessors.contains(&other.cluster_id);
         has_leader(other) && has_suspended_us || (has_leader(other) || is_later) && is_stranded
     };
     // What is left of a cluster can neither act nor recover beside another one on the same servers.
     let is_neighbour = |other: &Statement| {
         let is_enabled = other.group.as_ref().is_some_and(|cluster| cluster.settle_in_log);
-        other.gid != raft.gid
+        other.cluster_id != raft.cluster_id
             && is_enabled
             && other.names.keys().any(|name| known.shares_servers(name, other))
             && !objects(known, RECENT_MS, now)

@@ -61,7 +61,7 @@ impl Node {
             auto_recover: true,
             has_sync: false,
             settings: Arc::clone(&raft.state),
-            imported_by: raft.gid,
+            imported_by: raft.cluster_id,
         };
         let now = MonoTime(100_000);
         let core = MembershipCore::new(own, raft, at(26_385), now);
@@ -95,7 +95,7 @@ impl Node {
         }
         let raft = RaftFacts {
             raft_id: NodeId(5),
-            gid: 50,
+            cluster_id: 50,
             rank: 50,
             has_log: true,
             term: 1,
@@ -126,7 +126,7 @@ impl Node {
             for n in speakers.iter().chain(&[5]) {
                 self.tell(Input::Heard(
                     name(),
-                    hello(*n, if *n == 5 { self.core.raft().gid } else { 0 }),
+                    hello(*n, if *n == 5 { self.core.raft().cluster_id } else { 0 }),
                 ));
             }
             self.tell(Input::Tick);
@@ -153,7 +153,7 @@ impl Node {
 
     fn answer_to(&mut self, n: u8) -> JoinAnswer {
         self.effects.clear();
-        self.tell(Input::AskedJoin(key(n), self.core.raft().gid));
+        self.tell(Input::AskedJoin(key(n), self.core.raft().cluster_id));
         let mut answers = self.effects.iter().filter_map(|effect| match effect {
             Effect::AnswerJoin(to, _, answer) if *to == key(n) => Some(answer.clone()),
             _ => None,
@@ -171,13 +171,13 @@ fn member(n: u8) -> Member {
     }
 }
 
-fn hello(n: u8, gid: u64) -> GroupHello {
+fn hello(n: u8, cluster_id: u64) -> GroupHello {
     GroupHello {
         address: at(26_380 + u16::from(n)),
         id: id(n),
         key: key(n).fingerprint(),
-        gid,
-        rank: gid,
+        cluster_id,
+        rank: cluster_id,
         master_name: name(),
         settled: false,
         odown_quorum: 2,
@@ -201,8 +201,8 @@ fn about(master: HostPort) -> NameStatement {
 }
 
 /// What number `n` says: lone (gid 0), or a member of that group.
-fn said(n: u8, gid: u64) -> Statement {
-    let group = (gid != 0).then(|| GroupStatement {
+fn said(n: u8, cluster_id: u64) -> Statement {
+    let group = (cluster_id != 0).then(|| GroupStatement {
         term: 0,
         last: (0, 0),
         config_index: 9,
@@ -219,8 +219,8 @@ fn said(n: u8, gid: u64) -> Statement {
         version: LOG_VERSION,
         myid: id(n),
         raft_id: NodeId(u64::from(n)),
-        gid,
-        rank: gid,
+        cluster_id,
+        rank: cluster_id,
         left: Vec::new(),
         watches_all: false,
         names: BTreeMap::<MasterName, _>::from([(name(), about(at(6379)))]),

@@ -30,7 +30,7 @@ impl Knowledge {
     /// The trusted, related peers that are in no cluster.
     pub(super) fn unjoined_peers(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, &Peer)> {
         self.trusted(now)
-            .filter(|(key, peer)| peer.statement.gid == 0 && self.is_related(*key, peer))
+            .filter(|(key, peer)| peer.statement.cluster_id == 0 && self.is_related(*key, peer))
     }
 
     /// Keeps trusting the peers that were heard, until they disconnect. Their hellos end when the last shared server dies.
@@ -75,10 +75,10 @@ impl Knowledge {
             names.is_empty() || names.iter().any(|name| subject.names.contains_key(name))
         };
         self.peers.iter().any(|(by, voucher)| {
-            let gid = voucher.statement.gid;
+            let cluster_id = voucher.statement.cluster_id;
             by != key
-                && gid != 0
-                && (gid == self.raft.gid || gid == subject.gid)
+                && cluster_id != 0
+                && (cluster_id == self.raft.cluster_id || cluster_id == subject.cluster_id)
                 && voucher.statement.vouches.get(&hash).is_some_and(covers)
                 && self.is_known(by, voucher, now)
         })
@@ -110,7 +110,7 @@ impl Knowledge {
             .get(name)
             .or(self.local.settings.groups.get(name));
         ours.zip(other.names.get(name)).is_some_and(|(ours, theirs)| {
-            self.has_server(ours, &theirs.address) || self.hellos.hears_cluster(name, other.gid)
+            self.has_server(ours, &theirs.address) || self.hellos.hears_cluster(name, other.cluster_id)
         })
     }
 
@@ -125,11 +125,11 @@ impl Knowledge {
     /// Whether a member of another cluster has nothing but names in common with this node. An unjoined node may know only a dead
     /// server, so it leaves that judgement to the cluster. A cluster that is still forming does so once.
     pub(super) fn is_other_deployment(&self, other: &Statement, now: MonoTime) -> bool {
-        let is_forming = self.raft.gid != 0 && self.raft.state.membership.dissolved.is_none();
+        let is_forming = self.raft.cluster_id != 0 && self.raft.state.membership.dissolved.is_none();
         let is_judged = self.raft.settle_in_log
-            || self.refusals.is_refused_by(other.gid, now)
-            || is_forming && self.refusals.judged.contains(&other.gid);
-        ![0, self.raft.gid].contains(&other.gid)
+            || self.refusals.is_refused_by(other.cluster_id, now)
+            || is_forming && self.refusals.judged.contains(&other.cluster_id);
+        ![0, self.raft.cluster_id].contains(&other.cluster_id)
             && is_judged
             && !super::succession::is_branch(self, other)
             && !other.names.keys().any(|name| self.shares_servers(name, other))

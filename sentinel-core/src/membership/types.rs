@@ -93,7 +93,7 @@ pub struct RaftFacts {
     /// This node's current Raft ID.
     pub raft_id: NodeId,
     /// The cluster's ID, or 0 if the node has not joined one.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The cluster's rank.
     pub rank: u64,
     /// The clusters that this node has left.
@@ -371,7 +371,7 @@ pub enum Effect {
     /// Join a cluster. The store records it before any of its messages is answered.
     Enter {
         /// The cluster's ID.
-        gid: u64,
+        cluster_id: u64,
         /// The cluster's rank.
         rank: u64,
     },

@@ -32,7 +32,7 @@ pub fn watches_here(state: &State, me: NodeId, master: &MasterName) -> bool {
 /// Whether two states may differ in who watches what.
 #[must_use]
 pub fn watchers_differ(one: &State, other: &State) -> bool {
-    let key = |m: &Membership| (m.gid, m.dissolved);
+    let key = |m: &Membership| (m.cluster_id, m.dissolved);
     let (of_one, of_other) = (&one.membership, &other.membership);
     let same = Arc::ptr_eq(of_one, of_other)
         || key(of_one) == key(of_other) && of_one.watched_by_all == of_other.watched_by_all;
@@ -51,7 +51,7 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     }
     // Every field is named: a new one is to be thought about.
     let Membership {
-        gid: _,
+        cluster_id: _,
         dissolved: _,
         watched_by_all: _,
         expected,
@@ -177,9 +177,9 @@ mod tests {
         });
         assert_eq!(settled, (Some(BTreeSet::from([name()])), false));
         let voters = changed(|s| Arc::make_mut(&mut s.membership).voters.clear());
-        let gid = changed(|s| Arc::make_mut(&mut s.membership).gid = 99);
+        let cluster_id = changed(|s| Arc::make_mut(&mut s.membership).cluster_id = 99);
         let members = changed(|s| s.members.clear());
-        assert_eq!((gid, members), ((None, true), (None, true)));
+        assert_eq!((cluster_id, members), ((None, true), (None, true)));
         assert!(!voters.1);
     }
 

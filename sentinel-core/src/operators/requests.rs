@@ -1,7 +1,7 @@
 //! From an operator's request to the log entry that fulfils it, or to the reason why not. Failovers are in [`crate::reconcile::request`].
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
-use sentinel_proto::reply::members::gid_text;
+use sentinel_proto::reply::members::cluster_id_text;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::commit::disabled::BY_OPERATOR;
@@ -46,7 +46,7 @@ pub fn is_paused(state: &State, master: &MasterName) -> Result<bool, Denial> {
         Some(other) => refuse(format!(
             "{master} is suspended because sentinel cluster {} manages it: run SENTINEL RAFT RESUME {master} \
              to continue",
-            gid_text(*other)
+            cluster_id_text(*other)
         )),
     }
 }

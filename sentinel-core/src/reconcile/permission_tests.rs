@@ -287,7 +287,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     let member = world.state.members.remove(&ME).unwrap();
     world.state.members.insert(me, member);
     world.state.membership = Arc::new(Membership {
-        gid: 2,
+        cluster_id: 2,
         settled: std::iter::once(name()).collect(),
         ..Membership::default()
     });

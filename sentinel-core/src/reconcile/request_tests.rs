@@ -38,7 +38,7 @@ fn state(watchers: &[u64]) -> State {
         state.members.insert(NodeId(n.into()), member);
     }
     let membership = Arc::make_mut(&mut state.membership);
-    (membership.gid, membership.settled) = (1, std::iter::once(name()).collect());
+    (membership.cluster_id, membership.settled) = (1, std::iter::once(name()).collect());
     state
 }
 
@@ -127,7 +127,7 @@ fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
 fn while_nothing_may_be_done_the_answer_is_the_reason() {
     type Change = fn(&mut Membership);
     let cases: [(Change, &str); 4] = [
-        (|m| m.gid = 0, "not joined"),
+        (|m| m.cluster_id = 0, "not joined"),
         (|m| m.settled = Default::default(), "not enabled"),
         (
             |m| {

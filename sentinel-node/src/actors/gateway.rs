@@ -164,7 +164,9 @@ impl News {
             groups.is_some_and(|(earlier, later)| later.only_adds_to(earlier))
         };
         let mut both = self.changed.intersection(&next.changed);
-        next.identity.is_none() && earlier.membership.gid == later.membership.gid && both.all(is_no_step)
+        next.identity.is_none()
+            && earlier.membership.cluster_id == later.membership.cluster_id
+            && both.all(is_no_step)
     }
 
     fn go_on(&mut self, next: Self) {
@@ -231,12 +233,12 @@ impl Gateway {
     }
 
     fn is_to_be_shown(&self, state: &State) -> bool {
-        let same = state.membership.gid == self.published.membership.gid;
+        let same = state.membership.cluster_id == self.published.membership.cluster_id;
         same || state.is_lone() || state.members.contains_key(&self.view.node())
     }
 
     fn call_scripts(&self, entry: &Applied, me: NodeId) {
-        let same = entry.state.membership.gid == self.published.membership.gid;
+        let same = entry.state.membership.cluster_id == self.published.membership.cluster_id;
         let changes: &[Change] = if same { &entry.changes } else { &[] };
         if !entry.replayed || changes.is_empty() {
             client_reconfigs(changes, &self.published, &entry.state, me)
@@ -284,7 +286,7 @@ impl Gateway {
 
 /// What an entry publishes. Pure.
 fn events_of(entry: &Applied, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
-    let other_group = before.state.membership.gid != after.state.membership.gid;
+    let other_group = before.state.membership.cluster_id != after.state.membership.cluster_id;
     if entry.replayed && !entry.changes.is_empty() && !other_group {
         return Vec::new();
     }

@@ -84,9 +84,9 @@ struct Entries {
 }
 
 /// The state of a group of sentinels that may act.
-fn founded(gid: u64) -> State {
+fn founded(cluster_id: u64) -> State {
     let membership = Membership {
-        gid,
+        cluster_id,
         settled: std::iter::once(name()).collect(),
         ..Membership::default()
     };
@@ -371,7 +371,7 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
             role: RaftRole::Leader,
             node: ME,
             raft_leader: Some(ME),
-            gid: 1,
+            cluster_id: 1,
             has_majority: true,
             ..RaftStatus::default()
         };

@@ -76,7 +76,7 @@ fn opinions_liveness_and_s_down_reach_their_actors() {
             let member = Member::unproven(SentinelId::from_bytes([n; 20]), HostPort::new("127.0.0.1", 26379));
             state.members.insert(NodeId(n.into()), member);
         }
-        Arc::make_mut(&mut state.membership).gid = 1;
+        Arc::make_mut(&mut state.membership).cluster_id = 1;
         let view = Arc::new(NodeView::new(
             NodeId(1),
             SentinelId::from_bytes([1; 20]),

@@ -117,7 +117,7 @@ impl Supervisor {
 
     fn adopt(&mut self, state: Arc<State>) {
         let before = std::mem::replace(&mut self.state, Arc::clone(&state));
-        if before.membership.gid != state.membership.gid {
+        if before.membership.cluster_id != state.membership.cluster_id {
             self.go_over(&state);
         }
         // Who watches what is asked for each group again.

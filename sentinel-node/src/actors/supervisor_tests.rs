@@ -56,7 +56,7 @@ fn name(text: &str) -> MasterName {
 }
 
 /// The masters `a` and `b` of a group; this node watches these names.
-fn state(gid: u64, first_index: u64, watches: &[&str]) -> State {
+fn state(cluster_id: u64, first_index: u64, watches: &[&str]) -> State {
     let mut state = State::default();
     for (index, text) in (first_index..).zip(["a", "b"]) {
         let monitor = Command::Monitor {
@@ -72,7 +72,7 @@ fn state(gid: u64, first_index: u64, watches: &[&str]) -> State {
     me.watches = Arc::new(watches.iter().map(|text| name(text)).collect());
     state.members.insert(ME, me);
     state.membership = Arc::new(Membership {
-        gid,
+        cluster_id,
         ..Membership::default()
     });
     state

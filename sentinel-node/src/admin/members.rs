@@ -7,7 +7,7 @@ use sentinel_core::decide::groups::Hold;
 use sentinel_core::membership::{MemberShown, MembersShown, NameShown};
 use sentinel_core::operators::Obstacle;
 use sentinel_proto::MasterName;
-use sentinel_proto::reply::members::gid_text;
+use sentinel_proto::reply::members::cluster_id_text;
 
 use super::model;
 
@@ -17,7 +17,7 @@ const LISTED_NAMES: usize = 10;
 /// `/v1/members`.
 pub(super) fn members(shown: &MembersShown) -> model::Members {
     model::Members {
-        gid: (shown.gid != 0).then(|| gid_text(shown.gid)),
+        cluster_id: (shown.cluster_id != 0).then(|| cluster_id_text(shown.cluster_id)),
         names: shown.names.iter().map(name).collect(),
         failures_tolerated: shown.failures_tolerated,
         reason: shown.reason.clone(),
@@ -59,8 +59,8 @@ fn member(shown: &MemberShown) -> model::Member {
 pub(super) fn other_group(shown: &NameShown) -> Option<String> {
     shown
         .suspended_for
-        .filter(|gid| sentinel_core::commit::is_cluster(*gid))
-        .map(gid_text)
+        .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id))
+        .map(cluster_id_text)
 }
 
 /// An operator said so.
@@ -95,7 +95,10 @@ pub(super) fn not_acting(name: Option<&NameShown>) -> Option<String> {
     match (&name.reason, name.settled, name.suspended_for) {
         (Some(reason), _, _) => Some(reason.clone()),
         (None, true, None) => None,
-        (None, true, Some(gid)) => Some(format!("suspended: cluster {} manages it", gid_text(gid))),
+        (None, true, Some(cluster_id)) => Some(format!(
+            "suspended: cluster {} manages it",
+            cluster_id_text(cluster_id)
+        )),
         (None, false, _) => Some("failover is not enabled yet".to_owned()),
     }
 }
@@ -103,10 +106,10 @@ pub(super) fn not_acting(name: Option<&NameShown>) -> Option<String> {
 /// Why this node acts on nothing; empty = it acts, at least on some names. What stands in its way for single names only is
 /// no reason to keep clients of the others away, and a general reason alone none either: it may be about a stranger.
 pub(super) fn why_nothing_acts(shown: &MembersShown, has_majority: bool) -> Vec<String> {
-    if shown.gid == 0 && shown.members.is_empty() {
+    if shown.cluster_id == 0 && shown.members.is_empty() {
         return vec!["the cluster is not known yet: this sentinel is starting".to_owned()];
     }
-    let lone = shown.gid == 0;
+    let lone = shown.cluster_id == 0;
     let ill = shown
         .members
         .iter()

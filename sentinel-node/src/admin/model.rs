@@ -329,7 +329,8 @@ pub struct ClosedPlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Members {
     /// The group, as 16 hexadecimal digits; null = this sentinel is lone.
-    pub gid: Option<String>,
+    #[serde(rename = "gid")]
+    pub cluster_id: Option<String>,
     /// All names.
     pub names: Vec<MemberName>,
     /// Voters that may fail while a majority is left, those that are away counted as failed.

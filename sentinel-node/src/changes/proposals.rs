@@ -14,7 +14,7 @@ use sentinel_core::operation::Wish;
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
-use sentinel_proto::reply::members::gid_text;
+use sentinel_proto::reply::members::cluster_id_text;
 use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::runtime;
 use tokio::sync::watch;
@@ -105,9 +105,9 @@ async fn within<T>(
 
 /// The index at which it was applied.
 async fn ask(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
-    let gid = raft.gid();
+    let cluster_id = raft.cluster_id();
     let mut proposal = raft.propose(command.clone(), NO_MAJORITY).await;
-    if matches!(proposal, Proposal::NoMajority(_)) && raft.gid_after_exchange().await != gid {
+    if matches!(proposal, Proposal::NoMajority(_)) && raft.cluster_id_after_exchange().await != cluster_id {
         // It arrived while this sentinel was joining or leaving a cluster.
         proposal = raft.propose(command, NO_MAJORITY).await;
     }
@@ -313,8 +313,8 @@ fn status_fields(status: &RaftStatus, state: &State) -> Vec<(&'static str, Strin
     let mut fields = vec![
         ("role", status.role.name().to_owned()),
         ("node-id", status.node.to_string()),
-        ("gid", gid_text(status.gid)),
-        ("rank", gid_text(status.rank)),
+        ("gid", cluster_id_text(status.cluster_id)),
+        ("rank", cluster_id_text(status.rank)),
         ("generation", status.generation.to_string()),
         (
             "leader",

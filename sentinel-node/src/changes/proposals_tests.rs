@@ -266,7 +266,7 @@ fn status_has_the_fields_of_raft_status_in_order() {
     assert_eq!(apply(&mut state, 1, &member).0, Outcome::Done);
     let status = RaftStatus {
         generation: 4,
-        gid: 7,
+        cluster_id: 7,
         rank: 8,
         role: RaftRole::Follower,
         node: NodeId(2),

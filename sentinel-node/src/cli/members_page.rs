@@ -9,7 +9,7 @@ const NAMES_IN_A_CELL: usize = 3;
 
 /// The group acts on everything that it knows.
 pub(super) fn acts(members: &Members) -> bool {
-    members.gid.is_some() && members.names.iter().all(MemberName::is_acted_on)
+    members.cluster_id.is_some() && members.names.iter().all(MemberName::is_acted_on)
 }
 
 /// The whole page.
@@ -29,7 +29,7 @@ pub(super) fn page(members: &Members) -> String {
 }
 
 fn head(members: &Members) -> String {
-    let Some(gid) = &members.gid else {
+    let Some(cluster_id) = &members.cluster_id else {
         if members.members.is_empty() {
             return "the cluster is not known yet: this sentinel is starting\n\n".to_owned();
         }
@@ -46,7 +46,7 @@ fn head(members: &Members) -> String {
         more => format!("{more} failures are tolerated"),
     };
     let plural = if voters == 1 { "" } else { "s" };
-    format!("cluster {gid}, {voters} voter{plural}, {tolerated}\n\n")
+    format!("cluster {cluster_id}, {voters} voter{plural}, {tolerated}\n\n")
 }
 
 fn sentinels(members: &Members) -> Vec<Vec<String>> {
@@ -121,7 +121,7 @@ fn names(members: &Members) -> Vec<Vec<String>> {
     let mut rows = vec![row(["MASTER", "FAILOVER", "REDIS SENTINELS"])];
     for name in &members.names {
         let failover = match &name.suspended_for {
-            Some(gid) => format!("suspended for {gid}"),
+            Some(cluster_id) => format!("suspended for {cluster_id}"),
             None if name.is_acted_on() => "enabled".to_owned(),
             None => "NOT ENABLED".to_owned(),
         };
@@ -193,7 +193,7 @@ mod tests {
             ..member(3, "voter")
         };
         Members {
-            gid: Some("00000000000000ff".to_owned()),
+            cluster_id: Some("00000000000000ff".to_owned()),
             names: vec![name("m")],
             failures_tolerated: 1,
             reason: None,
@@ -275,7 +275,7 @@ mod tests {
             ..member(2, "expected")
         };
         let members = Members {
-            gid: None,
+            cluster_id: None,
             names: Vec::new(),
             failures_tolerated: 0,
             reason: Some("waiting for the sentinels that the file names".to_owned()),

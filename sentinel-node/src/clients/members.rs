@@ -9,7 +9,7 @@ use crate::views::view::NodeView;
 pub(super) fn description(view: &NodeView) -> MembersDescription {
     let shown = view.members.load();
     MembersDescription {
-        gid: (shown.gid != 0).then_some(shown.gid),
+        cluster_id: (shown.cluster_id != 0).then_some(shown.cluster_id),
         names: shown.names.iter().map(name).collect(),
         failures_tolerated: shown.failures_tolerated,
         reason: shown.reason.clone(),
@@ -24,7 +24,7 @@ fn name(shown: &NameShown) -> NameDescription {
         // Of a pause the reason tells.
         suspended_for: shown
             .suspended_for
-            .filter(|gid| sentinel_core::commit::is_cluster(*gid)),
+            .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id)),
         classic_sentinels: shown.classic,
         reason: shown.reason.clone(),
     }

@@ -19,9 +19,9 @@ pub(super) fn roll(core: &MembershipCore, now: MonoTime) -> Roll {
         (*node, entry)
     });
     Roll {
-        gid: raft.gid,
+        cluster_id: raft.cluster_id,
         me: raft.raft_id,
-        members: if raft.gid == 0 {
+        members: if raft.cluster_id == 0 {
             BTreeMap::new()
         } else {
             members.collect()

@@ -20,9 +20,9 @@ pub(super) fn raft_facts(
     leads: bool,
 ) -> Option<RaftFacts> {
     // Until the group's log is here the engine shows the settings; they are not the group's.
-    let of_group = state.membership.gid == generation.gid;
+    let of_group = state.membership.cluster_id == generation.cluster_id;
     if status.generation != generation.number
-        || status.gid != generation.gid
+        || status.cluster_id != generation.cluster_id
         || (generation.is_lone() && !of_group)
     {
         return None;
@@ -30,7 +30,7 @@ pub(super) fn raft_facts(
     let has_log = !generation.is_lone() && status.last_log != 0;
     Some(RaftFacts {
         raft_id: generation.raft_id,
-        gid: generation.gid,
+        cluster_id: generation.cluster_id,
         rank: generation.rank,
         left: generation.left.clone(),
         has_log: has_log && of_group,

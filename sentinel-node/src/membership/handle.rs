@@ -150,9 +150,9 @@ impl MembersHandle {
         };
         let forecast = retried(NOTICED_WITHIN, judge).await?;
         if !dry_run {
-            let old = self.raft.gid();
+            let old = self.raft.cluster_id();
             self.inputs.tell(News::Ask(Ask::Operator(Request::Recover)));
-            let done = tokio::time::timeout(TASK, self.until(|| self.raft.gid() != old)).await;
+            let done = tokio::time::timeout(TASK, self.until(|| self.raft.cluster_id() != old)).await;
             done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
             self.note_founder(by).await;
         }
@@ -160,7 +160,7 @@ impl MembersHandle {
     }
 
     async fn founded(self, by: Signature) -> Result<(), ControlError> {
-        if self.raft.identity().gid != 0 {
+        if self.raft.identity().cluster_id != 0 {
             return Err(ControlError::Refused(
                 "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \
                  is lost for good, run 'sentinel-node recover'"
@@ -168,7 +168,7 @@ impl MembersHandle {
             ));
         }
         self.inputs.tell(News::Ask(Ask::Operator(Request::Bootstrap)));
-        let founded = self.until(|| self.raft.identity().gid != 0);
+        let founded = self.until(|| self.raft.identity().cluster_id != 0);
         let in_time = tokio::time::timeout(TASK, founded).await;
         in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;
         self.note_founder(by).await;

@@ -166,12 +166,12 @@ impl PeerPorts for Listener {
         self.inputs.input(Input::Dialled(address, is));
     }
 
-    fn asked_join(&self, key: PublicKey, gid: u64) {
-        self.inputs.input(Input::AskedJoin(key, gid));
+    fn asked_join(&self, key: PublicKey, cluster_id: u64) {
+        self.inputs.input(Input::AskedJoin(key, cluster_id));
     }
 
-    fn join_answer(&self, key: PublicKey, gid: u64, answer: JoinAnswer) {
-        self.inputs.input(Input::JoinAnswer(key, gid, answer));
+    fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer) {
+        self.inputs.input(Input::JoinAnswer(key, cluster_id, answer));
     }
 
     fn backed(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {

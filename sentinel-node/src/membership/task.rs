@@ -317,7 +317,7 @@ impl Task {
             watches_all: true,
             ..self.core.member()
         };
-        if raft.gid == 0 && raft.state.members.get(&raft.raft_id) != Some(&member) {
+        if raft.cluster_id == 0 && raft.state.members.get(&raft.raft_id) != Some(&member) {
             let (handle, node) = (self.parts.raft.clone(), raft.raft_id);
             tokio::spawn(async move {
                 let member = Box::new(member);
@@ -334,7 +334,7 @@ impl Task {
         self.address.announce_port = announce_port;
         let raft = self.core.raft();
         let committed = raft.state.members.get(&raft.raft_id).map(|m| m.address.clone());
-        let address = match committed.filter(|_| raft.gid != 0) {
+        let address = match committed.filter(|_| raft.cluster_id != 0) {
             Some(committed) => own_address_change(&self.address, &committed).unwrap_or(committed),
             None => own_address(&self.address),
         };
@@ -380,13 +380,13 @@ impl Task {
             Effect::Dial(targets) => peers.dial(targets),
             Effect::Close(key, why) => peers.close(key, &why),
             // What is lost on the way is asked again.
-            Effect::AskJoin(key, gid) => peers.ask_join(key, gid),
-            Effect::AnswerJoin(key, gid, answer) => peers.answer_join(key, gid, answer),
+            Effect::AskJoin(key, cluster_id) => peers.ask_join(key, cluster_id),
+            Effect::AnswerJoin(key, cluster_id, answer) => peers.answer_join(key, cluster_id, answer),
             Effect::Bootstrap { by, base, member } => self.found(by, *member, base.understood),
-            Effect::Enter { gid, rank } => {
-                tracing::info!("joining cluster {gid:016x}");
+            Effect::Enter { cluster_id, rank } => {
+                tracing::info!("joining cluster {cluster_id:016x}");
                 let raft = self.parts.raft.clone();
-                self.exchange(async move { raft.enter(gid, rank).await });
+                self.exchange(async move { raft.enter(cluster_id, rank).await });
             }
             Effect::Leave { why, others } => self.leave(why, others),
             Effect::Rebuild {
@@ -396,7 +396,7 @@ impl Task {
             } => self.rebuild(*member, others, cause),
             Effect::Propose(topic, commands) => self.propose(topic, commands),
             Effect::Change(change, index) => self.change(change, index),
-            Effect::FileImported(gid) => self.remember_lines(gid),
+            Effect::FileImported(cluster_id) => self.remember_lines(cluster_id),
             Effect::Log(text) => tracing::warn!("{text}"),
         }
     }
@@ -436,26 +436,26 @@ impl Task {
     }
 
     fn found(&self, by: BootstrapCause, member: Member, understood: u32) {
-        let gid = random_gid();
+        let cluster_id = random_cluster_id();
         let how = match by {
             BootstrapCause::Meeting | BootstrapCause::Complete => "other sentinels were discovered",
             BootstrapCause::Silence => "there is no other sentinel, and the quorum is 1",
             BootstrapCause::Operator => "requested by an operator",
         };
-        tracing::info!("bootstrapping cluster {gid:016x}: {how}");
+        tracing::info!("bootstrapping cluster {cluster_id:016x}: {how}");
         let raft = self.parts.raft.clone();
         // The settings as they are then: what was set since the core decided is in them, and was acknowledged.
         self.exchange(async move {
-            raft.found(gid, gid, move |raft_id, settings| State {
+            raft.found(cluster_id, cluster_id, move |raft_id, settings| State {
                 understood,
-                ..founded(&settings, gid, raft_id, &member)
+                ..founded(&settings, cluster_id, raft_id, &member)
             })
             .await
         });
     }
 
     fn leave(&self, why: LeftBecause, others: Vec<HostPort>) {
-        let gid = self.core.raft().gid;
+        let cluster_id = self.core.raft().cluster_id;
         let text = match why {
             LeftBecause::Dissolved => "it merged into another cluster",
             LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
@@ -466,20 +466,20 @@ impl Task {
             LeftBecause::Removed => "an operator removed this node",
             LeftBecause::Upgraded => "its configuration was imported",
         };
-        tracing::warn!("leaving cluster {gid:016x}: {text}");
+        tracing::warn!("leaving cluster {cluster_id:016x}: {text}");
         let raft = self.parts.raft.clone();
         self.exchange(async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await });
     }
 
     fn rebuild(&self, member: Member, others: Vec<HostPort>, cause: RebuildCause) {
-        let (old, view) = (self.core.raft().gid, &self.parts.view);
+        let (old, view) = (self.core.raft().cluster_id, &self.parts.view);
         // At equal rank, the smaller ID has precedence.
-        let gid = old.saturating_sub(u64::from(rand::random::<u32>()) + 1).max(1);
+        let cluster_id = old.saturating_sub(u64::from(rand::random::<u32>()) + 1).max(1);
         let (roles, reports, at) = (facts::roles(view), facts::reports(view), self.parts.clock.wall());
         let lost: Vec<String> = others.iter().map(ToString::to_string).collect();
         let is_automatic = cause == RebuildCause::Automatic;
         tracing::warn!(
-            "{}rebuilding cluster {old:016x} as {gid:016x}, without the sentinels at {}",
+            "{}rebuilding cluster {old:016x} as {cluster_id:016x}, without the sentinels at {}",
             if is_automatic { "automatic recovery: " } else { "" },
             lost.join(", ")
         );
@@ -489,7 +489,7 @@ impl Task {
             if held.config.voters() != voters || is_automatic && held.state.has_sync() {
                 return Err("the cluster's log has changed".to_owned());
             }
-            let mut state = refounded((&held.state, held.applied), gid, raft_id, &member);
+            let mut state = refounded((&held.state, held.applied), cluster_id, raft_id, &member);
             match cause {
                 RebuildCause::PartnerGone => {}
                 RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
@@ -499,8 +499,8 @@ impl Task {
         };
         self.exchange(async move {
             match is_automatic {
-                true => raft.succeed(gid, others, begin).await,
-                false => raft.refound(gid, others, begin).await,
+                true => raft.succeed(cluster_id, others, begin).await,
+                false => raft.refound(cluster_id, others, begin).await,
             }
         });
     }
@@ -542,10 +542,10 @@ impl Task {
         });
     }
 
-    fn remember_lines(&self, gid: u64) {
+    fn remember_lines(&self, cluster_id: u64) {
         let facts = self.parts.facts.clone();
         tokio::task::spawn_blocking(move || {
-            if let Err(why) = facts.put(LINES_FACT, format!("{gid:016x}").as_bytes()) {
+            if let Err(why) = facts.put(LINES_FACT, format!("{cluster_id:016x}").as_bytes()) {
                 // They are proposed once more after a restart, which changes nothing.
                 tracing::warn!("cannot record which cluster imported the configuration: {why}");
             }
@@ -607,7 +607,7 @@ fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts>
 }
 
 /// Never 0.
-fn random_gid() -> u64 {
+fn random_cluster_id() -> u64 {
     rand::random::<u64>().max(1)
 }
 

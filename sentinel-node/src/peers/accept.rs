@@ -7,7 +7,7 @@ use sentinel_proto::peer::PEER_VERSION;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::dial::gid_text;
+use super::dial::cluster_id_text;
 use super::handshake::{Ended, copy_text};
 use super::link::{self, Via};
 use super::registry::Note;
@@ -20,19 +20,19 @@ use crate::net::stream::Stream;
 /// Takes over a client connection that asked to become a peer connection. Called on the runtime of the clients.
 pub trait PeerAcceptor: Send + Sync + 'static {
     /// `unread`: bytes that came after the request; `version`, `gid` and `auth`: its arguments.
-    fn accept(&self, stream: Stream, unread: BytesMut, version: u32, gid: String, auth: Vec<Bytes>);
+    fn accept(&self, stream: Stream, unread: BytesMut, version: u32, cluster_id: String, auth: Vec<Bytes>);
 
     /// SENTINEL CONFIG SET changed what peers are told, or how they prove themselves. Connections that exist stay.
     fn reconfigure(&self, _parameters: &Parameters) {}
 }
 
 impl PeerAcceptor for Peers {
-    fn accept(&self, stream: Stream, unread: BytesMut, version: u32, gid: String, auth: Vec<Bytes>) {
+    fn accept(&self, stream: Stream, unread: BytesMut, version: u32, cluster_id: String, auth: Vec<Bytes>) {
         let shared = Arc::clone(&self.shared);
         // Many clients must not hold up what sentinels tell each other.
         self.shared.runtime.spawn(async move {
             if let Ok(stream) = stream.adopt() {
-                serve(shared, stream, unread, version, gid, auth).await;
+                serve(shared, stream, unread, version, cluster_id, auth).await;
             }
         });
     }
@@ -54,7 +54,7 @@ async fn serve(
     mut stream: Stream,
     unread: BytesMut,
     version: u32,
-    gid: String,
+    cluster_id: String,
     auth: Vec<Bytes>,
 ) {
     // A Unix socket has no address by which a peer could be known.
@@ -62,11 +62,11 @@ async fn serve(
     let ip = remote.ip();
     let patience = shared.settings.timing.connect_timeout;
     let mut login = None;
-    let mut admitted = admit(&shared, &stream, version, &gid, &auth);
+    let mut admitted = admit(&shared, &stream, version, &cluster_id, &auth);
     if let (Ok(_), Some(acl)) = (&admitted, shared.acl.get()) {
         login = Some(acl.log_in(Bytes::copy_from_slice(credentials(&auth).0)).await);
         // The user may have been deleted meanwhile.
-        admitted = admit(&shared, &stream, version, &gid, &auth);
+        admitted = admit(&shared, &stream, version, &cluster_id, &auth);
     }
     let secret = match admitted {
         Ok(secret) => secret,
@@ -114,7 +114,13 @@ async fn send(stream: &mut Stream, reply: &str) -> std::io::Result<()> {
 
 /// Whether the connection may go on: `true` = it presented a secret of the group, or a certificate that stands for one.
 /// Without, it may prove a key, and what that is good for is decided elsewhere. The error is the reply.
-fn admit(shared: &Shared, stream: &Stream, version: u32, gid: &str, auth: &[Bytes]) -> Result<bool, String> {
+fn admit(
+    shared: &Shared,
+    stream: &Stream,
+    version: u32,
+    cluster_id: &str,
+    auth: &[Bytes],
+) -> Result<bool, String> {
     let secret = &shared.live.load().secret;
     let acl = shared.acl.get();
     let is_user = acl.is_some_and(|acl| acl.proves_peer(auth));
@@ -134,7 +140,9 @@ fn admit(shared: &Shared, stream: &Stream, version: u32, gid: &str, auth: &[Byte
             "ERR sentinels of this build speak version {PEER_VERSION} with each other, not {version}: run the same build everywhere"
         ));
     }
-    if gid != gid_text(0) && (gid.len() != 16 || !gid.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+    if cluster_id != cluster_id_text(0)
+        && (cluster_id.len() != 16 || !cluster_id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    {
         return Err("ERR the cluster ID is neither '-' nor 16 hexadecimal digits".to_owned());
     }
     let has_certificate = shared.settings.tls_proves && stream.has_verified_certificate();

@@ -9,7 +9,7 @@ use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Roll {
     /// The group; 0 = none: nobody belongs to it.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// This node's raft id.
     pub me: NodeId,
     /// Members, this node among them or not.
@@ -21,7 +21,7 @@ pub struct Roll {
 impl Default for Roll {
     fn default() -> Self {
         Self {
-            gid: 0,
+            cluster_id: 0,
             me: NodeId(0),
             members: BTreeMap::new(),
             extra: BTreeMap::new(),
@@ -79,8 +79,8 @@ impl Book {
     }
 
     /// In whose name a key speaks that says it is of group `gid`; `None` = it is not of our group.
-    pub(super) fn speaker(&self, key: &PublicKey, gid: u64) -> Option<NodeId> {
-        if gid == 0 || gid != self.roll.gid {
+    pub(super) fn speaker(&self, key: &PublicKey, cluster_id: u64) -> Option<NodeId> {
+        if cluster_id == 0 || cluster_id != self.roll.cluster_id {
             return None;
         }
         self.nodes.get(key).copied()
@@ -128,7 +128,7 @@ mod tests {
 
     fn book(members: &[(u64, u8)], extra: &[(u8, u64)]) -> Book {
         let roll = Roll {
-            gid: 7,
+            cluster_id: 7,
             me: NodeId(1),
             members: members.iter().map(|(node, n)| member(*node, *n)).collect(),
             extra: extra.iter().map(|(n, node)| (key(*n), NodeId(*node))).collect(),

@@ -66,8 +66,12 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
     let mut wait = timing.retry_first;
     while !stopped.load(Ordering::Relaxed) {
         let started = shared.clock.mono();
-        let gid = shared.said.borrow().as_ref().map_or(0, |said| said.statement.gid);
-        let request = upgrade_request(gid, &shared.live.load().secret);
+        let cluster_id = shared
+            .said
+            .borrow()
+            .as_ref()
+            .map_or(0, |said| said.statement.cluster_id);
+        let request = upgrade_request(cluster_id, &shared.live.load().secret);
         let ended = match connect(
             &shared.settings.outgoing,
             &address,
@@ -218,12 +222,12 @@ fn handshake_failed(error: std::io::Error) -> Ended {
 }
 
 /// `SENTINEL PEER <version> <gid or -> [<user>] [<pass>]` as a RESP array.
-pub(crate) fn upgrade_request(gid: u64, secret: &super::PeerSecret) -> Vec<u8> {
+pub(crate) fn upgrade_request(cluster_id: u64, secret: &super::PeerSecret) -> Vec<u8> {
     let mut words = vec![
         "SENTINEL".to_owned(),
         "PEER".to_owned(),
         PEER_VERSION.to_string(),
-        gid_text(gid),
+        cluster_id_text(cluster_id),
     ];
     words.extend(secret.outgoing());
     let mut out = format!("*{}\r\n", words.len()).into_bytes();
@@ -236,11 +240,11 @@ pub(crate) fn upgrade_request(gid: u64, secret: &super::PeerSecret) -> Vec<u8> {
 }
 
 /// A group as it is written in the request; it is there for whoever reads along, nothing is decided by it.
-pub(super) fn gid_text(gid: u64) -> String {
-    if gid == 0 {
+pub(super) fn cluster_id_text(cluster_id: u64) -> String {
+    if cluster_id == 0 {
         "-".to_owned()
     } else {
-        format!("{gid:016x}")
+        format!("{cluster_id:016x}")
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) struct Greeted {
 impl Greeted {
     /// The hello, the gid, and our statements. Theirs is let go: it is as large as there are masters, and soon out of date.
     pub(super) fn into_lasting(self) -> (PeerHello, u64, watch::Receiver<Option<Arc<Said>>>) {
-        (self.hello, self.statement.gid, self.said)
+        (self.hello, self.statement.cluster_id, self.said)
     }
 }
 

@@ -345,7 +345,7 @@ struct Core {
     link: Arc<Link>,
     hello: PeerHello,
     /// The group that the peer last said it is in.
-    gid: u64,
+    cluster_id: u64,
     lanes: Lanes,
     pending: BTreeMap<u64, oneshot::Sender<PeerBody>>,
     next_id: u64,
@@ -371,7 +371,7 @@ impl Core {
         login: Option<oneshot::Receiver<()>>,
     ) -> String {
         let mut revoked = futures::future::OptionFuture::from(login);
-        let (hello, gid, said) = greeted.into_lasting();
+        let (hello, cluster_id, said) = greeted.into_lasting();
         let (fast, fast_rx) = mpsc::channel(FAST_LANE);
         let (bulk, bulk_rx) = mpsc::channel(BULK_LANE);
         let timing = shared.settings.timing;
@@ -391,7 +391,7 @@ impl Core {
             held_statement: None,
             shared,
             link,
-            gid,
+            cluster_id,
             hello,
             lanes: Lanes { fast, bulk },
             pending: BTreeMap::new(),
@@ -436,7 +436,7 @@ impl Core {
 
     /// In whose name the peer speaks; `None` = it does not belong to our group.
     fn speaker(&self) -> Option<NodeId> {
-        self.shared.book.load().speaker(&self.link.key, self.gid)
+        self.shared.book.load().speaker(&self.link.key, self.cluster_id)
     }
 
     fn on_command(&mut self, command: Option<Command>) -> Result<(), String> {
@@ -570,7 +570,7 @@ impl Core {
                     self.lanes.push(ONE_WAY, PeerBody::Goodbye(reason.clone()));
                     return Err(reason);
                 }
-                self.gid = statement.gid;
+                self.cluster_id = statement.cluster_id;
                 self.held_statement = Some(statement);
                 return self.pass_on().await;
             }
@@ -583,12 +583,15 @@ impl Core {
                 self.held_hello = Some(hello);
                 return self.pass_on().await;
             }
-            PeerBody::Join { gid } => Note::AskedJoin { connection, gid },
+            PeerBody::Join { cluster_id } => Note::AskedJoin {
+                connection,
+                cluster_id,
+            },
             PeerBody::Back(backing) => Note::Backed { connection, backing },
             PeerBody::Merge(message) => Note::Merge { connection, message },
-            PeerBody::JoinAnswer { gid, answer } => Note::JoinAnswer {
+            PeerBody::JoinAnswer { cluster_id, answer } => Note::JoinAnswer {
                 connection,
-                gid,
+                cluster_id,
                 answer,
             },
             _ => return Ok(()),

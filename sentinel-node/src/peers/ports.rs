@@ -55,9 +55,9 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// What a dialed address is: told when it changes.
     fn line(&self, address: HostPort, is: LineIs);
     /// It asks to be let into a group.
-    fn asked_join(&self, key: PublicKey, gid: u64);
+    fn asked_join(&self, key: PublicKey, cluster_id: u64);
     /// It answers such a question.
-    fn join_answer(&self, key: PublicKey, gid: u64, answer: JoinAnswer);
+    fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer);
     /// It backs this node as the survivor of a cluster, or objects. Only membership listens to this.
     fn backed(&self, _key: PublicKey, _backing: sentinel_proto::peer::Backing) {}
     /// It hands over the state of a cluster that it has left, or has taken ours. Only membership listens to this.

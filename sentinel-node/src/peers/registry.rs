@@ -58,7 +58,7 @@ pub(super) enum Note {
         statement: Arc<Statement>,
     },
     /// It asks to be let in.
-    AskedJoin { connection: u64, gid: u64 },
+    AskedJoin { connection: u64, cluster_id: u64 },
     Merge {
         connection: u64,
         message: sentinel_proto::peer::MergeMessage,
@@ -70,7 +70,7 @@ pub(super) enum Note {
     },
     JoinAnswer {
         connection: u64,
-        gid: u64,
+        cluster_id: u64,
         answer: JoinAnswer,
     },
     /// An admitted connection ended.
@@ -192,18 +192,21 @@ impl Roster {
                     self.shared.ports.merge(key, message);
                 }
             }
-            Note::AskedJoin { connection, gid } => {
+            Note::AskedJoin {
+                connection,
+                cluster_id,
+            } => {
                 if let Some(key) = self.key(connection) {
-                    self.shared.ports.asked_join(key, gid);
+                    self.shared.ports.asked_join(key, cluster_id);
                 }
             }
             Note::JoinAnswer {
                 connection,
-                gid,
+                cluster_id,
                 answer,
             } => {
                 if let Some(key) = self.key(connection) {
-                    self.shared.ports.join_answer(key, gid, answer);
+                    self.shared.ports.join_answer(key, cluster_id, answer);
                 }
             }
             Note::Gone { connection, reason } => {

@@ -215,13 +215,13 @@ impl Peers {
 
     /// Asks the holder of a key to let us into its group, if it is connected. The answer comes by
     /// [`PeerPorts::join_answer`], if it comes.
-    pub fn ask_join(&self, key: PublicKey, gid: u64) {
-        self.tell(&key, PeerBody::Join { gid });
+    pub fn ask_join(&self, key: PublicKey, cluster_id: u64) {
+        self.tell(&key, PeerBody::Join { cluster_id });
     }
 
     /// Answers such a question, if it is still connected.
-    pub fn answer_join(&self, key: PublicKey, gid: u64, answer: JoinAnswer) {
-        self.tell(&key, PeerBody::JoinAnswer { gid, answer });
+    pub fn answer_join(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer) {
+        self.tell(&key, PeerBody::JoinAnswer { cluster_id, answer });
     }
 
     /// Backs a survivor, if it is connected.

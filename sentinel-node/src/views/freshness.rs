@@ -173,7 +173,7 @@ async fn shown(raft: &RaftHandle, view: &NodeView, index: u64) {
     loop {
         let is_shown = {
             let state = view.state.load();
-            state.last_applied >= index && state.membership.gid == raft.identity().gid
+            state.last_applied >= index && state.membership.cluster_id == raft.identity().cluster_id
         };
         if is_shown {
             return;

@@ -58,7 +58,7 @@ fn state() -> State {
         index += 1;
         assert_eq!(apply(&mut state, index, &command).0, Outcome::Done);
     }
-    std::sync::Arc::make_mut(&mut state.membership).gid = 1;
+    std::sync::Arc::make_mut(&mut state.membership).cluster_id = 1;
     state
 }
 

@@ -443,7 +443,7 @@ async fn the_group_is_shown_measured_and_judged() {
     }
 
     let mut lone = members();
-    lone.gid = 0;
+    lone.cluster_id = 0;
     lone.members.truncate(1);
     lone.members[0].role = Role::Lone;
     lone.names[0].settled = false;

@@ -76,7 +76,7 @@ pub fn state(index: u64, master: u16) -> Arc<State> {
         Member::unproven(myid, at(26_378 + u16::from(number)))
     };
     let membership = Membership {
-        gid: 1,
+        cluster_id: 1,
         settled: std::iter::once(name("m")).collect(),
         ..Membership::default()
     };
@@ -111,7 +111,7 @@ pub fn members() -> MembersShown {
         is_forming: false,
         is_needed: false,
         warnings: Vec::new(),
-        gid: 255,
+        cluster_id: 255,
         members: (1..=3).map(member).collect(),
         names: vec![NameShown {
             name: name("m"),

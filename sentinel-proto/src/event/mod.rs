@@ -290,8 +290,8 @@ impl Event {
 
     /// `+settled` (ours): the group of sentinels with this gid may act on the master.
     #[must_use]
-    pub fn settled(master: &MasterName, gid: u64) -> Self {
-        Self::of_gid(EventName::Settled, master, gid)
+    pub fn settled(master: &MasterName, cluster_id: u64) -> Self {
+        Self::of_cluster_id(EventName::Settled, master, cluster_id)
     }
 
     /// `+suspended` and `-suspended` (ours): the gid is that of the other group.
@@ -302,7 +302,7 @@ impl Event {
         } else {
             EventName::SuspendedEnd
         };
-        Self::of_gid(name, master, other)
+        Self::of_cluster_id(name, master, other)
     }
 
     /// `+paused` and `-paused` (ours).
@@ -316,8 +316,8 @@ impl Event {
         Self::new(name, master.to_string(), Some(master))
     }
 
-    fn of_gid(name: EventName, master: &MasterName, gid: u64) -> Self {
-        Self::new(name, format!("{master} {gid:016x}"), Some(master))
+    fn of_cluster_id(name: EventName, master: &MasterName, cluster_id: u64) -> Self {
+        Self::new(name, format!("{master} {cluster_id:016x}"), Some(master))
     }
 
     /// `+tilt`.

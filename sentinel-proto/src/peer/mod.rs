@@ -172,12 +172,12 @@ pub enum PeerBody {
     /// A lone node, or one that has joined and got no entry yet, asks to be let into this group.
     Join {
         /// The group it asks.
-        gid: u64,
+        cluster_id: u64,
     },
     /// The answer. One-way, too: the asker may have been told meanwhile by somebody else.
     JoinAnswer {
         /// The group that was asked.
-        gid: u64,
+        cluster_id: u64,
         /// What it says.
         answer: JoinAnswer,
     },
@@ -218,7 +218,7 @@ pub enum MergeMessage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backing {
     /// The survivor's cluster.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The sender forbids it.
     pub objects: bool,
 }

@@ -15,7 +15,7 @@ pub struct Left {
     /// The raft id it had.
     pub raft_id: NodeId,
     /// The group it was in.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// Why it left.
     pub why: LeftBecause,
     /// Where the other members of that group were reached: they may have to be told.
@@ -49,7 +49,7 @@ pub struct Statement {
     /// Raft identity of the present generation.
     pub raft_id: NodeId,
     /// Group of the present generation; 0 = none, the speaker is lone.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// The group's place in the order of groups: smaller goes first.
     pub rank: u64,
     /// Generations left, oldest first.
@@ -137,7 +137,7 @@ pub struct MetGroup {
     /// Its rank.
     pub rank: u64,
     /// The group.
-    pub gid: u64,
+    pub cluster_id: u64,
     /// Its names, and whether each is settled.
     pub names: BTreeMap<MasterName, bool>,
     /// The member that met it could join it, if its own group was dissolved: without that it is not worth to dissolve it.

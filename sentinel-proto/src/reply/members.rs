@@ -57,7 +57,7 @@ pub struct NameDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembersDescription {
     /// It; `None` = the sentinel is lone.
-    pub gid: Option<u64>,
+    pub cluster_id: Option<u64>,
     /// All names.
     pub names: Vec<NameDescription>,
     /// Voters that may fail while a majority is left.
@@ -70,8 +70,8 @@ pub struct MembersDescription {
 
 /// A group as it is written everywhere.
 #[must_use]
-pub fn gid_text(gid: u64) -> String {
-    format!("{gid:016x}")
+pub fn cluster_id_text(cluster_id: u64) -> String {
+    format!("{cluster_id:016x}")
 }
 
 fn text(value: Option<impl Into<String>>) -> Frame {
@@ -127,7 +127,7 @@ impl From<&NameDescription> for Frame {
         fields([
             ("name", Frame::bulk(name.name.as_str())),
             ("settled", flag(name.settled)),
-            ("suspended-for", text(name.suspended_for.map(gid_text))),
+            ("suspended-for", text(name.suspended_for.map(cluster_id_text))),
             ("classic-sentinels", Frame::bulk_number(name.classic_sentinels)),
             ("reason", text(name.reason.as_deref())),
         ])
@@ -136,9 +136,9 @@ impl From<&NameDescription> for Frame {
 
 impl From<&MembersDescription> for Frame {
     fn from(members: &MembersDescription) -> Self {
-        let gid = members.gid.map_or_else(|| "-".to_owned(), gid_text);
+        let cluster_id = members.cluster_id.map_or_else(|| "-".to_owned(), cluster_id_text);
         fields([
-            ("gid", Frame::bulk(gid)),
+            ("gid", Frame::bulk(cluster_id)),
             (
                 "names",
                 Frame::Array(members.names.iter().map(Frame::from).collect()),

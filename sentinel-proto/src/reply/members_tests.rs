@@ -99,7 +99,7 @@ fn group(map: impl Fn(usize) -> String) -> String {
 #[test]
 fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
     let members = MembersDescription {
-        gid: Some(255),
+        cluster_id: Some(255),
         names: vec![settled()],
         failures_tolerated: 1,
         reason: None,
@@ -121,7 +121,7 @@ fn a_lone_sentinel_and_a_suspended_name_say_why() {
         ..settled()
     };
     let members = MembersDescription {
-        gid: None,
+        cluster_id: None,
         names: vec![suspended],
         failures_tolerated: 0,
         reason: Some("nobody was met".to_owned()),

@@ -769,7 +769,7 @@ fn first_state(
         master: master.clone(),
     };
     let mut state = State::default();
-    Arc::make_mut(&mut state.membership).gid = 1;
+    Arc::make_mut(&mut state.membership).cluster_id = 1;
     state.understood = match schedule.durability {
         super::Durability::WithoutStrays => sentinel_proto::peer::STRAYS_SINCE - 1,
         _ => sentinel_proto::peer::LOG_VERSION,

@@ -10,7 +10,7 @@ use super::Actor;
 
 pub(super) fn acting(settled: &BTreeMap<u64, Vec<MasterName>>, actors: &[Actor]) -> Result<(), String> {
     let unsettled = actors.iter().find(|actor| {
-        let names = settled.get(&actor.gid);
+        let names = settled.get(&actor.cluster_id);
         !names.is_some_and(|names| names.iter().any(|n| n.as_str() == format!("name{}", actor.name)))
     });
     match unsettled {
@@ -18,7 +18,7 @@ pub(super) fn acting(settled: &BTreeMap<u64, Vec<MasterName>>, actors: &[Actor])
             "n{} acts on name {} without Settle of group {:x}",
             actor.node,
             actor.name,
-            actor.gid >> 48
+            actor.cluster_id >> 48
         )),
         None => Ok(()),
     }

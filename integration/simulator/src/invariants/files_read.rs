@@ -28,7 +28,7 @@ impl Settles {
         if raft.state.last_applied < raft.committed {
             return None;
         }
-        let members = said.filter(|said| said.gid == raft.gid && raft.config.has(said.raft_id));
+        let members = said.filter(|said| said.cluster_id == raft.cluster_id && raft.config.has(said.raft_id));
         Some(Self {
             config_epoch: raft
                 .state

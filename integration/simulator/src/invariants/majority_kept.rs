@@ -21,18 +21,18 @@ pub(crate) struct MajorityKept {
 impl MajorityKept {
     pub(crate) fn applied(&mut self, applied: &Applied) {
         if let Payload::Votes(votes) = &applied.entry.payload {
-            let last = self.votes.entry(applied.gid).or_default();
+            let last = self.votes.entry(applied.cluster_id).or_default();
             if applied.index >= last.0 {
                 *last = (applied.index, votes.clone());
             }
         }
         if !applied.after.membership.settled.is_empty() {
-            self.settled.insert(applied.gid);
+            self.settled.insert(applied.cluster_id);
         }
     }
 
-    pub(crate) fn half_made(&mut self, raft_id: NodeId, gid: u64) {
-        self.left.entry(gid).or_default().insert(raft_id);
+    pub(crate) fn half_made(&mut self, raft_id: NodeId, cluster_id: u64) {
+        self.left.entry(cluster_id).or_default().insert(raft_id);
     }
 
     pub(crate) fn wiped(&mut self, raft_id: NodeId) {
@@ -40,22 +40,22 @@ impl MajorityKept {
     }
 
     /// The last committed configuration of a group.
-    pub(crate) fn votes(&self, gid: u64) -> Option<&Votes> {
-        self.votes.get(&gid).map(|(_, votes)| votes)
+    pub(crate) fn votes(&self, cluster_id: u64) -> Option<&Votes> {
+        self.votes.get(&cluster_id).map(|(_, votes)| votes)
     }
 
     /// At the end of a history: `is_there` = the disk that has this raft id in this group still exists.
     pub(crate) fn check(&self, is_there: impl Fn(u64, NodeId) -> bool) -> Result<(), String> {
-        for gid in &self.settled {
-            let (Some(votes), Some(left)) = (self.votes(*gid), self.left.get(gid)) else {
+        for cluster_id in &self.settled {
+            let (Some(votes), Some(left)) = (self.votes(*cluster_id), self.left.get(cluster_id)) else {
                 continue;
             };
-            let there = |node: NodeId| is_there(*gid, node);
+            let there = |node: NodeId| is_there(*cluster_id, node);
             let but_for_those = |node: NodeId| there(node) || left.contains(&node);
             if !votes.is_majority(there) && votes.is_majority(but_for_those) {
                 return Err(format!(
                     "the settled group {:x} lost its majority because members left it as half-made",
-                    gid >> 48
+                    cluster_id >> 48
                 ));
             }
         }

@@ -48,10 +48,10 @@ impl Merged {
         let before = self
             .shown
             .remove(&key)
-            .filter(|before| is_branch(before.state.membership.gid));
+            .filter(|before| is_branch(before.state.membership.cluster_id));
         let other = before
             .as_ref()
-            .filter(|before| before.state.membership.gid != state.membership.gid);
+            .filter(|before| before.state.membership.cluster_id != state.membership.cluster_id);
         if let Some(before) = other {
             before
                 .state

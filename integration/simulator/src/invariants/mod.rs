@@ -59,18 +59,22 @@ impl Invariants {
     pub(crate) fn note(&mut self, node: usize, note: Note, schedule: &Schedule, coverage: &mut Coverage) {
         match note {
             Note::Applied(applied) => self.applied(&applied, schedule, coverage),
-            Note::Enters { raft_id, gid, rank } => {
-                self.order.enters(gid, rank);
-                let result = self.one_log.enters(raft_id, gid);
+            Note::Enters {
+                raft_id,
+                cluster_id,
+                rank,
+            } => {
+                self.order.enters(cluster_id, rank);
+                let result = self.one_log.enters(raft_id, cluster_id);
                 self.check(result);
             }
             Note::Leaves {
                 raft_id,
-                gid,
+                cluster_id,
                 half_made,
             } => {
                 if half_made {
-                    self.majority_kept.half_made(raft_id, gid);
+                    self.majority_kept.half_made(raft_id, cluster_id);
                 }
             }
             Note::Refounds { old, new: _, kept } => {
@@ -83,7 +87,7 @@ impl Invariants {
                     .succeeds(&event, self.majority_kept.votes(event.old));
                 self.check(result);
             }
-            Note::Deserts(gid) => self.check(self.succession.deserts(gid)),
+            Note::Deserts(cluster_id) => self.check(self.succession.deserts(cluster_id)),
             Note::Settles(_) | Note::Promotes(_) => {}
             Note::Broken(what) => self.check(Err(format!("{what} (n{node})"))),
         }
@@ -106,18 +110,18 @@ impl Invariants {
         }
         count(applied, coverage);
         if applied.before.recovery.unstored_sync.is_some() && applied.after.recovery.unstored_sync.is_none() {
-            self.succession.confirmed_sync.insert(applied.gid);
+            self.succession.confirmed_sync.insert(applied.cluster_id);
         }
         self.nothing_lost.applied(applied);
         self.majority_kept.applied(applied);
         let new: Vec<MasterName> = newly_settled(applied);
         if !new.is_empty() {
-            let settled = self.settled.entry(applied.gid).or_default();
+            let settled = self.settled.entry(applied.cluster_id).or_default();
             settled.extend(new.iter().cloned());
         }
         let based = matches!(applied.entry.payload, Payload::Base(_));
         for name in new.iter().filter(|_| !based) {
-            let result = self.one_settles.settled(name, applied.gid, schedule);
+            let result = self.one_settles.settled(name, applied.cluster_id, schedule);
             self.check(result);
         }
         let result = self.order.applied(applied, &self.settled);
@@ -141,8 +145,8 @@ impl Invariants {
         side_by_side
     }
 
-    pub(crate) fn has_settled(&self, gid: u64) -> bool {
-        self.settled.contains_key(&gid)
+    pub(crate) fn has_settled(&self, cluster_id: u64) -> bool {
+        self.settled.contains_key(&cluster_id)
     }
 
     pub(crate) fn majority(&self) -> &majority_kept::MajorityKept {

@@ -16,7 +16,7 @@ pub(crate) struct NothingLost {
 
 impl NothingLost {
     pub(crate) fn applied(&mut self, applied: &Applied) {
-        let group = self.committed.entry(applied.gid).or_default();
+        let group = self.committed.entry(applied.cluster_id).or_default();
         group.insert(applied.index, applied.entry.id);
     }
 

@@ -10,7 +10,7 @@ const LONGEST_MS: u64 = 15_000;
 /// A raft_leader that may act on a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Actor {
-    pub(crate) gid: u64,
+    pub(crate) cluster_id: u64,
     pub(crate) node: usize,
     pub(crate) name: usize,
 }
@@ -33,14 +33,18 @@ impl OneActs {
         let mut result = Ok(());
         for (at, a) in actors.iter().enumerate() {
             for b in actors.iter().skip(at + 1) {
-                if a.name != b.name || a.gid == b.gid {
+                if a.name != b.name || a.cluster_id == b.cluster_id {
                     continue;
                 }
                 side_by_side = true;
                 if !hear(a, b) {
                     continue;
                 }
-                let pair = (a.gid.min(b.gid), a.gid.max(b.gid), a.name);
+                let pair = (
+                    a.cluster_id.min(b.cluster_id),
+                    a.cluster_id.max(b.cluster_id),
+                    a.name,
+                );
                 let since = self.since.get(&pair).copied().unwrap_or(now);
                 pairs.insert(pair, since);
                 if now - since > LONGEST_MS {

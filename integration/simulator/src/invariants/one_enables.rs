@@ -14,10 +14,15 @@ pub(crate) struct OneSettles {
 }
 
 impl OneSettles {
-    pub(crate) fn settled(&mut self, name: &MasterName, gid: u64, schedule: &Schedule) -> Result<(), String> {
-        let before = self.by.insert(name.clone(), gid);
+    pub(crate) fn settled(
+        &mut self,
+        name: &MasterName,
+        cluster_id: u64,
+        schedule: &Schedule,
+    ) -> Result<(), String> {
+        let before = self.by.insert(name.clone(), cluster_id);
         let hears = schedule.kind != Kind::Chaos && schedule.refused == 0;
-        match before.filter(|before| *before != gid && hears) {
+        match before.filter(|before| *before != cluster_id && hears) {
             Some(_) => Err(format!("two groups settled {name} although all hear each other")),
             None => Ok(()),
         }

@@ -17,17 +17,20 @@ pub(crate) struct OneLog {
 impl OneLog {
     /// Whether it is applied for the first time in this history.
     pub(crate) fn applied(&mut self, applied: &Applied) -> Result<bool, String> {
-        let (gid, index, id) = (applied.gid, applied.index, applied.entry.id);
-        match self.committed.insert((gid, index), id) {
+        let (cluster_id, index, id) = (applied.cluster_id, applied.index, applied.entry.id);
+        match self.committed.insert((cluster_id, index), id) {
             None => Ok(true),
             Some(known) if known == id => Ok(false),
-            Some(_) => Err(format!("two entries for index {index} of group {:x}", gid >> 48)),
+            Some(_) => Err(format!(
+                "two entries for index {index} of group {:x}",
+                cluster_id >> 48
+            )),
         }
     }
 
-    pub(crate) fn enters(&mut self, raft_id: NodeId, gid: u64) -> Result<(), String> {
-        match self.used.insert(raft_id, gid) {
-            Some(before) if before != gid => Err(format!("raft id {raft_id} is used in two groups")),
+    pub(crate) fn enters(&mut self, raft_id: NodeId, cluster_id: u64) -> Result<(), String> {
+        match self.used.insert(raft_id, cluster_id) {
+            Some(before) if before != cluster_id => Err(format!("raft id {raft_id} is used in two groups")),
             _ => Ok(()),
         }
     }

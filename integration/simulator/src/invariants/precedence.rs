@@ -16,8 +16,8 @@ pub(crate) struct OrderOfGroups {
 }
 
 impl OrderOfGroups {
-    pub(crate) fn enters(&mut self, gid: u64, rank: u64) {
-        self.ranks.insert(gid, rank);
+    pub(crate) fn enters(&mut self, cluster_id: u64, rank: u64) {
+        self.ranks.insert(cluster_id, rank);
     }
 
     pub(crate) fn applied(
@@ -33,16 +33,16 @@ impl OrderOfGroups {
             Command::Dissolve { into } => (*into, settled.contains_key(into)),
             _ => return Ok(()),
         };
-        let place = |gid: u64| self.ranks.get(&gid).map(|rank| (*rank, gid));
+        let place = |cluster_id: u64| self.ranks.get(&cluster_id).map(|rank| (*rank, cluster_id));
         let applies = applied.outcome == Some(Outcome::Done);
-        let yields_wrongly = match (place(other), place(applied.gid)) {
+        let yields_wrongly = match (place(other), place(applied.cluster_id)) {
             (Some(other), Some(own)) => other >= own,
             _ => false,
         };
         if applies && yields_wrongly && !settled_there {
             return Err(format!(
                 "group {:x} yields to {:x}, which goes after it",
-                applied.gid >> 48,
+                applied.cluster_id >> 48,
                 other >> 48
             ));
         }

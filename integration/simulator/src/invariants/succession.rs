@@ -49,15 +49,20 @@ impl Succession {
     }
 
     /// A member that follows a Raft leader has left for another branch of its cluster.
-    pub(crate) fn deserts(&self, gid: u64) -> Result<(), String> {
-        match self.ended.contains(&gid) {
+    pub(crate) fn deserts(&self, cluster_id: u64) -> Result<(), String> {
+        match self.ended.contains(&cluster_id) {
             true => Ok(()),
-            false => Err(format!("an automatic successor displaced group {:x}", gid >> 48)),
+            false => Err(format!(
+                "an automatic successor displaced group {:x}",
+                cluster_id >> 48
+            )),
         }
     }
 
     /// The bootstrapped cluster that `gid` descends from.
-    pub(crate) fn origin(&self, gid: u64) -> u64 {
-        self.parents.get(&gid).map_or(gid, |parent| self.origin(*parent))
+    pub(crate) fn origin(&self, cluster_id: u64) -> u64 {
+        self.parents
+            .get(&cluster_id)
+            .map_or(cluster_id, |parent| self.origin(*parent))
     }
 }

@@ -144,7 +144,7 @@ fn in_another_group_only_the_difference_is_news() {
     let mut refounded = State::clone(&group);
     let members = std::mem::take(&mut refounded.members).into_values();
     refounded.members = (5..).map(NodeId).zip(members).collect();
-    Arc::make_mut(&mut refounded.membership).gid = 5;
+    Arc::make_mut(&mut refounded.membership).cluster_id = 5;
     let again = jumped(seen(&group, EXECUTOR), seen(&refounded, NodeId(5)));
     assert_eq!(again, Vec::new());
     let moved = Command::SetAddress {

@@ -45,7 +45,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
             let mut world = World::new();
             watched_by(&mut world.state, watchers);
             world.state.membership = Arc::new(membership.clone());
-            if !watchers.contains(&1) && membership.gid != 0 {
+            if !watchers.contains(&1) && membership.cluster_id != 0 {
                 world.forget_instances();
             }
             world.everybody_sees_it_down();
@@ -243,7 +243,7 @@ fn in_another_group_facts_stay_and_opinions_go() {
         let member = world.state.members.remove(&NodeId(1)).unwrap();
         world.state.members.insert(me, member);
         world.state.membership = Arc::new(Membership {
-            gid: 2,
+            cluster_id: 2,
             settled: std::iter::once(name()).collect(),
             ..Membership::default()
         });

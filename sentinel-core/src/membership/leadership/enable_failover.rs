@@ -170,9 +170,11 @@ impl Settling {
             reports
                 .clusters
                 .iter()
-                .filter_map(|other| Some((other.gid, *other.names.get(name)?)))
+                .filter_map(|other| Some((other.cluster_id, *other.names.get(name)?)))
         };
-        let manager = others().find(|(_, is_settled)| *is_settled).map(|(gid, _)| gid);
+        let manager = others()
+            .find(|(_, is_settled)| *is_settled)
+            .map(|(cluster_id, _)| cluster_id);
         let is_managed = listens && (report.hears_other_cluster || manager.is_some());
         let awaits_outsider = (report.has_outsider || others().next().is_some()) && {
             let (since, last) = self.outsiders.entry(name.clone()).or_insert((now, now));
@@ -191,10 +193,10 @@ impl Settling {
         let other = others()
             .next()
             .filter(|_| listens && awaits_outsider)
-            .map(|(gid, _)| gid);
+            .map(|(cluster_id, _)| cluster_id);
         if is_managed || other.is_some() {
             Err(Reason::OtherGroup {
-                gid: manager.or(other),
+                cluster_id: manager.or(other),
             })
         } else if now.ms_since(*disturbed_at) >= QUIET_MS
             || reports.is_complete && !report.has_newcomer && !report.has_outsider
@@ -216,12 +218,12 @@ fn outsiders<'a>(
     counted: impl Iterator<Item = &'a HostPort>,
     now: MonoTime,
 ) -> BTreeSet<KeyHash> {
-    let own = known.raft.gid;
+    let own = known.raft.cluster_id;
     let connected = known.trusted(now).filter(|(key, peer)| {
         let statement = &peer.statement;
         let is_refused =
             !known.raft.config.has(statement.raft_id) && objection(known, *key, peer, now).is_some();
-        (statement.gid != own || is_refused)
+        (statement.cluster_id != own || is_refused)
             && statement.names.get(name).is_some_and(|about| about.watched)
             && !known.is_other_deployment(statement, now)
     });

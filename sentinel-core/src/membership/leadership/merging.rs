@@ -59,11 +59,13 @@ impl Merging {
         let (state, now) = (&known.raft.state, out.now);
         let mut disputed = BTreeSet::new();
         for (key, peer) in known.trusted(now) {
-            let Some(gid) = leaving_cluster(known, peer).filter(|gid| !self.given_up.contains(gid)) else {
+            let Some(cluster_id) =
+                leaving_cluster(known, peer).filter(|cluster_id| !self.given_up.contains(cluster_id))
+            else {
                 continue;
             };
             for name in disputed_by(known, &peer.statement) {
-                self.awaited.insert(key, gid);
+                self.awaited.insert(key, cluster_id);
                 disputed.insert(name);
             }
         }
@@ -87,7 +89,7 @@ impl Merging {
             known
                 .peers
                 .get(key)
-                .is_some_and(|peer| peer.statement.gid == known.raft.gid)
+                .is_some_and(|peer| peer.statement.cluster_id == known.raft.cluster_id)
         };
         let is_merged =
             disputed.is_empty() && (self.awaited.is_empty() || self.awaited.keys().any(has_joined));
@@ -107,21 +109,22 @@ fn leaving_cluster(known: &Knowledge, peer: &Peer) -> Option<u64> {
     if statement.version < MERGE_SINCE {
         return None;
     }
-    if statement.gid == 0 {
+    if statement.cluster_id == 0 {
         let left = statement
             .left
             .last()
             .filter(|left| left.why == LeftBecause::SuccessorMet);
-        return left.map(|left| left.gid);
+        return left.map(|left| left.cluster_id);
     }
-    let yields = !has_leader(statement) || (statement.rank, statement.gid) > (raft.rank, raft.gid);
-    (is_branch(known, statement) && yields).then_some(statement.gid)
+    let yields =
+        !has_leader(statement) || (statement.rank, statement.cluster_id) > (raft.rank, raft.cluster_id);
+    (is_branch(known, statement) && yields).then_some(statement.cluster_id)
 }
 
 /// The masters for which a peer names another address. A member without a Raft leader is usually a retired sentinel with an old
 /// address, and needs ten seconds to leave. It counts only if its master runs.
 fn disputed_by<'a>(known: &'a Knowledge, statement: &'a Statement) -> impl Iterator<Item = &'a MasterName> {
-    let is_remnant = statement.gid != 0 && !has_leader(statement);
+    let is_remnant = statement.cluster_id != 0 && !has_leader(statement);
     statement.names.iter().filter_map(move |(name, about)| {
         let group = known
             .raft
@@ -137,12 +140,12 @@ fn disputed_by<'a>(known: &'a Knowledge, statement: &'a Statement) -> impl Itera
     })
 }
 
-fn is_ancestor(state: &State, gid: u64) -> bool {
-    gid == state.membership.gid || state.membership.predecessors.contains(&gid)
+fn is_ancestor(state: &State, cluster_id: u64) -> bool {
+    cluster_id == state.membership.cluster_id || state.membership.predecessors.contains(&cluster_id)
 }
 
-fn is_relative(state: &State, gid: u64) -> bool {
-    is_ancestor(state, gid) || state.provenance.included.contains_key(&gid)
+fn is_relative(state: &State, cluster_id: u64) -> bool {
+    is_ancestor(state, cluster_id) || state.provenance.included.contains_key(&cluster_id)
 }
 
 fn step(step: MergeStep) -> Command {
@@ -162,18 +165,18 @@ fn take(
         .provenance
         .included
         .keys()
-        .any(|gid| is_relative(ours, *gid));
+        .any(|cluster_id| is_relative(ours, *cluster_id));
     let departure = theirs.provenance.departure.as_ref().filter(|_| is_related);
     // A predecessor's retired member has nothing newer. Its master is one that this cluster has replaced.
     let is_merged = ours.has_merged(theirs);
-    let departure = departure.filter(|departure| !is_merged || !is_ancestor(ours, departure.gid));
+    let departure = departure.filter(|departure| !is_merged || !is_ancestor(ours, departure.cluster_id));
     let Some(departure) = departure else {
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     };
     if ours.understood < MERGE_SINCE {
         out.log(format!(
             "The state of cluster {:016x} is not merged, because a member runs an earlier release. Its changes since the two parted are lost",
-            departure.gid
+            departure.cluster_id
         ));
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     }
@@ -229,7 +232,7 @@ fn conclusion(
     let departure = theirs.provenance.departure.as_ref().filter(|_| offer.is_last);
     let done = departure.map(|departure| MergeStep::Done {
         by: by.clone(),
-        gid: departure.gid,
+        cluster_id: departure.cluster_id,
         included: theirs.provenance.included.clone(),
         current_epoch: theirs.current_epoch,
     });

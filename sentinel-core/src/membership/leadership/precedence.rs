@@ -24,7 +24,12 @@ pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_
         is_joinable && shares_a_master(known, other) && (is_settled || has_precedence(known, other))
     });
     if let Some(other) = target {
-        out.propose(Topic::Dissolve, vec![Command::Dissolve { into: other.gid }]);
+        out.propose(
+            Topic::Dissolve,
+            vec![Command::Dissolve {
+                into: other.cluster_id,
+            }],
+        );
     }
     out.is_proposing(&Topic::Dissolve)
 }
@@ -45,7 +50,7 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
         if let Some(other) = manager(known, reports, master) {
             let command = Command::Suspend {
                 master: master.clone(),
-                other: other.gid,
+                other: other.cluster_id,
             };
             out.propose(Topic::Suspend(master.clone()), vec![command]);
         }
@@ -65,10 +70,13 @@ pub(super) struct Resumption(Hold);
 impl Resumption {
     pub(super) fn step(&mut self, known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
         let suspended = known.raft.state.membership.suspended.iter();
-        let orphaned = suspended.filter(|(master, gid)| {
+        let orphaned = suspended.filter(|(master, cluster_id)| {
             // Members that cannot be reached count only if they are enough to fail over.
             let heard = known.hellos.senders().filter(|(name, key, sender)| {
-                name == master && sender.gid == **gid && sender.is_shared && known.peers.find(**key).is_none()
+                name == master
+                    && sender.cluster_id == **cluster_id
+                    && sender.is_shared
+                    && known.peers.find(**key).is_none()
             });
             let odown_quorum = known
                 .raft
@@ -76,7 +84,7 @@ impl Resumption {
                 .groups
                 .get(*master)
                 .map_or(1, |group| group.options.odown_quorum);
-            is_cluster(**gid)
+            is_cluster(**cluster_id)
                 && manager(known, reports, master).is_none()
                 && heard.count() < odown_quorum as usize
         });
@@ -91,7 +99,7 @@ impl Resumption {
 
 fn has_precedence(known: &Knowledge, other: &MetGroup) -> bool {
     let raft = &known.raft;
-    let wins_tie = other.gid < raft.gid && !known.mutants.has(Mutant::RankAlone);
+    let wins_tie = other.cluster_id < raft.cluster_id && !known.mutants.has(Mutant::RankAlone);
     other.rank < raft.rank || other.rank == raft.rank && wins_tie || known.mutants.has(Mutant::NoOrder)
 }
 

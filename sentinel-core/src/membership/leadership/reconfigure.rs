@@ -72,7 +72,7 @@ fn newcomer(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, &Peer)> {
     known.trusted(now).find(|(key, peer)| {
         let (statement, node) = (&peer.statement, peer.statement.raft_id);
         let record = raft.state.members.get(&node);
-        statement.gid == raft.gid
+        statement.cluster_id == raft.cluster_id
             && node != raft.raft_id
             && !(raft.config.has(node) && record.is_some())
             // An older release could not read the log.
@@ -116,7 +116,7 @@ fn change_for(
         return Some(ConfigChange::RemoveLearner(learner));
     };
     let peer = known.peers.get(&member.key)?;
-    let is_stable = (peer.statement.gid, peer.statement.raft_id) == (raft.gid, learner)
+    let is_stable = (peer.statement.cluster_id, peer.statement.raft_id) == (raft.cluster_id, learner)
         && now.ms_since(peer.since) >= PROMOTE_MS;
     let is_caught_up = |at: &u64| {
         *at >= raft.committed

@@ -51,25 +51,26 @@ impl Reports {
         };
         reports.add(known, own, true);
         for statement in known.peers.statements() {
-            if statement.gid == raft.gid && reports.connected.contains(&statement.raft_id) {
+            if statement.cluster_id == raft.cluster_id && reports.connected.contains(&statement.raft_id) {
                 reports.add(known, statement, false);
             }
         }
         reports.add_admitted(known, now);
         // A predecessor has ended, unless an automatic recovery left it its precedence.
         let has_ended = |other: &MetGroup| {
-            raft.state.membership.predecessors.contains(&other.gid) && other.rank >= raft.rank
+            raft.state.membership.predecessors.contains(&other.cluster_id) && other.rank >= raft.rank
         };
         // While the cluster forms, only the Raft leader knows whom it has refused.
         let is_unrelated = |other: &MetGroup| {
             let mut statements = known.peers.statements();
             !raft.settle_in_log
-                && statements
-                    .any(|statement| statement.gid == other.gid && known.is_other_deployment(statement, now))
+                && statements.any(|statement| {
+                    statement.cluster_id == other.cluster_id && known.is_other_deployment(statement, now)
+                })
         };
         reports
             .clusters
-            .retain(|other| other.gid != raft.gid && !has_ended(other) && !is_unrelated(other));
+            .retain(|other| other.cluster_id != raft.cluster_id && !has_ended(other) && !is_unrelated(other));
         reports
     }
 
@@ -77,7 +78,8 @@ impl Reports {
     fn add_admitted(&mut self, known: &Knowledge, now: MonoTime) {
         for (key, peer) in known.trusted(now) {
             let statement = &peer.statement;
-            let is_new = statement.gid == known.raft.gid && !known.raft.config.has(statement.raft_id);
+            let is_new =
+                statement.cluster_id == known.raft.cluster_id && !known.raft.config.has(statement.raft_id);
             if is_new && now.ms_since(peer.since) < ABSENT_MS && objection(known, key, peer, now).is_none() {
                 for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
                     self.masters.entry(name.clone()).or_default().has_newcomer = true;

@@ -42,7 +42,7 @@ pub(super) struct Leaving {
 pub(super) enum Transition {
     Bootstrap(BootstrapCause),
     Enter {
-        gid: u64,
+        cluster_id: u64,
         rank: u64,
     },
     Leave(LeftBecause),
@@ -63,7 +63,7 @@ impl Default for Phase {
 impl Phase {
     /// The first phase in the cluster that Raft reports.
     pub(super) fn new(raft: &RaftFacts, request: JoinRequest) -> Self {
-        match raft.gid {
+        match raft.cluster_id {
             0 => Self::default(),
             _ => Self::Joining(Joining::new(request)).with_log(raft.has_log),
         }
@@ -117,7 +117,7 @@ impl Phase {
                 });
                 (Effect::Bootstrap { by, base, member }, true)
             }
-            Transition::Enter { gid, rank } => (Effect::Enter { gid, rank }, false),
+            Transition::Enter { cluster_id, rank } => (Effect::Enter { cluster_id, rank }, false),
             Transition::Leave(why) => (Effect::Leave { why, others }, false),
             Transition::Rebuild(other) => (
                 Effect::Rebuild {
@@ -159,7 +159,7 @@ impl Phase {
         request.asked_at = None;
         (
             Self::new(raft, request),
-            matches!(self, Self::Leaving(leaving) if leaving.has_file && raft.gid != 0),
+            matches!(self, Self::Leaving(leaving) if leaving.has_file && raft.cluster_id != 0),
         )
     }
 
@@ -202,7 +202,7 @@ fn other_members(known: &Knowledge, request: &JoinRequest) -> Vec<HostPort> {
     let fellows = known
         .peers
         .iter()
-        .filter(|(_, peer)| peer.statement.gid == raft.gid);
+        .filter(|(_, peer)| peer.statement.cluster_id == raft.cluster_id);
     others.extend(fellows.map(|(_, peer)| &peer.address));
     others.extend(request.admitted_by.iter().map(|(address, _)| address));
     others.remove(&known.address);

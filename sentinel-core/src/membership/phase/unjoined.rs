@@ -44,7 +44,7 @@ impl Unjoined {
         if let Some((key, target)) = best_cluster(known, now)
             && self.offering.step(known, target, out)
         {
-            self.request.ask(known, (key, target.gid), out);
+            self.request.ask(known, (key, target.cluster_id), out);
         }
         let peers: BTreeSet<PublicKey> = known.unjoined_peers(now).map(|(key, _)| key).collect();
         self.waiting_since = (!peers.is_empty()).then(|| self.waiting_since.unwrap_or(now));
@@ -112,8 +112,8 @@ fn hears_of_a_settled_cluster(known: &Knowledge, now: MonoTime) -> bool {
             .group
             .as_ref()
             .is_some_and(|cluster| cluster.settle_in_log)
-            && !known.refusals.is_refused_by(statement.gid, now)
-            || statement.gid == 0
+            && !known.refusals.is_refused_by(statement.cluster_id, now)
+            || statement.cluster_id == 0
                 && statement
                     .names
                     .iter()
@@ -136,11 +136,14 @@ fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
             .iter()
             .any(|(name, about)| about.settled && known.watches(name))
     };
-    known.hellos.senders().any(|(_, _, sender)| sender.gid != 0)
+    known
+        .hellos
+        .senders()
+        .any(|(_, _, sender)| sender.cluster_id != 0)
         || known.peers.statements().any(is_survivor)
         || known
             .trusted(now)
-            .any(|(key, peer)| peer.statement.gid != 0 && known.is_related(key, peer))
+            .any(|(key, peer)| peer.statement.cluster_id != 0 && known.is_related(key, peer))
 }
 
 /// Whether a master has quorum 1, and no other sentinel is heard or expected.

@@ -5,12 +5,12 @@ use sentinel_proto::peer::MetGroup;
 use super::*;
 
 /// What number 3, a member of group 50, says when it met that group.
-fn met(gid: u64, settled: bool) -> Statement {
+fn met(cluster_id: u64, settled: bool) -> Statement {
     let mut statement = said(3, 50);
     if let Some(group) = &mut statement.group {
         group.met = vec![MetGroup {
-            rank: gid,
-            gid,
+            rank: cluster_id,
+            cluster_id,
             names: BTreeMap::from([(name(), settled)]),
             joinable: true,
         }];

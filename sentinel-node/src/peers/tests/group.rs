@@ -7,8 +7,8 @@ use sentinel_proto::peer::JoinRefusal;
 use super::*;
 
 /// Both are connected, and each is on the other's roll if it is named here.
-async fn pair_of(gids: (u64, u64), one_knows_two: bool) -> (Stack, Stack) {
-    let (one, two, addresses) = two(gids.0, gids.1).await;
+async fn pair_of(cluster_ids: (u64, u64), one_knows_two: bool) -> (Stack, Stack) {
+    let (one, two, addresses) = two(cluster_ids.0, cluster_ids.1).await;
     let both = [(1, &addresses[0]), (2, &addresses[1])];
     let of_one = if one_knows_two { &both[..] } else { &both[..1] };
     one.peers.set_roll(roll(1, of_one));
@@ -17,8 +17,8 @@ async fn pair_of(gids: (u64, u64), one_knows_two: bool) -> (Stack, Stack) {
 }
 
 /// Whatever was sent before this has arrived by then.
-async fn statement_arrives(from: &Stack, to: &Stack, gid: u64, rank: u64) {
-    let mut new = statement(from.n, gid);
+async fn statement_arrives(from: &Stack, to: &Stack, cluster_id: u64, rank: u64) {
+    let mut new = statement(from.n, cluster_id);
     new.rank = rank;
     from.peers.say(Arc::new(new.clone()));
     wait_for("the statement is there", || {

@@ -22,12 +22,12 @@ async fn connect(address: &HostPort) -> TcpStream {
 }
 
 /// Asks for the upgrade; the reply is still to be read.
-async fn ask(address: &HostPort, version: &str, gid: &str) -> TcpStream {
+async fn ask(address: &HostPort, version: &str, cluster_id: &str) -> TcpStream {
     let mut stream = connect(address).await;
     let request = format!(
-        "*4\r\n$8\r\nSENTINEL\r\n$4\r\nPEER\r\n${}\r\n{version}\r\n${}\r\n{gid}\r\n",
+        "*4\r\n$8\r\nSENTINEL\r\n$4\r\nPEER\r\n${}\r\n{version}\r\n${}\r\n{cluster_id}\r\n",
         version.len(),
-        gid.len()
+        cluster_id.len()
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     stream
@@ -265,11 +265,11 @@ async fn another_version_is_refused_by_name_and_so_is_a_strange_group() {
         text.starts_with("-ERR sentinels of this build speak version 2"),
         "{text}"
     );
-    for gid in ["x", "00000000000000", "000000000000000g", "+000000000000007"] {
-        let text = rest(ask(&address, &PEER_VERSION.to_string(), gid).await).await;
+    for cluster_id in ["x", "00000000000000", "000000000000000g", "+000000000000007"] {
+        let text = rest(ask(&address, &PEER_VERSION.to_string(), cluster_id).await).await;
         assert!(
             String::from_utf8_lossy(&text).starts_with("-ERR the cluster ID"),
-            "{gid}"
+            "{cluster_id}"
         );
     }
     upgraded(&address).await;

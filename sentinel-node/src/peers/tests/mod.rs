@@ -118,11 +118,12 @@ impl PeerPorts for Recorder {
             seen.lines.insert(address, is);
         });
     }
-    fn asked_join(&self, key: PublicKey, gid: u64) {
-        self.0.send_modify(|seen| seen.asked.push((key, gid)));
+    fn asked_join(&self, key: PublicKey, cluster_id: u64) {
+        self.0.send_modify(|seen| seen.asked.push((key, cluster_id)));
     }
-    fn join_answer(&self, key: PublicKey, gid: u64, answer: JoinAnswer) {
-        self.0.send_modify(|seen| seen.answers.push((key, gid, answer)));
+    fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer) {
+        self.0
+            .send_modify(|seen| seen.answers.push((key, cluster_id, answer)));
     }
     fn copied(&self, address: HostPort) {
         self.0.send_modify(|seen| seen.copied.push(address));
@@ -229,13 +230,13 @@ fn settings(n: u8, port: u16) -> PeerSettings {
     }
 }
 
-fn statement(n: u8, gid: u64) -> Statement {
+fn statement(n: u8, cluster_id: u64) -> Statement {
     Statement {
         version: sentinel_proto::peer::PEER_VERSION,
         myid: id(n),
         raft_id: NodeId(n.into()),
-        gid,
-        rank: gid,
+        cluster_id,
+        rank: cluster_id,
         left: Vec::new(),
         watches_all: false,
         names: BTreeMap::new(),
@@ -257,7 +258,7 @@ fn roll(me: u8, members: &[(u8, &HostPort)]) -> Arc<Roll> {
         (NodeId((*n).into()), entry)
     };
     Arc::new(Roll {
-        gid: 7,
+        cluster_id: 7,
         me: NodeId(me.into()),
         members: members.iter().map(entry).collect(),
         extra: BTreeMap::new(),
@@ -265,9 +266,9 @@ fn roll(me: u8, members: &[(u8, &HostPort)]) -> Arc<Roll> {
 }
 
 /// Starts node `n`, which says that it is of group `gid`; with [`front_door`] in front.
-fn start(n: u8, settings: PeerSettings, gid: u64, listener: TcpListener) -> Stack {
+fn start(n: u8, settings: PeerSettings, cluster_id: u64, listener: TcpListener) -> Stack {
     let stack = start_without_door(n, settings);
-    stack.peers.say(Arc::new(statement(n, gid)));
+    stack.peers.say(Arc::new(statement(n, cluster_id)));
     let door = tokio::spawn(front_door(listener, stack.peers.clone()));
     stack.door.abort();
     replace_door(stack, door)
@@ -381,10 +382,20 @@ async fn group() -> (Vec<Stack>, Vec<HostPort>) {
 }
 
 /// Two stacks that need not know each other: the second one dials the first.
-async fn two(first_gid: u64, second_gid: u64) -> (Stack, Stack, Vec<HostPort>) {
+async fn two(first_cluster_id: u64, second_cluster_id: u64) -> (Stack, Stack, Vec<HostPort>) {
     let (mut doors, addresses) = listeners(2).await;
-    let one = start(1, settings(1, addresses[0].port), first_gid, doors.remove(0));
-    let two = start(2, settings(2, addresses[1].port), second_gid, doors.remove(0));
+    let one = start(
+        1,
+        settings(1, addresses[0].port),
+        first_cluster_id,
+        doors.remove(0),
+    );
+    let two = start(
+        2,
+        settings(2, addresses[1].port),
+        second_cluster_id,
+        doors.remove(0),
+    );
     two.dial(&addresses[..1]);
     wait_for("both met", || one.is_met(2) && two.is_met(1)).await;
     (one, two, addresses)
