@@ -26,9 +26,9 @@ impl super::Engine {
         self.core.refresh.forget_hashes();
         self.core.presence = Presence::default();
         self.core.proposed_epoch = self.core.state.current_epoch;
-        for soft in self.core.groups.values_mut() {
-            soft.opinions.clear();
-            soft.proposing = Proposing::default();
+        for observations in self.core.groups.values_mut() {
+            observations.opinions.clear();
+            observations.proposing = Proposing::default();
         }
         for executor in self.executor.all() {
             executor.forget_plan();
@@ -53,32 +53,33 @@ impl super::Engine {
                 continue;
             };
             let before = self.core.state.groups.get(name);
-            let soft = self.core.groups.entry(name.clone()).or_default();
-            let (opinions, executor) = (soft.opinions.len(), self.executor.group(name));
+            let observations = self.core.groups.entry(name.clone()).or_default();
+            let (opinions, executor) = (observations.opinions.len(), self.executor.group(name));
             match before {
                 Some(before) if other_cluster_id => {
-                    soft.change_cluster(group, before.address == group.address, now);
+                    observations.change_cluster(group, before.address == group.address, now);
                     executor.forget_plan();
                 }
-                _ if soft.incarnation != group.incarnation => {
-                    soft.begin(group, now);
+                _ if observations.incarnation != group.incarnation => {
+                    observations.begin(group, now);
                     *executor = Default::default();
                 }
-                _ if soft.config_epoch != group.config_epoch => executor.forget_repairs(None),
+                _ if observations.config_epoch != group.config_epoch => executor.forget_repairs(None),
                 _ => {}
             }
             // The listing may be older than a replica's removal, and would bring it back. The master's monitor lists anew.
-            if let Some((before, (_, listing))) =
-                before.zip(soft.listed.as_mut()).filter(|_| !other_cluster_id)
+            if let Some((before, (_, listing))) = before
+                .zip(observations.listed.as_mut())
+                .filter(|_| !other_cluster_id)
             {
                 listing
                     .replicas
                     .retain(|server| group.has_server(server) || !before.has_server(server));
             }
-            soft.evaluation.invalidate();
-            soft.follow(group, now);
-            executor.follow(group, soft, now);
-            if soft.opinions.len() < opinions {
+            observations.evaluation.invalidate();
+            observations.follow(group, now);
+            executor.follow(group, observations, now);
+            if observations.opinions.len() < opinions {
                 self.core.refresh.forget_hashes();
             }
         }
@@ -109,8 +110,8 @@ impl super::Engine {
         let later = self.core.awaited.split_off(&index.saturating_add(1));
         let names = std::mem::replace(&mut self.core.awaited, later).into_values();
         let waited = |name: &MasterName| {
-            self.core.groups.get_mut(name).is_some_and(|soft| {
-                let recorded = soft.proposing.see(index);
+            self.core.groups.get_mut(name).is_some_and(|observations| {
+                let recorded = observations.proposing.see(index);
                 self.executor.group(name).proposing().see(index) || recorded
             })
         };

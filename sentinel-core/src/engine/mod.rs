@@ -33,7 +33,7 @@ use crate::decide::groups::proposal::{Proposer, Proposing};
 use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Away;
-use crate::decide::groups::{GroupSoft, GroupsEffect, GroupsInput, Times};
+use crate::decide::groups::{GroupObservations, GroupsEffect, GroupsInput, Times};
 use crate::decide::quorum::{heard, next_to_forget};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{CROWD, Conditions, Periods};
@@ -96,7 +96,7 @@ impl Engine {
 
     /// Soft state by group.
     #[must_use]
-    pub fn groups(&self) -> &BTreeMap<MasterName, Box<GroupSoft>> {
+    pub fn groups(&self) -> &BTreeMap<MasterName, Box<GroupObservations>> {
         &self.core.groups
     }
 
@@ -207,7 +207,7 @@ impl Engine {
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),
             GroupsInput::Listed(name, by, listing) => {
-                self.tell(name, |soft| soft.listed = Some((by, listing)))
+                self.tell(name, |observations| observations.listed = Some((by, listing)))
             }
             GroupsInput::Proposed(name, proposer, answer) => {
                 self.answered(&name, proposer, answer, now);
@@ -229,7 +229,9 @@ impl Engine {
                 Touched::One(guard.master)
             }
             GroupsInput::Ask { number, wish } => self.take_wish(number, wish, effects),
-            GroupsInput::Surveyed(name, on, found) => self.tell(name, |soft| soft.surveyed = (on, found)),
+            GroupsInput::Surveyed(name, on, found) => {
+                self.tell(name, |observations| observations.surveyed = (on, found))
+            }
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
             GroupsInput::Arm(crashes) => {
                 self.core.armed = crashes;
@@ -247,7 +249,7 @@ impl Engine {
         if let Some(executor) = self.executor.get(&name) {
             executor.forget_repairs(Some(address));
         }
-        self.tell(name, |soft| soft.forget_instance(address))
+        self.tell(name, |observations| observations.forget_instance(address))
     }
 
     fn take_drained(&mut self, name: MasterName, failover_epoch: u64) -> Touched {
@@ -288,7 +290,7 @@ impl Engine {
         facts: Arc<InstanceFacts>,
         (now, wall): (MonoTime, WallTime),
     ) -> Touched {
-        let Some(soft) = self.core.groups.get_mut(&name) else {
+        let Some(observations) = self.core.groups.get_mut(&name) else {
             return Touched::None;
         };
         let is_master = || {
@@ -298,11 +300,14 @@ impl Engine {
                 .get(&name)
                 .is_some_and(|g| g.address == facts.address)
         };
-        if soft.chronicle.awaits_write(now) && is_master() {
-            soft.chronicle.look_for_write(&facts, wall);
+        if observations.chronicle.awaits_write(now) && is_master() {
+            observations.chronicle.look_for_write(&facts, wall);
         }
-        self.core.away.note(soft.instances.get(&facts.address), &facts);
-        match soft.take_facts(facts) || soft.is_attended() || !self.executor.is_at_rest(&name) {
+        self.core
+            .away
+            .note(observations.instances.get(&facts.address), &facts);
+        match observations.take_facts(facts) || observations.is_attended() || !self.executor.is_at_rest(&name)
+        {
             true => Touched::One(name),
             // Nothing new of a group for which nothing is done: its turn comes.
             false => Touched::None,
@@ -317,8 +322,8 @@ impl Engine {
         progress: Progress,
         (now, wall): (MonoTime, WallTime),
     ) -> Option<MasterName> {
-        let soft = self.core.groups.get_mut(&name)?;
-        let facts = soft.instances.get_mut(address)?;
+        let observations = self.core.groups.get_mut(&name)?;
+        let facts = observations.instances.get_mut(address)?;
         facts.go_on(progress);
         let is_master = || {
             self.core
@@ -327,10 +332,10 @@ impl Engine {
                 .get(&name)
                 .is_some_and(|g| g.address == *address)
         };
-        if soft.chronicle.awaits_write(now) && is_master() {
-            soft.chronicle.look_for_write(facts, wall);
+        if observations.chronicle.awaits_write(now) && is_master() {
+            observations.chronicle.look_for_write(facts, wall);
         }
-        (soft.is_attended() || !self.executor.is_at_rest(&name)).then_some(name)
+        (observations.is_attended() || !self.executor.is_at_rest(&name)).then_some(name)
     }
 
     fn take_state(
@@ -341,14 +346,15 @@ impl Engine {
     ) -> Touched {
         let touched = self.adopt(state, now);
         for name in &touched {
-            if let Some((soft, group)) = self
+            if let Some((observations, group)) = self
                 .core
                 .groups
                 .get_mut(name)
                 .zip(self.core.state.groups.get(name))
             {
-                soft.chronicle
-                    .follow(group, soft.instances.get(&group.address), (now, wall));
+                observations
+                    .chronicle
+                    .follow(group, observations.instances.get(&group.address), (now, wall));
             }
         }
         // What sentinels said about a former master is gone.
@@ -359,8 +365,8 @@ impl Engine {
     /// Answers to proposals that were made under another raft_leader may never come.
     fn take_role(&mut self, raft_leader: Option<NodeId>, has_majority: bool) -> Touched {
         (self.core.raft_leader, self.core.has_majority) = (raft_leader, has_majority);
-        for soft in self.core.groups.values_mut() {
-            soft.proposing = Proposing::default();
+        for observations in self.core.groups.values_mut() {
+            observations.proposing = Proposing::default();
         }
         for executor in self.executor.all() {
             *executor.proposing() = Proposing::default();
@@ -368,7 +374,7 @@ impl Engine {
         Touched::All
     }
 
-    fn tell(&mut self, name: MasterName, change: impl FnOnce(&mut GroupSoft)) -> Touched {
+    fn tell(&mut self, name: MasterName, change: impl FnOnce(&mut GroupObservations)) -> Touched {
         self.core.groups.get_mut(&name).map(Box::as_mut).map(change);
         Touched::One(name)
     }
@@ -376,13 +382,16 @@ impl Engine {
     fn answered(&mut self, name: &MasterName, proposer: Proposer, answer: Option<u64>, now: MonoTime) {
         let mut others = self.core.groups.iter().filter(|(other, _)| *other != name);
         let opens = proposer == Proposer::Judge;
-        if opens && answer.is_none() && !others.any(|(_, soft)| soft.proposing.busy(now).is_some()) {
+        if opens
+            && answer.is_none()
+            && !others.any(|(_, observations)| observations.proposing.busy(now).is_some())
+        {
             // No epoch is on its way any more: the next proposal need not leave a gap.
             self.core.proposed_epoch = self.core.state.current_epoch;
         }
-        if let Some(soft) = self.core.groups.get_mut(name) {
+        if let Some(observations) = self.core.groups.get_mut(name) {
             let slot = match proposer {
-                Proposer::Judge => &mut soft.proposing,
+                Proposer::Judge => &mut observations.proposing,
                 Proposer::Executor => self.executor.group(name).proposing(),
             };
             *slot = Proposing::answered(answer, self.core.state.last_applied, now);
@@ -408,9 +417,9 @@ impl Engine {
         self.core.judge(&group, now, wall, changed, effects);
         let wake = self.executor.look(&mut self.core, name, (now, wall), effects);
         let leads = self.core.leads();
-        if let Some(soft) = self.core.groups.get(name) {
-            let forgotten = next_to_forget(&group, soft, now);
-            let next = soft
+        if let Some(observations) = self.core.groups.get(name) {
+            let forgotten = next_to_forget(&group, observations, now);
+            let next = observations
                 .next_look(leads, self.executor.is_at_rest(name), now)
                 .into_iter()
                 .chain(forgotten);
@@ -419,7 +428,7 @@ impl Engine {
     }
 }
 
-impl GroupSoft {
+impl GroupObservations {
     fn forget_instance(&mut self, instance: &HostPort) {
         self.evaluation.invalidate();
         self.instances.remove(instance);

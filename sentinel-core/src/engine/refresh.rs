@@ -13,7 +13,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::digests::hashed;
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::decide::quorum::show;
 use crate::observe::odown::OPINION_REFRESH_MS;
 use crate::time::MonoTime;
@@ -34,17 +34,20 @@ impl GroupsCore {
         let is_echoed = self.groups.len() > FEW && self.say_digest(now, effects);
         // Who has ceased to match may have missed a turn already. Else every other turn is in time.
         let is_urgent = std::mem::replace(&mut self.refresh.was_echoed, is_echoed);
-        let is_repeated = |name: &MasterName, soft: &GroupSoft| {
+        let is_repeated = |name: &MasterName, observations: &GroupObservations| {
             let is_odd = || name.as_str().bytes().fold(0, |sum, byte| sum ^ byte) & 1 == 1;
-            soft.is_suspect() || !is_echoed && (is_urgent || is_odd() == self.refresh.is_odd_turn)
+            observations.is_suspect() || !is_echoed && (is_urgent || is_odd() == self.refresh.is_odd_turn)
         };
         sent.retain(|o| {
             self.groups
                 .get(&o.master)
-                .is_none_or(|soft| !is_repeated(&o.master, soft))
+                .is_none_or(|observations| !is_repeated(&o.master, observations))
         });
-        let groups = self.groups.iter().filter(|(name, soft)| is_repeated(name, soft));
-        for (opinion, formed) in groups.filter_map(|(_, soft)| soft.opinions.get(&self.me)) {
+        let groups = self
+            .groups
+            .iter()
+            .filter(|(name, observations)| is_repeated(name, observations));
+        for (opinion, formed) in groups.filter_map(|(_, observations)| observations.opinions.get(&self.me)) {
             let mut opinion = opinion.clone();
             age(&mut opinion, now.ms_since(*formed));
             sent.push(opinion);
@@ -81,7 +84,7 @@ impl GroupsCore {
         let opinions = self
             .groups
             .values_mut()
-            .filter_map(|soft| soft.opinions.get_mut(&from));
+            .filter_map(|observations| observations.opinions.get_mut(&from));
         for (opinion, at) in opinions.filter(|(opinion, _)| opinion.is_calm()) {
             age(opinion, now.ms_since(std::mem::replace(at, now)));
         }
@@ -91,7 +94,11 @@ impl GroupsCore {
     fn hash_of(&mut self, node: NodeId) -> u64 {
         let anew = || {
             let mut hasher = DefaultHasher::new();
-            for (opinion, _) in self.groups.values().filter_map(|soft| soft.opinions.get(&node)) {
+            for (opinion, _) in self
+                .groups
+                .values()
+                .filter_map(|observations| observations.opinions.get(&node))
+            {
                 (&opinion.master, hashed(opinion)).hash(&mut hasher);
             }
             hasher.finish()

@@ -93,7 +93,7 @@ impl Pair {
             .core
             .groups
             .values()
-            .filter_map(|soft| soft.opinions.get(&NODES[0]));
+            .filter_map(|observations| observations.opinions.get(&NODES[0]));
         heard
             .filter(|(_, at)| self.now.ms_since(*at) <= OPINION_TTL_MS)
             .map(|(opinion, _)| opinion)

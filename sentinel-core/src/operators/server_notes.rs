@@ -6,7 +6,7 @@ use crate::commit::Group;
 use crate::decide::data::protection::{Overwrite, overwrite};
 use crate::decide::data::selection::better_than_master;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::decide::groups::GroupSoft;
+use crate::decide::groups::GroupObservations;
 use crate::model::instance::ReplicationLink;
 use crate::time::MonoTime;
 
@@ -38,8 +38,8 @@ enum Matter {
 /// A replica tries to connect once a second.
 const LINK_DOWN_MS: u64 = 5_000;
 
-fn is_link_down(group: &Group, soft: &GroupSoft, server: &HostPort, now: MonoTime) -> bool {
-    let facts = soft.instances.get(server).filter(|facts| facts.connected);
+fn is_link_down(group: &Group, observations: &GroupObservations, server: &HostPort, now: MonoTime) -> bool {
+    let facts = observations.instances.get(server).filter(|facts| facts.connected);
     facts
         .and_then(|facts| facts.report.as_ref())
         .is_some_and(|report| {
@@ -50,12 +50,17 @@ fn is_link_down(group: &Group, soft: &GroupSoft, server: &HostPort, now: MonoTim
         })
 }
 
-pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Vec<Remark> {
+pub(super) fn remarks(
+    group: &Group,
+    observations: &GroupObservations,
+    now: MonoTime,
+    wall: WallTime,
+) -> Vec<Remark> {
     // In the middle of a failover the next report says otherwise.
     if group.plan.is_some() {
         return Vec::new();
     }
-    let view = soft.view(group, now, wall);
+    let view = observations.view(group, now, wall);
     let parked = group.lineage.parked.as_ref().map(|_| Remark {
         server: group.address.clone(),
         matter: Matter::Parked(better_than_master(&view).cloned()),
@@ -88,7 +93,7 @@ pub(super) fn remarks(group: &Group, soft: &GroupSoft, now: MonoTime, wall: Wall
     let unlinked = group
         .replicas
         .keys()
-        .filter(|server| view.is_master(&group.address) && is_link_down(group, soft, server, now));
+        .filter(|server| view.is_master(&group.address) && is_link_down(group, observations, server, now));
     let unlinked = unlinked.map(|server| Remark {
         server: server.clone(),
         matter: Matter::LinkDown,

@@ -17,7 +17,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use super::server_notes::{Remark, remarks};
 use crate::commit::disabled::standstill;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
-use crate::decide::groups::GroupSoft;
+use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::Hold;
 use crate::decide::groups::candidates::Occasion;
@@ -135,21 +135,21 @@ impl GroupsCore {
     #[must_use]
     pub fn explain(&self, name: &MasterName, now: MonoTime, wall: WallTime) -> Option<Explanation> {
         let group = self.state.groups.get(name)?;
-        let soft = self.groups.get(name)?;
-        let stage = match (&group.plan, soft.odown.since()) {
+        let observations = self.groups.get(name)?;
+        let stage = match (&group.plan, observations.odown.since()) {
             (Some(plan), _) if !matches!(plan.phase, Phase::Switched { .. }) => Stage::FailingOver,
             (_, Some(_)) => Stage::Down,
-            _ if soft.opinions.values().any(|(o, _)| o.down) => Stage::Suspect,
+            _ if observations.opinions.values().any(|(o, _)| o.down) => Stage::Suspect,
             _ if group.lineage.parked.is_some() => Stage::Parked,
             _ => Stage::Healthy,
         };
         let subject = match stage {
-            Stage::Healthy | Stage::Parked | Stage::Suspect => &died(group, soft, now),
-            Stage::Down | Stage::FailingOver => soft,
+            Stage::Healthy | Stage::Parked | Stage::Suspect => &died(group, observations, now),
+            Stage::Down | Stage::FailingOver => observations,
         };
         let rules = match stage {
             Stage::FailingOver => self.cannot_commit(),
-            _ => self.held(group, soft, subject, now, wall),
+            _ => self.held(group, observations, subject, now, wall),
         };
         let until_ms = rules
             .as_ref()
@@ -160,21 +160,21 @@ impl GroupsCore {
                 .refused
                 .retain(|refusal| refusal.reason != RefusalReason::Awaiting);
         }
-        let master = soft.instances.get(&group.address);
+        let master = observations.instances.get(&group.address);
         Some(Explanation {
             master: name.clone(),
             address: group.address.clone(),
             stage,
             master_answers: master
                 .is_some_and(|facts| facts.is_reachable(now, crate::deadlines::ANSWERING_MS)),
-            agreeing: soft.odown.agreeing(),
+            agreeing: observations.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
             forecast,
             obstacle: rules,
             until_ms,
-            guarantee: crate::decide::quorum::sync::guarantee(&self.state, group, soft, now, wall)
+            guarantee: crate::decide::quorum::sync::guarantee(&self.state, group, observations, now, wall)
                 .filter(|_| watches_here(&self.state, self.me, name)),
-            remarks: remarks(group, soft, now, wall),
+            remarks: remarks(group, observations, now, wall),
         })
     }
 
@@ -207,8 +207,8 @@ impl GroupsCore {
     fn held(
         &self,
         group: &Group,
-        soft: &GroupSoft,
-        subject: &GroupSoft,
+        observations: &GroupObservations,
+        subject: &GroupObservations,
         now: MonoTime,
         wall: WallTime,
     ) -> Option<Obstacle> {
@@ -229,14 +229,14 @@ impl GroupsCore {
         let watchers = self.state.members.keys().copied();
         let watchers = watchers.filter(|node| counts(&self.state, self.me, *node, name) && is_there(*node));
         let present = u32::try_from(watchers.count()).unwrap_or(u32::MAX);
-        if present < odown_quorum && soft.odown.since().is_none() {
+        if present < odown_quorum && observations.odown.since().is_none() {
             return Some(Obstacle::TooFewSentinels {
                 present,
                 odown_quorum,
             });
         }
         if group.replicas.is_empty() {
-            let misnamed = soft
+            let misnamed = observations
                 .listed
                 .as_ref()
                 .and_then(|(_, listing)| listing.misnamed.clone());
@@ -251,7 +251,10 @@ impl GroupsCore {
             round_trip_ms: self.infrastructure.round_trip_ms,
         };
         // What the raft_leader waits for at this moment is said as it said it; others ask the same rules.
-        let said = soft.hold.clone().filter(|_| soft.odown.since().is_some());
+        let said = observations
+            .hold
+            .clone()
+            .filter(|_| observations.odown.since().is_some());
         let odown_since = subject.odown.since().unwrap_or(now);
         let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
         Some(match said.or_else(asked)? {
@@ -273,7 +276,7 @@ impl GroupsCore {
         &self,
         obstacle: &Obstacle,
         group: &Group,
-        soft: &GroupSoft,
+        observations: &GroupObservations,
         (now, wall): (MonoTime, WallTime),
     ) -> Option<u64> {
         let rests = |server: &HostPort| {
@@ -286,14 +289,18 @@ impl GroupsCore {
         match hold {
             Hold::MasterRests => rests(&group.address),
             Hold::ReplicaRests(replica) => rests(replica),
-            Hold::Backoff => soft.backoff.not_before().map(|at| at.ms_since(now)),
+            Hold::Backoff => observations.backoff.not_before().map(|at| at.ms_since(now)),
             Hold::Reports => Some(REPORT_PATIENCE_MS),
             Hold::Awaiting(_) | Hold::AwaitingElsewhere => {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
             Hold::Unsettled(_) => {
-                let at =
-                    crate::observe::repair_delay::settled_at(group, soft.config_since, self.presence, true);
+                let at = crate::observe::repair_delay::settled_at(
+                    group,
+                    observations.config_since,
+                    self.presence,
+                    true,
+                );
                 at.map(|at| at.ms_since(now))
             }
             Hold::Witness(_)
@@ -308,22 +315,24 @@ impl GroupsCore {
 }
 
 /// The facts as they would be if the master had died a moment ago, and the replicas had said so.
-fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
-    let mut soft = soft.clone();
+fn died(group: &Group, observations: &GroupObservations, now: MonoTime) -> GroupObservations {
+    let mut observations = observations.clone();
     // Reports have been waited for, and what the replicas hold since.
-    let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&soft);
-    soft.odown.assume_since(MonoTime(now.0.saturating_sub(patience)));
+    let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&observations);
+    observations
+        .odown
+        .assume_since(MonoTime(now.0.saturating_sub(patience)));
     // ... and every sentinel has noticed.
-    for (_, (opinion, at)) in &mut soft.opinions {
+    for (_, (opinion, at)) in &mut observations.opinions {
         (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);
         *at = now;
         // Under `durability sync`, the others counted on the master to vouch for restarted replicas.
-        if group.ledger.is_some() && soft.instances.get(&group.address).is_some() {
+        if group.ledger.is_some() && observations.instances.get(&group.address).is_some() {
             opinion.promotable_replicas = 0;
         }
     }
-    let stream = Stream::of(&soft, now);
-    for (address, facts) in soft.instances.iter_mut() {
+    let stream = Stream::of(&observations, now);
+    for (address, facts) in observations.instances.iter_mut() {
         if *address == group.address {
             facts.connected = false;
             facts.class = EvidenceClass::Refused;
@@ -334,7 +343,7 @@ fn died(group: &Group, soft: &GroupSoft, now: MonoTime) -> GroupSoft {
             look_again(facts, &group.address, &stream, now);
         }
     }
-    soft
+    observations
 }
 
 /// How far servers had come in the master's stream.
@@ -346,8 +355,13 @@ struct Stream {
 }
 
 impl Stream {
-    fn of(soft: &GroupSoft, now: MonoTime) -> Self {
-        let reports = || soft.instances.values().filter_map(|facts| facts.report.as_ref());
+    fn of(observations: &GroupObservations, now: MonoTime) -> Self {
+        let reports = || {
+            observations
+                .instances
+                .values()
+                .filter_map(|facts| facts.report.as_ref())
+        };
         let is_recent = |r: &&Report| now.ms_since(r.offset_at) <= open::RECENT_REPORT_MS;
         let receives = |r: &&Report| r.link == ReplicationLink::Up;
         let is_in_it = |r: &&Report| r.role == ReportedRole::Master || receives(r);
@@ -396,8 +410,8 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
     }
 }
 
-fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Forecast {
-    let mut selection = soft.choose(group, Occasion::now(now), (now, wall));
+fn forecast(group: &Group, observations: &GroupObservations, now: MonoTime, wall: WallTime) -> Forecast {
+    let mut selection = observations.choose(group, Occasion::now(now), (now, wall));
     // What is committed is not guessed again.
     if let Some(Plan {
         phase: Phase::Chosen { replica },
@@ -407,7 +421,7 @@ fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> F
     {
         (selection.chosen, selection.refused) = (Some(replica.clone()), refused.clone());
     }
-    let view = soft.view(group, now, wall);
+    let view = observations.view(group, now, wall);
     let lost = |target: &HostPort| view.estimate_loss(&group.address, target);
     Forecast {
         loss_bytes: selection.chosen.as_ref().and_then(lost),
@@ -417,7 +431,7 @@ fn forecast(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> F
         crash_notice_ms: match group.options.crash_down_after_ms {
             0 => group.options.down_after_ms,
             ms => ms
-                .saturating_add(soft.round_trip_ms().saturating_mul(2))
+                .saturating_add(observations.round_trip_ms().saturating_mul(2))
                 .min(group.options.down_after_ms),
         },
         switch_ms: view

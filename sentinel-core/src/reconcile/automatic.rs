@@ -133,7 +133,7 @@ fn still_serves(cx: &Context<'_>, plan: &Plan) -> bool {
 
 /// Whether some sentinel has just heard the master again, and the others are about to.
 fn is_recovering(cx: &Context<'_>) -> bool {
-    is_just_back(cx.group, cx.soft, cx.now)
+    is_just_back(cx.group, cx.observations, cx.now)
         && matches!(verdict(&cx.view()), None | Some(Verdict::Keep | Verdict::Wait))
 }
 
@@ -141,7 +141,7 @@ fn is_recovering(cx: &Context<'_>) -> bool {
 /// the other sentinels' reason must be gone too.
 fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
     // The sentinel that opened the plan may not have reached this replica.
-    let feeds_a_replica = witness(cx.group, cx.soft, cx.now).is_some();
+    let feeds_a_replica = witness(cx.group, cx.observations, cx.now).is_some();
     let is_reason_gone =
         || others_are_cut_off(cx, plan) || is_heard_again(cx, plan) || is_restart_accepted(cx, plan);
     feeds_a_replica
@@ -166,8 +166,8 @@ fn is_healthy_master(master: &InstanceFacts) -> bool {
 /// Whether the master serves its replicas, and the other sentinels merely cannot reach it.
 fn others_are_cut_off(cx: &Context<'_>, plan: &Plan) -> bool {
     // Their opinions may not have reached this node, but the plan records what they saw.
-    (cx.soft.opinions.values().any(|(opinion, _)| opinion.down) || has_evidence(plan, is_down))
-        && is_seen_serving(cx.group, cx.soft, cx.now)
+    (cx.observations.opinions.values().any(|(opinion, _)| opinion.down) || has_evidence(plan, is_down))
+        && is_seen_serving(cx.group, cx.observations, cx.now)
         && !has_evidence(plan, |class| {
             matches!(class, EvidenceClass::Foreign | EvidenceClass::WrongRole)
         })
@@ -194,7 +194,7 @@ fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {
             .any(|e| Some(&e.observer) == myid && is_down(e.class))
     };
     let hears = |node: &NodeId| {
-        cx.soft
+        cx.observations
             .opinions
             .get(node)
             .is_some_and(|(opinion, _)| !opinion.down && opinion.address == plan.old_address)

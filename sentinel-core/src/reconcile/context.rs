@@ -12,7 +12,7 @@ use crate::decide::data::gate::{self, RoleChange};
 use crate::decide::data::selection::Selection;
 use crate::decide::groups::candidates::Occasion;
 use crate::decide::groups::proposal::Proposing;
-use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
+use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Guard, Operation, OperationResult, PERMITS_LAST_MS, Remembered};
 use crate::time::MonoTime;
@@ -88,7 +88,7 @@ pub(super) fn aborted(flow: Flow) -> Option<PlanOutcome> {
 pub(super) struct Context<'a> {
     pub(super) node: &'a GroupsCore,
     pub(super) group: &'a Group,
-    pub(super) soft: &'a GroupSoft,
+    pub(super) observations: &'a GroupObservations,
     pub(super) now: MonoTime,
     pub(super) wall: WallTime,
     /// See [`crate::observe::infrastructure::Infrastructure::slack_ms`].
@@ -101,17 +101,17 @@ pub(super) struct Context<'a> {
 impl<'a> Context<'a> {
     /// What this node's monitor knows of a server.
     pub(super) fn facts(&self, server: &HostPort) -> Option<&'a InstanceFacts> {
-        self.soft.instances.get(server)
+        self.observations.instances.get(server)
     }
 
     /// The data that the group's servers hold.
     pub(super) fn view(&self) -> GroupView<'a> {
-        self.soft.view(self.group, self.now, self.wall)
+        self.observations.view(self.group, self.now, self.wall)
     }
 
     /// The best replica that has not `failed`, by reports from shortly before `since`.
     pub(super) fn select(&self, failed: &[HostPort], since: MonoTime) -> Selection {
-        self.soft
+        self.observations
             .choose(self.group, Occasion { failed, since }, (self.now, self.wall))
     }
 
@@ -134,11 +134,11 @@ impl<'a> Context<'a> {
             .in_flight
             .get(server)
             .is_some_and(|command| command.operation.is_read());
-        is_asked && self.may_serve(server) || self.soft.is_slow(self.group, server, self.now)
+        is_asked && self.may_serve(server) || self.observations.is_slow(self.group, server, self.now)
     }
 
     pub(super) fn has_slow_candidate(&self, selection: &Selection) -> bool {
-        self.soft
+        self.observations
             .has_slow_candidate(selection, |server| self.is_slow(server))
     }
 

@@ -256,7 +256,7 @@ impl Coordinated {
             f.sdown_since.is_none() && !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault)
         });
         // If a replica still receives from the master, only this node has lost it.
-        let master_is_lost = master_is_down && witness(cx.group, cx.soft, cx.now).is_none()
+        let master_is_lost = master_is_down && witness(cx.group, cx.observations, cx.now).is_none()
             || !master_answers && left_ms == 0 && !is_undecided;
         let replica_is_down = cx.facts(replica).is_some_and(|f| f.sdown_since.is_some());
         let timeout = Next::Close(PlanOutcome::ReplicaTimeout);

@@ -295,8 +295,11 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     (group.incarnation, group.plan) = (99, None);
     world.state.groups.insert(name(), Arc::new(group));
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
-    let soft = &world.core.groups()[&name()];
-    assert_eq!((soft.instances.values().count(), soft.incarnation), (3, 99));
+    let observations = &world.core.groups()[&name()];
+    assert_eq!(
+        (observations.instances.values().count(), observations.incarnation),
+        (3, 99)
+    );
     let executor = world.core.executor.group(&name());
     assert!(executor.procedure.is_none() && executor.work.seen.is_none());
     // It leads the new group, and puts things right there.

@@ -15,7 +15,7 @@ use super::work::{Tenure, Work};
 use super::{repair, request, take_over};
 use crate::commit::{Group, Phase, Plan, PlanCause};
 use crate::decide::groups::proposal::Proposing;
-use crate::decide::groups::{Executing, GroupSoft, GroupsCore, GroupsEffect};
+use crate::decide::groups::{Executing, GroupObservations, GroupsCore, GroupsEffect};
 use crate::observe::delegation::watches_here;
 use crate::operation::{Crash, Guard, Operation, OperationResult, Wish};
 use crate::time::MonoTime;
@@ -119,7 +119,7 @@ impl Executor {
         hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
         let executing = plan.map(|plan| executing(plan, &cx.work.tenure));
-        if executing != cx.soft.own_plan.executing {
+        if executing != cx.observations.own_plan.executing {
             cx.effects.push(GroupsEffect::Changed(name.clone()));
         }
         if executing.is_none() {
@@ -179,15 +179,15 @@ impl Executor {
         (now, wall): (MonoTime, WallTime),
         effects: &'a mut Vec<GroupsEffect>,
     ) -> Option<(Context<'a>, &'a mut Option<Box<Procedure>>)> {
-        let (group, soft) = (node.state.groups.get(name)?, node.groups.get(name)?);
+        let (group, observations) = (node.state.groups.get(name)?, node.groups.get(name)?);
         let GroupExecutor { work, procedure } = &mut **self.groups.get_mut(name)?;
-        let slack_ms = node.infrastructure.slack_ms(soft.round_trip_ms());
+        let slack_ms = node.infrastructure.slack_ms(observations.round_trip_ms());
         let last_command = &mut self.last_command;
         Some((
             Context {
                 node,
                 group,
-                soft,
+                observations,
                 now,
                 wall,
                 slack_ms,
@@ -202,11 +202,11 @@ impl Executor {
 
 impl GroupExecutor {
     /// Takes a new committed state of the group.
-    pub(crate) fn follow(&mut self, group: &Group, soft: &GroupSoft, now: MonoTime) {
+    pub(crate) fn follow(&mut self, group: &Group, observations: &GroupObservations, now: MonoTime) {
         self.work.follow(group, now);
         self.work
             .candidates
-            .follow(group.plan.as_deref(), &soft.instances);
+            .follow(group.plan.as_deref(), &observations.instances);
     }
 
     /// This node has another identity or cluster. Commands in flight stay, so that no server gets two at once.

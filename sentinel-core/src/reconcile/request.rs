@@ -59,7 +59,7 @@ fn executor_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId, NoChoi
     let best = node
         .groups
         .get(master)
-        .and_then(|soft| best_sighted(&soft.opinions, is_eligible));
+        .and_then(|observations| best_sighted(&observations.opinions, is_eligible));
     best.map(|(other, _)| other).ok_or(NoChoice::NoGoodReplica)
 }
 

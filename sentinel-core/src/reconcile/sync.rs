@@ -170,7 +170,8 @@ impl SyncFailover {
         let (ready, behind): (Vec<_>, Vec<_>) = wanted.partition(|server| catch_up.is_reached_by(server));
         let waited_ms = cx.now.ms_since(catch_up.answered);
         if !ready.is_empty()
-            && (behind.is_empty() || waited_ms > ALL_CAUGHT_UP_MS.saturating_add(cx.soft.round_trip_ms()))
+            && (behind.is_empty()
+                || waited_ms > ALL_CAUGHT_UP_MS.saturating_add(cx.observations.round_trip_ms()))
         {
             return self.begin_fencing(cx, Some(catch_up.clone()));
         }
@@ -384,10 +385,10 @@ fn has_returned(cx: &Context<'_>, plan: &Plan, is_serving: bool) -> bool {
         .iter()
         .any(|evidence| evidence.class == EvidenceClass::Foreign)
     {
-        true => is_serving && is_replicating(cx.group, cx.soft, cx.now),
+        true => is_serving && is_replicating(cx.group, cx.observations, cx.now),
         false => {
-            is_serving && is_seen_serving(cx.group, cx.soft, cx.now)
-                || witness(cx.group, cx.soft, cx.now).is_some()
+            is_serving && is_seen_serving(cx.group, cx.observations, cx.now)
+                || witness(cx.group, cx.observations, cx.now).is_some()
         }
     }
 }

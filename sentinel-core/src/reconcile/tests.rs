@@ -14,7 +14,7 @@ use operate::is_promotion;
 mod coordinated;
 
 use crate::commit::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
-use crate::decide::groups::{Executing, GroupSoft, GroupsEffect, GroupsInput, Proposer};
+use crate::decide::groups::{Executing, GroupObservations, GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
@@ -736,10 +736,10 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
         (facts.connected, facts.is_shown, facts.run_id) = (true, is_shown, run_id.into());
         facts
     };
-    let mut soft = GroupSoft::default();
+    let mut observations = GroupObservations::default();
     let mut master = alias("b", true);
     master.address = at(6380);
-    soft.instances.insert(master.into());
+    observations.instances.insert(master.into());
     for (facts, expected) in [(alias("b", true), "Nothing"), (alias("a", true), "Demotion")] {
         let facts = InstanceFacts {
             report: Some(Report {
@@ -757,8 +757,8 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
             }),
             ..facts
         };
-        soft.instances.insert(facts.into());
-        let need = super::repair::need::reported(&soft, &at(6379), &at(6380), world.now);
+        observations.instances.insert(facts.into());
+        let need = super::repair::need::reported(&observations, &at(6379), &at(6380), world.now);
         assert_eq!(format!("{need:?}"), expected);
     }
 }

@@ -158,7 +158,7 @@ impl Tenure {
 
 /// The process that proposed a plan has seen all of it, however late it was committed.
 fn is_proposer(cx: &Context<'_>, plan: &Plan) -> bool {
-    cx.soft.own_plan.proposed == Some(plan.failover_epoch)
+    cx.observations.own_plan.proposed == Some(plan.failover_epoch)
 }
 
 /// Whether the plan is older than this process.

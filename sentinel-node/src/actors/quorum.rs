@@ -296,19 +296,19 @@ impl Quorum {
         let known = self.view.groups.load_full();
         let mut new = Vec::new();
         for name in changed {
-            let Some(soft) = self.core.groups().get(name) else {
+            let Some(observations) = self.core.groups().get(name) else {
                 continue;
             };
             let view = Arc::new(GroupView {
-                odown_since: soft.odown.since(),
-                hold: soft.hold.as_ref().map(ToString::to_string),
-                executing: soft.executing(),
-                opinions: soft.opinions.clone(),
-                chronicle: soft.chronicle.clone(),
-                unrelated: soft.unrelated().cloned().collect(),
+                odown_since: observations.odown.since(),
+                hold: observations.hold.as_ref().map(ToString::to_string),
+                executing: observations.executing(),
+                opinions: observations.opinions.clone(),
+                chronicle: observations.chronicle.clone(),
+                unrelated: observations.unrelated().cloned().collect(),
             });
             let is_new = || known.get(name).is_none_or(|cell| cell.load().hold != view.hold);
-            if let Some(hold) = soft.hold.as_ref().filter(|_| is_new()) {
+            if let Some(hold) = observations.hold.as_ref().filter(|_| is_new()) {
                 counters::held(name, hold);
             }
             match known.get(name) {

@@ -99,7 +99,7 @@ fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known>
         is_current: reader.may_route(group),
         is_odown: reader
             .group_view(group)
-            .is_some_and(|soft| soft.odown_since.is_some()),
+            .is_some_and(|observations| observations.odown_since.is_some()),
         is_alive: seen.is_alive,
         is_attached: seen.is_attached,
         lag: seen.lag,

@@ -112,8 +112,8 @@ fn summary(
             view.master_link_up && view.sdown_since.is_none() && attached
         })
     };
-    let agreeing = reader.group_view(group).map_or(0, |soft| {
-        let opinions = soft.opinions.values();
+    let agreeing = reader.group_view(group).map_or(0, |observations| {
+        let opinions = observations.opinions.values();
         opinions
             .filter(|(opinion, _)| opinion.down && opinion.address == group.address)
             .count()
@@ -167,10 +167,10 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
     let options = &group.options;
     let shown = reader.view.members.load();
     let shown = shown.names.iter().find(|shown| shown.name == group.name);
-    let soft = reader.group_view(group).unwrap_or_default();
+    let observations = reader.group_view(group).unwrap_or_default();
     Some(model::Master {
         summary: summary(reader, group, &line, shown, now),
-        hold: soft.hold.clone(),
+        hold: observations.hold.clone(),
         options: model::Options {
             odown_quorum: options.odown_quorum,
             down_after_ms: options.down_after_ms,
@@ -194,12 +194,12 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
         plan: group
             .plan
             .as_deref()
-            .map(|open| plan::plan(open, &reader.state, &soft.chronicle)),
+            .map(|open| plan::plan(open, &reader.state, &observations.chronicle)),
         history: group
             .history
             .iter()
             .rev()
-            .map(|closed| plan::closed(closed, &reader.state, &soft.chronicle))
+            .map(|closed| plan::closed(closed, &reader.state, &observations.chronicle))
             .collect(),
     })
 }
@@ -289,11 +289,11 @@ fn instance(
 }
 
 pub(super) fn opinions(reader: &Reader<'_>, group: &Group) -> Vec<model::Opinion> {
-    let Some(soft) = reader.group_view(group) else {
+    let Some(observations) = reader.group_view(group) else {
         return Vec::new();
     };
     let confirmed = reader.view.confirmed.load();
-    let opinions = soft.opinions.iter().map(|(node, (opinion, at))| {
+    let opinions = observations.opinions.iter().map(|(node, (opinion, at))| {
         let again = confirmed.get(node).filter(|_| opinion.is_calm());
         (node, opinion, at, again.map_or(0, |again| again.ms_since(*at)))
     });

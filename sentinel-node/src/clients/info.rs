@@ -150,7 +150,7 @@ fn masters(reader: &Reader<'_>) -> Vec<MasterLine> {
 pub(crate) fn line(reader: &Reader<'_>, group: &Group) -> MasterLine {
     let odown = reader
         .group_view(group)
-        .is_some_and(|soft| soft.odown_since.is_some());
+        .is_some_and(|observations| observations.odown_since.is_some());
     let sdown = || {
         let view = reader.instance(group, &group.address);
         !reader.may_name(group) || view.is_some_and(|view| view.sdown_since.is_some())

@@ -214,7 +214,7 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn master(&self, group: &Group) -> MasterDescription {
         let view = self.instance(group, &group.address);
-        let soft = self.group_view(group).unwrap_or_default();
+        let observations = self.group_view(group).unwrap_or_default();
         let mut summary = self.summary(
             InstanceKind::Master,
             group.name.to_string(),
@@ -222,16 +222,18 @@ impl<'a> Reader<'a> {
             &group.address,
         );
         summary.flags.s_down |= !self.may_name(group);
-        let failover_state = soft.executing.map(|executing| executing.state);
-        summary.flags.o_down = soft.odown_since.is_some();
-        summary.flags.failover_in_progress = soft.executing.is_some();
-        summary.flags.force_failover = soft.executing.is_some_and(|executing| executing.forced);
-        summary.flags.coordinated_failover = soft.executing.is_some_and(|executing| executing.coordinated);
+        let failover_state = observations.executing.map(|executing| executing.state);
+        summary.flags.o_down = observations.odown_since.is_some();
+        summary.flags.failover_in_progress = observations.executing.is_some();
+        summary.flags.force_failover = observations.executing.is_some_and(|executing| executing.forced);
+        summary.flags.coordinated_failover = observations
+            .executing
+            .is_some_and(|executing| executing.coordinated);
         let (role_reported, role_reported_ms) = self.role(view.as_deref(), WireRole::Master);
         MasterDescription {
             summary,
             failover_state,
-            o_down_ms: soft.odown_since.map(|since| self.age(since)),
+            o_down_ms: observations.odown_since.map(|since| self.age(since)),
             info_refresh_ms: self.info_age(view.as_deref()),
             role_reported,
             role_reported_ms,

@@ -95,9 +95,9 @@ impl Reader<'_> {
     fn member(&self, group: &Group, node: NodeId, member: &Member) -> SentinelDescription {
         let plan = group.plan.as_deref();
         let executor = plan.and_then(|plan| self.state.members.get(&plan.executor));
-        let soft = self.group_view(group).unwrap_or_default();
+        let observations = self.group_view(group).unwrap_or_default();
         let peer = self.peer(node);
-        let opinion = soft.opinions.get(&node);
+        let opinion = observations.opinions.get(&node);
         let mut flags = Flags::of(InstanceKind::Sentinel);
         flags.disconnected = peer.is_none_or(|peer| !peer.connected);
         flags.master_down =

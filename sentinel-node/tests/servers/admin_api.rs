@@ -149,13 +149,13 @@ fn with_history(server: &Server) {
         holds_candidate: false,
     };
     let now = server.context.clock.mono();
-    let soft = GroupView {
+    let observations = GroupView {
         opinions: std::iter::once((NodeId(2), (opinion, now))).collect(),
         hold: Some("its replicas still receive from it".to_owned()),
         ..GroupView::default()
     };
     server.view.groups.store(Arc::new(
-        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(soft)))].into(),
+        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(observations)))].into(),
     ));
 }
 

@@ -50,16 +50,16 @@ impl World {
     pub(crate) fn explain(&self, node: usize) -> String {
         let state = &self.log.states[self.nodes[node].applied];
         let memory = self.nodes[node].memory.as_ref();
-        let soft = memory.and_then(|m| m.groups.groups().get(&self.master));
-        let Some((group, soft)) = state.groups.get(&self.master).zip(soft) else {
+        let observations = memory.and_then(|m| m.groups.groups().get(&self.master));
+        let Some((group, observations)) = state.groups.get(&self.master).zip(observations) else {
             return format!("n{node} knows nothing");
         };
         let now = self.nodes[node].mono(self.now);
         let mut text = format!(
             "n{node} sees, hold {:?}\n           {:?}",
-            soft.hold, group.lineage
+            observations.hold, group.lineage
         );
-        for (address, facts) in soft.instances.iter() {
+        for (address, facts) in observations.instances.iter() {
             let data = facts.shown.as_ref().map_or(String::new(), |s| shown(s, now));
 
             let is_master = if *address == group.address {

@@ -142,12 +142,12 @@ impl World {
     /// If it is due, asks each server for its `INFO` over a new connection.
     fn survey(&mut self, node: usize) {
         let of = &self.nodes[node];
-        let soft = of
+        let observations = of
             .memory
             .as_ref()
             .and_then(|memory| memory.groups.groups().get(&self.master));
-        let period = match soft {
-            Some(soft) if soft.surveyed.1.is_empty() => SURVEY_MS.1,
+        let period = match observations {
+            Some(observations) if observations.surveyed.1.is_empty() => SURVEY_MS.1,
             _ => SURVEY_MS.0,
         };
         let is_due = of.runs(self.now) && (self.now + node as u64 * 700) % period == 0;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sentinel_proto::types::{HostPort, WallTime};
 use smol_str::SmolStr;
 
-use super::GroupSoft;
+use super::GroupObservations;
 use crate::commit::{Group, Refusal, RefusalReason};
 use crate::decide::data::GroupView;
 use crate::decide::data::selection::{Criteria, Selection, select};
@@ -54,7 +54,7 @@ impl Candidate {
     }
 }
 
-impl GroupSoft {
+impl GroupObservations {
     /// What the group's servers hold, as far as this node sees.
     pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
         GroupView::new(group, &self.instances, now, wall).beside(self.redis_sentinel.as_deref())

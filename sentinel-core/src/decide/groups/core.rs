@@ -7,7 +7,7 @@ use crate::decide::groups::probe_level::Attended;
 use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Away;
-use crate::decide::groups::{GroupSoft, Times};
+use crate::decide::groups::{GroupObservations, Times};
 use crate::observe::repair_delay::Presence;
 use crate::operation::Crash;
 use crate::time::MonoTime;
@@ -21,7 +21,7 @@ pub struct GroupsCore {
     pub(crate) me: NodeId,
     pub(crate) started: MonoTime,
     pub(crate) state: Arc<State>,
-    pub(crate) groups: BTreeMap<MasterName, Box<GroupSoft>>,
+    pub(crate) groups: BTreeMap<MasterName, Box<GroupObservations>>,
     pub(crate) raft_leader: Option<NodeId>,
     pub(crate) has_majority: bool,
     pub(crate) connected: BTreeSet<NodeId>,

@@ -22,7 +22,7 @@ pub(crate) mod unreachable;
 pub use self::core::GroupsCore;
 pub(crate) use delay::HeldClock;
 pub use delay::Hold;
-pub use observations::GroupSoft;
+pub use observations::GroupObservations;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;
 pub use timeline::Chronicle;

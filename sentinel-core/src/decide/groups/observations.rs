@@ -22,7 +22,7 @@ use crate::time::MonoTime;
 
 /// The uncommitted state of one group.
 #[derive(Debug, Clone, Default)]
-pub struct GroupSoft {
+pub struct GroupObservations {
     /// Distinguishes this group from an earlier one of the same name.
     pub incarnation: u64,
     /// The config epoch that the other fields describe.
@@ -108,7 +108,7 @@ pub(crate) struct OwnPlan {
     pub(crate) executing: Option<Executing>,
 }
 
-impl GroupSoft {
+impl GroupObservations {
     /// The failover that this node leads.
     #[must_use]
     pub fn executing(&self) -> Option<Executing> {

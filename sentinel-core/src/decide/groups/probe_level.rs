@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{MasterName, NodeId};
 
-use super::{GroupSoft, GroupsEffect};
+use super::{GroupObservations, GroupsEffect};
 use crate::commit::{Group, Phase, PlanCause};
 use crate::observe::monitor::Attention;
 use crate::time::MonoTime;
@@ -140,13 +140,13 @@ pub(crate) enum Turn {
 /// Judges how closely the group is to be looked at. `leads`: `me` is the raft_leader.
 pub(crate) fn attend(
     group: &Group,
-    soft: &mut GroupSoft,
+    observations: &mut GroupObservations,
     attended: &mut Attended,
     (me, leads): (NodeId, bool),
     now: MonoTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let own = soft.instances.get(&group.address);
+    let own = observations.instances.get(&group.address);
     let record = group.lineage.servers.get(&group.address);
     let is_other = own
         .zip(record)
@@ -156,16 +156,17 @@ pub(crate) fn attend(
         is_other || f.role() == Some(ReportedRole::Replica)
     });
     let is_silent = own.is_some_and(|f| f.silent_since.is_some() || f.sdown_since.is_some());
-    let others = soft.opinions.values().any(|(o, _)| o.down);
+    let others = observations.opinions.values().any(|(o, _)| o.down);
     // Only who has not judged yet is told: in these milliseconds a failover is waited for.
-    let is_late = own.is_some_and(|f| f.sdown_since.is_none()) || soft.probing.level == Attention::Agreed;
+    let is_late =
+        own.is_some_and(|f| f.sdown_since.is_none()) || observations.probing.level == Attention::Agreed;
     let is_coordinated = group
         .plan
         .as_ref()
         .is_some_and(|plan| plan.cause == PlanCause::Coordinated);
-    soft.probing.level = match is_silent || is_replaced || others || group.plan.is_some() {
+    observations.probing.level = match is_silent || is_replaced || others || group.plan.is_some() {
         false => Attention::Calm,
-        true if is_late && soft.odown.reached_since().is_some() => Attention::Agreed,
+        true if is_late && observations.odown.reached_since().is_some() => Attention::Agreed,
         true if is_coordinated && !is_switched(group) => Attention::Coordinated,
         true => Attention::Suspect,
     };
@@ -173,8 +174,8 @@ pub(crate) fn attend(
         Some(plan) => plan.executor == me && !is_switched(group),
         None => {
             leads
-                && soft.is_suspect()
-                && (soft.odown.reached_since().is_some() || soft.odown.since().is_some())
+                && observations.is_suspect()
+                && (observations.odown.reached_since().is_some() || observations.odown.since().is_some())
         }
     };
     // What its monitor told last of a new master may be that it is a replica.
@@ -185,10 +186,10 @@ pub(crate) fn attend(
         (false, false) => Claim::Suspicion,
     };
     let name = &group.name;
-    let told = attended.ask(name, soft.probing.level, claim, now);
+    let told = attended.ask(name, observations.probing.level, claim, now);
     effects.extend(told.map(|told| GroupsEffect::Attention(name.clone(), told)));
-    soft.probing.is_put_off = soft.is_suspect() && !attended.told.contains_key(name);
-    soft.probing.turn = match (attended.waiting.contains_key(name), soft.probing.turn) {
+    observations.probing.is_put_off = observations.is_suspect() && !attended.told.contains_key(name);
+    observations.probing.turn = match (attended.waiting.contains_key(name), observations.probing.turn) {
         (true, _) => Turn::Awaited,
         (false, Turn::Awaited) => Turn::Since(now),
         (false, _) if claim != Claim::Failover => Turn::AtOnce,

@@ -118,20 +118,20 @@ fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
     let mut tells = |change: fn(&mut InstanceFacts)| {
         let mut facts = InstanceFacts::new(group.address.clone(), START);
         change(&mut facts);
-        let mut soft = GroupSoft {
+        let mut observations = GroupObservations {
             instances: std::iter::once(facts).collect(),
-            ..GroupSoft::default()
+            ..GroupObservations::default()
         };
         let mut effects = Vec::new();
         attend(
             group,
-            &mut soft,
+            &mut observations,
             &mut attended,
             (NodeId(1), true),
             START,
             &mut effects,
         );
-        (effects.len(), soft.probing.is_put_off())
+        (effects.len(), observations.probing.is_put_off())
     };
     assert_eq!(tells(|facts| facts.silent_since = Some(START)), (0, true));
     assert_eq!(tells(|facts| facts.run_id = "restarted".into()), (1, false));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::MasterName;
 
-use super::GroupSoft;
+use super::GroupObservations;
 use crate::model::instance::InstanceFacts;
 
 /// More than this are many, until half of them are left.
@@ -30,9 +30,11 @@ impl Away {
         }
     }
 
-    pub(crate) fn count(&mut self, groups: &BTreeMap<MasterName, Box<GroupSoft>>) {
+    pub(crate) fn count(&mut self, groups: &BTreeMap<MasterName, Box<GroupObservations>>) {
         if self.servers > 0 {
-            let all = groups.values().flat_map(|soft| soft.instances.values());
+            let all = groups
+                .values()
+                .flat_map(|observations| observations.instances.values());
             self.servers = all.filter(|facts| is_away(facts)).count();
             self.are_many &= self.servers > MANY / 2;
         }
@@ -67,11 +69,11 @@ mod tests {
         assert!(!away.are_many(), "not yet asked, as at a start");
         away.note(None, &refusing(32));
         for (left, are_many) in [(17, true), (16, false)] {
-            let soft = GroupSoft {
+            let observations = GroupObservations {
                 instances: (0..left).map(refusing).collect(),
-                ..GroupSoft::default()
+                ..GroupObservations::default()
             };
-            away.count(&[(name(), Box::new(soft))].into());
+            away.count(&[(name(), Box::new(observations))].into());
             assert_eq!(away.are_many(), are_many);
         }
     }

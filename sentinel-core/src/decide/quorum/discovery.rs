@@ -15,7 +15,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use crate::commit::limits::{MAX_HOST_BYTES, MAX_REPLICAS};
 use crate::commit::{Command, Group};
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Instances};
 use crate::time::MonoTime;
 
@@ -29,17 +29,20 @@ pub(super) fn discover(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let records = core.records(name);
-    let Some(soft) = core.groups.get_mut(name).filter(|_| records) else {
+    let Some(observations) = core.groups.get_mut(name).filter(|_| records) else {
         return;
     };
-    let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
+    let listing = observations
+        .listed
+        .as_ref()
+        .filter(|(by, _)| *by == group.address);
     let listed = listing.map_or(&[][..], |(_, listing)| &listing.replicas);
     let new = unknown(group, listed);
     let resolved = listing.map_or(&[][..], |(_, listing)| &listing.aliases);
     let is_known = |replica: &&HostPort| group.replicas.contains_key(*replica);
     let mut aliases: BTreeSet<HostPort> = resolved.iter().filter(is_known).cloned().collect();
-    aliases.extend(same_process(group, &soft.instances, listed));
-    let gone = gone(group, soft, now);
+    aliases.extend(same_process(group, &observations.instances, listed));
+    let gone = gone(group, observations, now);
     aliases.extend(gone.iter().map(|replica| (*replica).clone()));
     let command = if !new.is_empty() {
         Command::AddReplicas {
@@ -57,7 +60,7 @@ pub(super) fn discover(
     } else {
         return;
     };
-    if soft.proposing.busy(now).is_some() {
+    if observations.proposing.busy(now).is_some() {
         return;
     }
     if matches!(command, Command::ForgetAliases { .. }) {
@@ -67,38 +70,53 @@ pub(super) fn discover(
             GroupsEffect::Event(Event::replica_forgotten(&instance, after_ms))
         }));
     }
-    soft.propose(name, command, now, effects);
+    observations.propose(name, command, now, effects);
 }
 
 /// Replicas that have been away for too long, while the master is well and has none of that address.
-fn gone<'a>(group: &'a Group, soft: &GroupSoft, now: MonoTime) -> Vec<&'a HostPort> {
+fn gone<'a>(group: &'a Group, observations: &GroupObservations, now: MonoTime) -> Vec<&'a HostPort> {
     let is_well = |m: &InstanceFacts| m.connected && m.sdown_since.is_none() && m.silent_since.is_none();
-    let listing = soft.listed.as_ref().filter(|(by, _)| *by == group.address);
-    let (Some((_, listing)), true) = (listing, soft.instances.get(&group.address).is_some_and(is_well))
-    else {
+    let listing = observations
+        .listed
+        .as_ref()
+        .filter(|(by, _)| *by == group.address);
+    let (Some((_, listing)), true) = (
+        listing,
+        observations.instances.get(&group.address).is_some_and(is_well),
+    ) else {
         return Vec::new();
     };
-    let away =
-        away(group, soft).filter(|(replica, until)| *until <= now && !listing.replicas.contains(replica));
+    let away = away(group, observations)
+        .filter(|(replica, until)| *until <= now && !listing.replicas.contains(replica));
     away.map(|(replica, _)| replica).collect()
 }
 
 /// Replicas that are down, and when each is to be forgotten.
-fn away<'a>(group: &'a Group, soft: &GroupSoft) -> impl Iterator<Item = (&'a HostPort, MonoTime)> {
+fn away<'a>(
+    group: &'a Group,
+    observations: &GroupObservations,
+) -> impl Iterator<Item = (&'a HostPort, MonoTime)> {
     let after_ms = group.options.forget_replicas_after_ms;
     let replicas = group
         .replicas
         .keys()
         .filter(move |replica| after_ms > 0 && !group.lineage.protected.contains_key(*replica));
     replicas.filter_map(move |replica| {
-        let since = soft.instances.get(replica)?.sdown_since?;
+        let since = observations.instances.get(replica)?.sdown_since?;
         Some((replica, since.plus(after_ms)))
     })
 }
 
 /// When the next replica is to be forgotten: nothing else may happen until then.
-pub(crate) fn next_to_forget(group: &Group, soft: &GroupSoft, now: MonoTime) -> Option<MonoTime> {
-    away(group, soft).map(|(_, at)| at).filter(|at| *at > now).min()
+pub(crate) fn next_to_forget(
+    group: &Group,
+    observations: &GroupObservations,
+    now: MonoTime,
+) -> Option<MonoTime> {
+    away(group, observations)
+        .map(|(_, at)| at)
+        .filter(|at| *at > now)
+        .min()
 }
 
 /// What the log would not take is not proposed again and again.

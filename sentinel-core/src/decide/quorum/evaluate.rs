@@ -11,7 +11,7 @@ use crate::decide::groups::Hold;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::probe_level::attend;
 use crate::decide::groups::proposal::Proposing;
-use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect, Proposer};
+use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
 use crate::observe::delegation::{caretaker, counts, stand_in, watches_here};
 use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
 use crate::time::MonoTime;
@@ -60,26 +60,26 @@ impl GroupsCore {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let (name, tilt, leads) = (&group.name, self.tilt.is_on(), self.leads());
-        let Some(soft) = self.groups.get_mut(name) else {
+        let Some(observations) = self.groups.get_mut(name) else {
             return;
         };
         let (me, watches) = (self.me, watches_here(&self.state, self.me, name));
-        let count = soft.opinions.len();
-        soft.opinions.retain(|node, (_, at)| {
+        let count = observations.opinions.len();
+        observations.opinions.retain(|node, (_, at)| {
             let fresh = *node == me || now.ms_since(*at) <= OPINION_TTL_MS;
             fresh && counts(&self.state, me, *node, name)
         });
-        if soft.opinions.len() < count {
+        if observations.opinions.len() < count {
             self.refresh.forget_hashes();
         }
-        let opinion = soft
+        let opinion = observations
             .is_to_look(me, now)
-            .then(|| own_opinion(group, soft, tilt, now, wall));
+            .then(|| own_opinion(group, observations, tilt, now, wall));
         if let Some(opinion) = opinion.flatten().filter(|_| watches) {
-            let before = soft.opinions.insert(self.me, (opinion.clone(), now));
+            let before = observations.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh
                 .replaces(me, &opinion, before.as_ref().map(|(before, _)| before));
-            let contradicts = soft.evaluation.complete(now) && !opinion.down;
+            let contradicts = observations.evaluation.complete(now) && !opinion.down;
             if contradicts || before.is_none_or(|(before, _)| differs(&before, &opinion)) {
                 changed.push(opinion);
                 effects.push(GroupsEffect::Changed(name.clone()));
@@ -87,13 +87,13 @@ impl GroupsCore {
         }
         // A stalled node changes no verdict until it has looked again.
         if tilt {
-            return attend(group, soft, &mut self.attended, (me, leads), now, effects);
+            return attend(group, observations, &mut self.attended, (me, leads), now, effects);
         }
-        judge(group, soft, watches.then_some(me), now, wall, effects);
-        attend(group, soft, &mut self.attended, (me, leads), now, effects);
-        super::unrelated::warn(group, soft, (now, wall), effects);
+        judge(group, observations, watches.then_some(me), now, wall, effects);
+        attend(group, observations, &mut self.attended, (me, leads), now, effects);
+        super::unrelated::warn(group, observations, (now, wall), effects);
         if watches {
-            super::sync::announce(&self.state, group, soft, (now, wall), effects);
+            super::sync::announce(&self.state, group, observations, (now, wall), effects);
         }
         super::discovery::discover(self, name, group, now, wall, effects);
         recording::record(self, name, group, (now, wall), effects);
@@ -110,7 +110,7 @@ impl GroupsCore {
         // Nothing is applied any more after a dissolution.
         let takes = self.has_majority && self.state.membership.dissolved.is_none();
         let stands_in = |caretaker| {
-            let opinions = self.groups.get(name).map(|soft| &soft.opinions);
+            let opinions = self.groups.get(name).map(|observations| &observations.opinions);
             opinions.and_then(|opinions| stand_in(opinions, caretaker, self.me, &self.connected))
                 == Some(self.me)
         };
@@ -118,7 +118,7 @@ impl GroupsCore {
     }
 }
 
-impl GroupSoft {
+impl GroupObservations {
     /// Proposes what the log is to know, or to open a failover.
     pub(super) fn propose(
         &mut self,
@@ -176,7 +176,7 @@ const OUTVOTED_MS: u64 = 1_000;
 /// `me`: this node, if it watches the group; else it goes by what the others say, and publishes nothing about it.
 fn judge(
     group: &Group,
-    soft: &mut GroupSoft,
+    observations: &mut GroupObservations,
     me: Option<NodeId>,
     now: MonoTime,
     wall: WallTime,
@@ -188,13 +188,17 @@ fn judge(
         odown_quorum: group.options.odown_quorum,
         down_after_ms: group.options.down_after_ms,
     };
-    let replicas = soft.replicas(group);
+    let replicas = observations.replicas(group);
     let plausible = crash_is_plausible(&replicas, MonoTime(now.0.saturating_sub(FRESH_REPORT_MS)));
-    let count = tally(&soft.opinions, subject, plausible, now);
-    soft.odown
-        .count(&count, soft.opinions.values().any(|(o, _)| o.down), now, wall);
-    let mine = me.is_none_or(|me| soft.opinions.get(&me).is_some_and(|(o, _)| o.down));
-    let outvoted = soft
+    let count = tally(&observations.opinions, subject, plausible, now);
+    observations.odown.count(
+        &count,
+        observations.opinions.values().any(|(o, _)| o.down),
+        now,
+        wall,
+    );
+    let mine = me.is_none_or(|me| observations.opinions.get(&me).is_some_and(|(o, _)| o.down));
+    let outvoted = observations
         .odown
         .reached_since()
         .is_some_and(|since| now.ms_since(since) >= OUTVOTED_MS);
@@ -202,24 +206,24 @@ fn judge(
     let committed = open::committed_agreement(group);
     let odown = count.reached && (mine || outvoted) || committed.is_some();
     // Who speaks of a later epoch knows of a switch that is still on its way here: that ends this, with its own events.
-    let overtaken = soft
+    let overtaken = observations
         .opinions
         .values()
         .any(|(o, _)| o.config_epoch > group.config_epoch);
-    if odown == soft.odown.since().is_some() || !odown && overtaken {
+    if odown == observations.odown.since().is_some() || !odown && overtaken {
         return;
     }
     let master = InstanceRef::master(&group.name, &group.address);
     if odown {
-        soft.odown.begin(now, wall);
+        observations.odown.begin(now, wall);
         let agreeing = count.agreeing.max(committed.unwrap_or(0));
         let agreeing = usize::try_from(agreeing).unwrap_or(usize::MAX);
         let event = Event::odown(&master, agreeing, group.options.odown_quorum);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));
     } else {
-        soft.odown.end();
-        soft.published.odown_ended();
-        soft.hold = None;
+        observations.odown.end();
+        observations.published.odown_ended();
+        observations.hold = None;
         let event = Event::about(EventName::OdownEnd, &master);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));
     }
@@ -227,13 +231,13 @@ fn judge(
 }
 
 pub(super) fn set_hold(
-    soft: &mut GroupSoft,
+    observations: &mut GroupObservations,
     hold: Option<Hold>,
     name: &MasterName,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    if soft.hold != hold {
-        soft.hold = hold;
+    if observations.hold != hold {
+        observations.hold = hold;
         effects.push(GroupsEffect::Changed(name.clone()));
     }
 }

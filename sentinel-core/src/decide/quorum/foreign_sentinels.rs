@@ -22,21 +22,21 @@ pub(crate) fn heard(
     effects: &mut Vec<GroupsEffect>,
 ) -> bool {
     let group = core.state.groups.get(name);
-    let Some((group, soft)) = group.zip(core.groups.get_mut(name)) else {
+    let Some((group, observations)) = group.zip(core.groups.get_mut(name)) else {
         return false;
     };
-    let sentinel = soft.redis_sentinel.get_or_insert_default();
+    let sentinel = observations.redis_sentinel.get_or_insert_default();
     sentinel.heard_at = now;
     let is_switch = hello.config_epoch > group.config_epoch
         && group.replicas.contains_key(&hello.master)
         && sentinel.announced.as_ref() != Some(&hello.master);
     if is_switch {
         sentinel.announced = Some(hello.master.clone());
-        soft.evaluation.invalidate();
+        observations.evaluation.invalidate();
     }
     // The text of an event is split at spaces.
     let clean = hello.address.host.bytes().all(|b| b.is_ascii_graphic());
-    if clean && soft.published.note_foreign_sentinel(&hello.id) {
+    if clean && observations.published.note_foreign_sentinel(&hello.id) {
         let sentinel = InstanceRef::sentinel(&hello.id, &hello.address, name, &group.address);
         effects.push(GroupsEffect::Event(Event::foreign_sentinel(&sentinel)));
     }

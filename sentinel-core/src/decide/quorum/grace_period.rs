@@ -8,7 +8,7 @@ use crate::commit::{Command, Group};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::HeldClock;
 use crate::decide::groups::Hold;
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
 /// So much is forgotten at most when the raft_leader changes.
@@ -25,39 +25,43 @@ pub(super) fn record(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let records = core.leads() && core.has_majority && core.state.membership.dissolved.is_none();
-    let Some(soft) = core.groups.get_mut(name) else {
+    let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
     if !records {
-        soft.held = HeldClock::default();
+        observations.held = HeldClock::default();
         return;
     }
-    let Some(held_ms) = news(group, soft, now).filter(|_| soft.proposing.busy(now).is_none()) else {
+    let Some(held_ms) = news(group, observations, now).filter(|_| observations.proposing.busy(now).is_none())
+    else {
         return;
     };
-    soft.held.recorded(now);
+    observations.held.recorded(now);
     let command = Command::RecordHeld {
         master: name.clone(),
         address: group.address.clone(),
         before_ms: group.lineage.held_ms,
         held_ms,
     };
-    soft.propose(name, command, now, effects);
+    observations.propose(name, command, now, effects);
 }
 
 /// What the log should say, if that is something else.
-fn news(group: &Group, soft: &mut GroupSoft, now: MonoTime) -> Option<u64> {
-    let is_down = soft.odown.since().is_some();
-    let holds = matches!(soft.hold, Some(Hold::Awaiting(_) | Hold::AwaitingElsewhere));
+fn news(group: &Group, observations: &mut GroupObservations, now: MonoTime) -> Option<u64> {
+    let is_down = observations.odown.since().is_some();
+    let holds = matches!(
+        observations.hold,
+        Some(Hold::Awaiting(_) | Hold::AwaitingElsewhere)
+    );
     let is_parked = group.lineage.parked.is_some();
     let is_held = group.plan.is_none() && (is_parked || is_down && holds);
-    let counted = soft.held.tick(is_held, now);
+    let counted = observations.held.tick(is_held, now);
     let known = group.lineage.held_ms;
-    let is_back = !is_down && !soft.is_suspect() && !is_held && group.plan.is_none();
-    let back_since = is_back.then(|| soft.held.back_since.unwrap_or(now));
-    soft.held.back_since = back_since;
+    let is_back = !is_down && !observations.is_suspect() && !is_held && group.plan.is_none();
+    let back_since = is_back.then(|| observations.held.back_since.unwrap_or(now));
+    observations.held.back_since = back_since;
     if back_since.is_some_and(|since| now.ms_since(since) >= BACK_MS) {
-        soft.held.recorded(now);
+        observations.held.recorded(now);
         return (known > 0).then_some(0);
     }
     let left = group.options.data_grace_ms.saturating_sub(known);

@@ -22,7 +22,7 @@ use crate::decide::groups::candidates::Candidate;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::candidates::Occasion;
 use crate::decide::groups::probe_level::{TURN_MS, Turn};
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::observe::delegation::{best_sighted, counts, watches_here};
 use crate::observe::repair_delay::{Presence, is_followed, settled_at};
@@ -46,19 +46,19 @@ pub(crate) fn consider(
         .proposed_epoch
         .max(core.state.current_epoch)
         .saturating_add(1);
-    let Some(soft) = core.groups.get_mut(name) else {
+    let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    let Some(odown_since) = soft.odown.since() else {
+    let Some(odown_since) = observations.odown.since() else {
         return;
     };
     if let Some(hold) = bar {
-        return set_hold(soft, hold, name, effects);
+        return set_hold(observations, hold, name, effects);
     }
-    if !leads && soft.hold.as_ref().is_some_and(is_bar) {
-        set_hold(soft, None, name, effects);
+    if !leads && observations.hold.as_ref().is_some_and(is_bar) {
+        set_hold(observations, None, name, effects);
     }
-    if !leads || tilt || soft.proposing.busy(now).is_some() {
+    if !leads || tilt || observations.proposing.busy(now).is_some() {
         return;
     }
     let council = Council {
@@ -69,16 +69,17 @@ pub(crate) fn consider(
         presence: core.presence,
         round_trip_ms: core.infrastructure.round_trip_ms,
     };
-    let (executor, selection) = match decide(group, soft, &council, odown_since, (now, wall)) {
+    let (executor, selection) = match decide(group, observations, &council, odown_since, (now, wall)) {
         Ok(decision) => decision,
         Err(hold) => {
-            announce(&hold, soft, group, effects);
-            return set_hold(soft, Some(hold), name, effects);
+            announce(&hold, observations, group, effects);
+            return set_hold(observations, Some(hold), name, effects);
         }
     };
-    set_hold(soft, None, name, effects);
+    set_hold(observations, None, name, effects);
     if let Some(replica) = selection.as_ref().and_then(|s| s.chosen.as_ref()) {
-        soft.own_plan.opened_with = Some((failover_epoch, Candidate::of(replica, &soft.instances)));
+        observations.own_plan.opened_with =
+            Some((failover_epoch, Candidate::of(replica, &observations.instances)));
     }
     let command = Command::OpenFailover {
         master: name.clone(),
@@ -86,17 +87,17 @@ pub(crate) fn consider(
         failover_epoch,
         executor,
         cause: PlanCause::ObjectivelyDown {
-            agreeing: soft.odown.agreeing(),
+            agreeing: observations.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
         },
-        evidence: evidence(soft, &core.state.members, now),
-        before: soft.odown.steps(),
-        choice: selection.and_then(|selection| soft.for_the_plan(group, selection)),
+        evidence: evidence(observations, &core.state.members, now),
+        before: observations.odown.steps(),
+        choice: selection.and_then(|selection| observations.for_the_plan(group, selection)),
         at: wall,
     };
     core.proposed_epoch = failover_epoch;
-    soft.own_plan.proposed = Some(failover_epoch);
-    soft.propose(name, command, now, effects);
+    observations.own_plan.proposed = Some(failover_epoch);
+    observations.propose(name, command, now, effects);
 }
 
 fn is_bar(hold: &Hold) -> bool {
@@ -114,8 +115,8 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
             .ledger
             .as_deref()
             .zip(core.groups.get(&group.name))
-            .is_some_and(|(ledger, soft)| {
-                crate::decide::data::sync::can_restore_master(&soft.view(group, now, wall), ledger)
+            .is_some_and(|(ledger, observations)| {
+                crate::decide::data::sync::can_restore_master(&observations.view(group, now, wall), ledger)
             })
     };
     match standstill(&core.state, &group.name) {
@@ -130,31 +131,35 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
 }
 
 /// Whether rule 6 applies.
-fn heeds_witnesses(group: &Group, soft: &GroupSoft) -> bool {
-    let own = soft
+fn heeds_witnesses(group: &Group, observations: &GroupObservations) -> bool {
+    let own = observations
         .instances
         .get(&group.address)
         .filter(|master| master.connected)
         .map(|master| master.class);
-    let others = soft
+    let others = observations
         .opinions
         .values()
         .filter(|(o, _)| o.class == EvidenceClass::PersistFail)
         .map(|(o, _)| o.class);
     // See `own_opinion`: a sentinel that the master answers has found it cut off from its replicas.
-    let is_cut_off = soft.opinions.values().any(|(o, _)| {
+    let is_cut_off = observations.opinions.values().any(|(o, _)| {
         o.class == EvidenceClass::Unreachable && o.is_calm() && o.config_epoch == group.config_epoch
     });
     group.options.replica_witness && !is_cut_off && !own.into_iter().chain(others).any(is_own_error)
 }
 
 /// A replica that received from the master after that fell silent for this node.
-pub(crate) fn witness<'a>(group: &Group, soft: &'a GroupSoft, now: MonoTime) -> Option<&'a HostPort> {
-    let silent = soft.instances.get(&group.address)?.silent_since?;
+pub(crate) fn witness<'a>(
+    group: &Group,
+    observations: &'a GroupObservations,
+    now: MonoTime,
+) -> Option<&'a HostPort> {
+    let silent = observations.instances.get(&group.address)?.silent_since?;
     let silent = evidence_since(silent, group.options.down_after_ms, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    let wanted = heeds_witnesses(group, soft);
-    wanted.then(|| witness_against(&soft.replicas(group), &group.address, silent, recent))?
+    let wanted = heeds_witnesses(group, observations);
+    wanted.then(|| witness_against(&observations.replicas(group), &group.address, silent, recent))?
 }
 
 /// Whether another sentinel hears the master.
@@ -169,14 +174,19 @@ enum Heard {
 }
 
 /// What others said before this node had not heard the master for a while does not count: they may not have noticed yet.
-fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: MonoTime) -> Heard {
+fn hearing(
+    group: &Group,
+    observations: &GroupObservations,
+    connected: &BTreeSet<NodeId>,
+    now: MonoTime,
+) -> Heard {
     let of_now = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch;
-    let opinions = || soft.opinions.values().filter(|(o, _)| of_now(o));
+    let opinions = || observations.opinions.values().filter(|(o, _)| of_now(o));
     let is_other = |o: &Opinion| matches!(o.class, EvidenceClass::Foreign | EvidenceClass::WrongRole);
     if opinions().any(|(o, _)| is_other(o)) {
         return Heard::No;
     }
-    let master = soft.instances.get(&group.address);
+    let master = observations.instances.get(&group.address);
     let noticed_ms = (group.options.down_after_ms / 2).min(NOTICED_MS);
     // Who heard it long after others had lost it knows that they are cut off, as long as its own answers are late only.
     let lost = |(o, at): &(Opinion, MonoTime)| at.0.saturating_sub(o.silent_ms.unwrap_or(0));
@@ -195,11 +205,14 @@ fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: M
     }
     let since = match master {
         Some(facts) => facts.silent_since.map(|since| since.plus(noticed_ms)),
-        None => soft.odown.since(),
+        None => observations.odown.since(),
     };
     let is_new = |at: &MonoTime| since.is_none_or(|since| *at > since);
     let hears = |o: &Opinion| !o.down && o.class == EvidenceClass::Alive && o.silent_ms.is_none();
-    let words = soft.opinions.iter().filter(|(_, (o, _))| of_now(o) && hears(o));
+    let words = observations
+        .opinions
+        .iter()
+        .filter(|(_, (o, _))| of_now(o) && hears(o));
     let heard = words.map(|(node, (_, at))| match (is_new(at), connected.contains(node)) {
         (true, _) => Heard::Yes,
         (false, true) => Heard::Asked,
@@ -210,30 +223,30 @@ fn hearing(group: &Group, soft: &GroupSoft, connected: &BTreeSet<NodeId>, now: M
 
 /// Whether this node hears a master that others call down, and a replica is linked to it: who cannot reach them has no reason to have
 /// this node promote somebody.
-fn is_outvoted(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
-    soft.opinions.values().any(|(o, _)| o.down) && is_seen_serving(group, soft, now)
+fn is_outvoted(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
+    observations.opinions.values().any(|(o, _)| o.down) && is_seen_serving(group, observations, now)
 }
 
 /// Whether this node hears the master, and a replica is linked to it.
-pub(crate) fn is_seen_serving(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+pub(crate) fn is_seen_serving(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let hears = |m: &InstanceFacts| {
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
     };
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    heeds_witnesses(group, soft)
-        && soft.instances.get(&group.address).is_some_and(hears)
-        && linked_replica(&soft.replicas(group), &group.address, true, recent).is_some()
+    heeds_witnesses(group, observations)
+        && observations.instances.get(&group.address).is_some_and(hears)
+        && linked_replica(&observations.replicas(group), &group.address, true, recent).is_some()
 }
 
 /// Whether the master answers some sentinel again, and did not a moment ago.
-pub(crate) fn is_just_back(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+pub(crate) fn is_just_back(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let since = |class, age_ms| {
         matches!(class, EvidenceClass::Alive | EvidenceClass::Loading) && age_ms < RETURN_NOTICED_MS
     };
-    let master = soft.instances.get(&group.address);
+    let master = observations.instances.get(&group.address);
     let mine = master.is_some_and(|m| since(m.class, now.ms_since(m.class_since)));
     let of_now = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch && !o.down;
-    let mut others = soft.opinions.values().filter(|(o, _)| of_now(o));
+    let mut others = observations.opinions.values().filter(|(o, _)| of_now(o));
     mine || others.any(|(o, at)| since(o.class, o.class_age_ms.saturating_add(now.ms_since(*at))))
 }
 
@@ -268,47 +281,51 @@ pub(crate) struct Council<'a> {
 
 pub(crate) fn decide(
     group: &Group,
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     council: &Council<'_>,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> Result<Decision, Hold> {
-    if soft.backoff.not_before().is_some_and(|t| t > now) {
+    if observations.backoff.not_before().is_some_and(|t| t > now) {
         return Err(Hold::Backoff);
     }
     // Reports are waited for from when they were asked for.
-    let odown_since = match soft.probing.turn() {
+    let odown_since = match observations.probing.turn() {
         Turn::AtOnce => odown_since,
         Turn::Awaited => return Err(Hold::Reports),
         Turn::Since(since) => odown_since.max(since),
     };
     if let Some(ledger) = &group.ledger {
-        return super::sync::decide(group, ledger, soft, council, odown_since, (now, wall));
+        return super::sync::decide(group, ledger, observations, council, odown_since, (now, wall));
     }
-    let replicas = soft.replicas(group);
-    let view = soft.view(group, now, wall);
+    let replicas = observations.replicas(group);
+    let view = observations.view(group, now, wall);
     // No file is needed to explain a master that a Redis Sentinel promoted, or that the old master replicates from.
-    let report = soft.instances.get(&group.address).and_then(|m| m.report.as_ref());
+    let report = observations
+        .instances
+        .get(&group.address)
+        .and_then(|m| m.report.as_ref());
     let successor = promoted_by_redis_sentinel(&view).or(report.and_then(|r| r.follows.as_ref()));
     let is_master = |r: &&&InstanceFacts| {
         r.connected && r.role() == Some(ReportedRole::Master) && successor != Some(&r.address)
     };
     if let Some(master) = replicas.iter().find(is_master) {
         let followed = is_followed(&master.address, replicas.iter().copied());
-        let settled = settled_at(group, soft.config_since, council.presence, followed);
+        let settled = settled_at(group, observations.config_since, council.presence, followed);
         if settled.is_some_and(|at| at > now) {
             return Err(Hold::Unsettled(master.address.clone()));
         }
     }
-    heed_witnesses(group, soft, council, odown_since, now)?;
+    heed_witnesses(group, observations, council, odown_since, now)?;
     // It has just come back, not all have heard of it, and nothing says that it is not to stay: nobody is promoted in its place for
     // that moment.
-    if is_just_back(group, soft, now) && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
+    if is_just_back(group, observations, now)
+        && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
     {
         return Err(Hold::Reports);
     }
-    let selection = soft.choose(group, Occasion::now(now), (now, wall));
-    if is_early(group, soft, &selection, odown_since, (now, wall)) {
+    let selection = observations.choose(group, Occasion::now(now), (now, wall));
+    if is_early(group, observations, &selection, odown_since, (now, wall)) {
         return Err(Hold::Reports);
     }
     if is_to_serve_again(&view, &selection) {
@@ -319,17 +336,19 @@ pub(crate) fn decide(
         return Ok((council.me, Some(selection)));
     }
     // This node sees nobody to promote; another one may.
-    let own = soft.opinions.get(&council.me).filter(|_| council.watches);
+    let own = observations.opinions.get(&council.me).filter(|_| council.watches);
     let mine = own.map_or(0, |(o, _)| o.promotable_replicas);
     let is_eligible = |node: NodeId| {
         let watches = counts(council.state, council.me, node, &group.name);
         watches && council.connected.contains(&node)
     };
-    match best_sighted(&soft.opinions, is_eligible) {
+    match best_sighted(&observations.opinions, is_eligible) {
         Some((node, seen)) if seen > mine => Ok((node, None)),
         _ if !selection.awaited.is_empty() => Err(Hold::Awaiting(selection.awaited)),
-        _ if held_by_others(soft, group, is_eligible) => Err(Hold::AwaitingElsewhere),
-        _ if soft.has_slow_candidate(&selection, |server| soft.is_slow(group, server, now)) => {
+        _ if held_by_others(observations, group, is_eligible) => Err(Hold::AwaitingElsewhere),
+        _ if observations
+            .has_slow_candidate(&selection, |server| observations.is_slow(group, server, now)) =>
+        {
             Err(Hold::Reports)
         }
         _ => Err(nobody(&selection)),
@@ -339,24 +358,24 @@ pub(crate) fn decide(
 /// Whether a replica that receives from the master speaks against the failover, or may do so in a moment.
 pub(crate) fn heed_witnesses(
     group: &Group,
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     council: &Council<'_>,
     odown_since: MonoTime,
     now: MonoTime,
 ) -> Result<(), Hold> {
-    if !heeds_witnesses(group, soft) {
+    if !heeds_witnesses(group, observations) {
         return Ok(());
     }
-    let replicas = soft.replicas(group);
-    let heard = hearing(group, soft, council.connected, now);
+    let replicas = observations.replicas(group);
+    let heard = hearing(group, observations, council.connected, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
     let linked = || linked_replica(&replicas, &group.address, heard == Heard::Yes, recent);
-    if let Some(witness) = witness(group, soft, now).or_else(linked) {
+    if let Some(witness) = witness(group, observations, now).or_else(linked) {
         return Err(Hold::Witness(witness.clone()));
     }
     let is_asked = heard == Heard::Asked
         && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(council.round_trip_ms);
-    let master = soft.instances.get(&group.address);
+    let master = observations.instances.get(&group.address);
     let silent = master.and_then(|m| m.silent_since);
     // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.
     let doubted = silent.filter(|_| master.is_some_and(|m| !m.has_crashed()));
@@ -383,19 +402,19 @@ fn nobody(selection: &Selection) -> Hold {
 }
 
 /// What slow links add to the wait for a report: it is asked for once the previous one has arrived.
-pub(crate) fn report_delay_ms(soft: &GroupSoft) -> u64 {
-    soft.round_trip_ms().saturating_mul(2)
+pub(crate) fn report_delay_ms(observations: &GroupObservations) -> u64 {
+    observations.round_trip_ms().saturating_mul(2)
 }
 
 /// Whether the choice has to wait for the fresh report of another replica.
 fn is_early(
     group: &Group,
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     selection: &Selection,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> bool {
-    let odown_ms = now.ms_since(odown_since.plus(report_delay_ms(soft)));
+    let odown_ms = now.ms_since(odown_since.plus(report_delay_ms(observations)));
     let mut refused = selection.refused.iter();
     let is_stale = refused.any(|r| r.reason == RefusalReason::StaleReport);
     // It has lost the master, and what it said it holds is of before that.
@@ -404,7 +423,7 @@ fn is_early(
         f.connected && lost && f.shown.as_ref().is_some_and(|shown| shown.is_linked)
     };
     // Who has had to wait for its turn is judged by a node that is busy.
-    let patience_ms = if soft.probing.turn() == Turn::AtOnce {
+    let patience_ms = if observations.probing.turn() == Turn::AtOnce {
         REPORT_PATIENCE_MS
     } else {
         TURN_MS
@@ -414,14 +433,18 @@ fn is_early(
         f.connected && f.shown.is_some() && !f.is_shown && f.role() == Some(ReportedRole::Replica)
     };
     is_stale && odown_ms < patience_ms
-        || odown_ms < RECENT_REPORT_MS && soft.instances.get(&group.address).is_some_and(has_old_role)
-        || odown_ms < PLACE_PATIENCE_MS && soft.replicas(group).iter().any(has_old_place)
-        || selection.is_early(&soft.view(group, now, wall))
+        || odown_ms < RECENT_REPORT_MS
+            && observations
+                .instances
+                .get(&group.address)
+                .is_some_and(has_old_role)
+        || odown_ms < PLACE_PATIENCE_MS && observations.replicas(group).iter().any(has_old_place)
+        || selection.is_early(&observations.view(group, now, wall))
 }
 
 /// Another sentinel sees a candidate, and holds it.
-fn held_by_others(soft: &GroupSoft, group: &Group, counts: impl Fn(NodeId) -> bool) -> bool {
-    let mut held = soft
+fn held_by_others(observations: &GroupObservations, group: &Group, counts: impl Fn(NodeId) -> bool) -> bool {
+    let mut held = observations
         .opinions
         .iter()
         .filter(|(_, (o, _))| o.holds_candidate && o.config_epoch == group.config_epoch);
@@ -429,9 +452,14 @@ fn held_by_others(soft: &GroupSoft, group: &Group, counts: impl Fn(NodeId) -> bo
 }
 
 /// Whether a candidate that this node sees is held for the sake of what may come back.
-pub(crate) fn holds(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> bool {
-    let may_be = soft.odown.since().is_some() && group.plan.is_none();
-    if may_be && witness(group, soft, now).is_some() {
+pub(crate) fn holds(
+    group: &Group,
+    observations: &GroupObservations,
+    view: &GroupView<'_>,
+    now: MonoTime,
+) -> bool {
+    let may_be = observations.odown.since().is_some() && group.plan.is_none();
+    if may_be && witness(group, observations, now).is_some() {
         return true;
     }
     let selected = || select_by_reports(view, FRESH_REPORT_MS, now);
@@ -439,8 +467,13 @@ pub(crate) fn holds(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: 
 }
 
 /// Replicas that this node could promote, by reports of the last probes.
-pub(crate) fn promotable(group: &Group, soft: &GroupSoft, view: &GroupView<'_>, now: MonoTime) -> u32 {
-    if witness(group, soft, now).is_some() || is_outvoted(group, soft, now) {
+pub(crate) fn promotable(
+    group: &Group,
+    observations: &GroupObservations,
+    view: &GroupView<'_>,
+    now: MonoTime,
+) -> u32 {
+    if witness(group, observations, now).is_some() || is_outvoted(group, observations, now) {
         return 0;
     }
     u32::try_from(select_by_reports(view, RECENT_REPORT_MS, now).promotable()).unwrap_or(u32::MAX)

@@ -10,24 +10,24 @@ use crate::commit::Group;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::witness::is_cut_off;
 use crate::decide::groups::digests::gist;
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
 /// What this node says about the group's master; in TILT never that it is down. `None` = it has not looked yet.
 pub(super) fn own_opinion(
     group: &Group,
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     in_tilt: bool,
     now: MonoTime,
     wall: WallTime,
 ) -> Option<Opinion> {
-    let facts = soft.instances.get(&group.address)?;
-    if is_of_before_the_switch(group, soft, facts) {
+    let facts = observations.instances.get(&group.address)?;
+    if is_of_before_the_switch(group, observations, facts) {
         return None;
     }
     // Another process than the one that was judged: what it does to the others' data decides, without down-after.
-    let view = soft.view(group, now, wall);
+    let view = observations.view(group, now, wall);
     let is_alive = facts.class == EvidenceClass::Alive;
     // What it said before it was away is no word of now.
     let said = facts
@@ -39,14 +39,19 @@ pub(super) fn own_opinion(
         && !facts.follows_itself()
         && !view.is_fenced(&group.address);
     let wrong_role = is_alive && says_replica;
-    let replaced =
-        verdict(&view).is_some_and(Verdict::replaces) || super::sync::cannot_confirm(group, soft, now, wall);
+    let replaced = verdict(&view).is_some_and(Verdict::replaces)
+        || super::sync::cannot_confirm(group, observations, now, wall);
     // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
     // This only withdraws the objection of rule 6. The others still need their quorum.
-    let is_cut_off = soft.odown.reached_since().is_some()
-        && is_cut_off(facts, &soft.replicas(group), group.options.down_after_ms, now);
+    let is_cut_off = observations.odown.reached_since().is_some()
+        && is_cut_off(
+            facts,
+            &observations.replicas(group),
+            group.options.down_after_ms,
+            now,
+        );
     Some(Opinion {
         master: group.name.clone(),
         address: group.address.clone(),
@@ -62,15 +67,16 @@ pub(super) fn own_opinion(
         // An early verdict with refusals needs the replicas' confirmation, also from a Raft leader of an earlier release.
         refused_count: facts.refused_count.max(facts.has_vanished.into()),
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
-        promotable_replicas: open::promotable(group, soft, &view, now),
-        holds_candidate: open::holds(group, soft, &view, now),
+        promotable_replicas: open::promotable(group, observations, &view, now),
+        holds_candidate: open::holds(group, observations, &view, now),
     })
 }
 
 /// In a planned failover the monitors keep still ([`crate::observe::monitor::hush_ms`]): that the new master is a replica is no news for anybody.
-fn is_of_before_the_switch(group: &Group, soft: &GroupSoft, master: &InstanceFacts) -> bool {
+fn is_of_before_the_switch(group: &Group, observations: &GroupObservations, master: &InstanceFacts) -> bool {
     let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.revokes());
-    let is_old = |report: &Report| report.role == ReportedRole::Replica && report.at < soft.config_since;
+    let is_old =
+        |report: &Report| report.role == ReportedRole::Replica && report.at < observations.config_since;
     is_planned && master.is_well() && master.report.as_ref().is_some_and(is_old)
 }
 

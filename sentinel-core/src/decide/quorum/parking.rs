@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 use crate::commit::{Command, Group};
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
 /// Proposes what has to change.
@@ -22,13 +22,13 @@ pub(super) fn decide(
     if !concerns || group.plan.is_some() || !core.records(name) || !core.state.may_act(name) {
         return;
     }
-    let Some(soft) = core.groups.get_mut(name) else {
+    let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    let Some(run_id) = wanted(group, soft, now, wall) else {
+    let Some(run_id) = wanted(group, observations, now, wall) else {
         return;
     };
-    if run_id == group.lineage.parked || soft.proposing.busy(now).is_some() {
+    if run_id == group.lineage.parked || observations.proposing.busy(now).is_some() {
         return;
     }
     let command = Command::Park {
@@ -37,17 +37,22 @@ pub(super) fn decide(
         run_id,
         branches: Vec::new(),
     };
-    soft.propose(name, command, now, effects);
+    observations.propose(name, command, now, effects);
 }
 
 /// The process to park, if any; `None` leaves things as they are.
-fn wanted(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> Option<Option<SmolStr>> {
-    let view = soft.view(group, now, wall);
+fn wanted(
+    group: &Group,
+    observations: &GroupObservations,
+    now: MonoTime,
+    wall: WallTime,
+) -> Option<Option<SmolStr>> {
+    let view = observations.view(group, now, wall);
     let run_id = &view.shown(&group.address)?.run_id;
     match verdict(&view) {
         Some(Verdict::Park) => Some(Some(run_id.clone())),
         // Writes that it took while its successor waits for others would be lost.
-        Some(Verdict::Stale) if group.options.data_park && soft.awaits_others(group, now, wall) => {
+        Some(Verdict::Stale) if group.options.data_park && observations.awaits_others(group, now, wall) => {
             Some(Some(run_id.clone()))
         }
         Some(Verdict::Stale | Verdict::Wait | Verdict::Usurper | Verdict::Unrelated) => None,

@@ -72,11 +72,11 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
                 let mut state = world.state.clone();
                 assert_eq!(apply(&mut state, 6, command).0, Outcome::Done);
             }
-            let soft = &world.core.groups()[&name()];
+            let observations = &world.core.groups()[&name()];
             let why = crate::commit::disabled::standstill(&world.state, &name());
-            if soft.odown.since().is_some() {
+            if observations.odown.since().is_some() {
                 assert_eq!(
-                    soft.hold,
+                    observations.hold,
                     why.map(Hold::NotSettled),
                     "{membership:?} {watchers:?}"
                 );
@@ -171,8 +171,8 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
     world.see_master_down();
     (0..5).for_each(|_| world.pass(1_000));
     assert!(world.opened().is_empty());
-    let soft = &world.core.groups()[&name()];
-    assert_eq!(soft.hold, Some(Hold::NotSettled(Standstill::Lone)));
+    let observations = &world.core.groups()[&name()];
+    assert_eq!(observations.hold, Some(Hold::NotSettled(Standstill::Lone)));
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 1/1"]);
 }
 
@@ -253,9 +253,12 @@ fn in_another_group_facts_stay_and_opinions_go() {
         group.address = address;
         world.state.groups.insert(name(), Arc::new(group));
         world.adopt();
-        let soft = &world.core.groups()[&name()];
-        assert_eq!((soft.instances.values().count(), soft.incarnation), (3, 99));
-        assert_eq!(soft.opinions.keys().copied().collect::<Vec<_>>(), [me]);
+        let observations = &world.core.groups()[&name()];
+        assert_eq!(
+            (observations.instances.values().count(), observations.incarnation),
+            (3, 99)
+        );
+        assert_eq!(observations.opinions.keys().copied().collect::<Vec<_>>(), [me]);
         let ended: Vec<String> = world.events();
         let said = if same {
             vec!["-odown master m 127.0.0.1 6379".to_owned()]

@@ -5,7 +5,7 @@ use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use crate::commit::{Command, Group, Positions};
 use crate::decide::data::recording::{News, differs, forks, news, timestamp};
-use crate::decide::groups::{GroupSoft, GroupsCore, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect};
 use crate::model::history::Record;
 use crate::model::instance::InstanceFacts;
 use crate::model::instance::ReportedRole;
@@ -25,18 +25,19 @@ pub(super) fn record(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let records = core.records(name) && !group.is_replacing_master();
-    let Some(soft) = core.groups.get_mut(name) else {
+    let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    let master = soft.instances.get(&group.address).filter(|m| m.is_well());
-    let serves = soft.odown.since().is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
-    note_away(group, soft, records && serves, now);
-    let since = soft.recording.behind_since.take().unwrap_or(now);
+    let master = observations.instances.get(&group.address).filter(|m| m.is_well());
+    let serves =
+        observations.odown.since().is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
+    note_away(group, observations, records && serves, now);
+    let since = observations.recording.behind_since.take().unwrap_or(now);
     // A failover that is about to be proposed goes first.
-    if !records || soft.odown.since().is_some() && soft.hold.is_none() {
+    if !records || observations.odown.since().is_some() && observations.hold.is_none() {
         return;
     }
-    let view = soft.view(group, now, wall);
+    let view = observations.view(group, now, wall);
     let News {
         branches,
         mut servers,
@@ -45,7 +46,7 @@ pub(super) fn record(
         servers: Vec::new(),
     });
     let before = |server: &HostPort| group.lineage.servers.get(server);
-    servers.extend(out_of_sync(group, soft, now));
+    servers.extend(out_of_sync(group, observations, now));
     if branches.is_empty() && servers.is_empty() {
         return;
     }
@@ -64,11 +65,11 @@ pub(super) fn record(
     };
     let is_urgent =
         !group.lineage.line.is_empty() && (!branches.is_empty() || servers.iter().any(changes_role));
-    soft.recording.behind_since = Some(since);
-    if soft.proposing.busy(now).is_none() && (is_urgent || now.ms_since(since) >= GATHER_MS) {
-        soft.recording.behind_since = Some(now);
+    observations.recording.behind_since = Some(since);
+    if observations.proposing.busy(now).is_none() && (is_urgent || now.ms_since(since) >= GATHER_MS) {
+        observations.recording.behind_since = Some(now);
         let (master, address) = (name.clone(), group.address.clone());
-        soft.propose(
+        observations.propose(
             name,
             Command::RecordLineage {
                 master,
@@ -83,8 +84,12 @@ pub(super) fn record(
 }
 
 /// The new records of replicas that have been away for too long.
-fn out_of_sync(group: &Group, soft: &GroupSoft, now: MonoTime) -> impl Iterator<Item = (HostPort, Record)> {
-    let left = soft
+fn out_of_sync(
+    group: &Group,
+    observations: &GroupObservations,
+    now: MonoTime,
+) -> impl Iterator<Item = (HostPort, Record)> {
+    let left = observations
         .recording
         .unlinked
         .iter()
@@ -97,18 +102,25 @@ fn out_of_sync(group: &Group, soft: &GroupSoft, now: MonoTime) -> impl Iterator<
 }
 
 /// When time alone makes a record or a warning due.
-pub(super) fn next_due(soft: &GroupSoft) -> Option<MonoTime> {
-    let gathered = soft.recording.behind_since.map(|since| since.plus(GATHER_MS));
-    let left = soft.recording.unlinked.values().map(|since| since.plus(LEAVE_MS));
+pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
+    let gathered = observations
+        .recording
+        .behind_since
+        .map(|since| since.plus(GATHER_MS));
+    let left = observations
+        .recording
+        .unlinked
+        .values()
+        .map(|since| since.plus(LEAVE_MS));
     gathered
         .into_iter()
         .chain(left)
-        .chain(soft.unrelated.values().flatten().copied())
+        .chain(observations.unrelated.values().flatten().copied())
         .min()
 }
 
 /// Notes since when each in-sync replica has been without a link to a master that `serves`.
-fn note_away(group: &Group, soft: &mut GroupSoft, serves: bool, now: MonoTime) {
+fn note_away(group: &Group, observations: &mut GroupObservations, serves: bool, now: MonoTime) {
     let is_linked = |facts: &InstanceFacts| {
         let shown = facts.shown.as_ref().filter(|_| facts.connected && facts.is_shown);
         shown.is_some_and(|s| s.is_linked && s.follows.as_ref().is_some_and(|f| group.has_server(f)))
@@ -117,13 +129,18 @@ fn note_away(group: &Group, soft: &mut GroupSoft, serves: bool, now: MonoTime) {
         serves
             && record.in_sync
             && **server != group.address
-            && !soft.instances.get(server).is_some_and(is_linked)
+            && !observations.instances.get(server).is_some_and(is_linked)
     });
-    soft.recording.unlinked = away
+    observations.recording.unlinked = away
         .map(|(server, _)| {
             (
                 server.clone(),
-                soft.recording.unlinked.get(server).copied().unwrap_or(now),
+                observations
+                    .recording
+                    .unlinked
+                    .get(server)
+                    .copied()
+                    .unwrap_or(now),
             )
         })
         .collect();

@@ -4,16 +4,21 @@ use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::commit::{EvidenceNote, Group};
-use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
+use crate::decide::groups::{GroupObservations, GroupsEffect, Hold};
 use crate::time::MonoTime;
 
 /// Says what an operator should know of a hold, once for each ODOWN and reason.
-pub(super) fn announce(hold: &Hold, soft: &mut GroupSoft, group: &Group, effects: &mut Vec<GroupsEffect>) {
+pub(super) fn announce(
+    hold: &Hold,
+    observations: &mut GroupObservations,
+    group: &Group,
+    effects: &mut Vec<GroupsEffect>,
+) {
     match hold {
         Hold::NoGoodReplica | Hold::ReplicaRests(_) | Hold::Unproven(_) => {
-            announce_no_good_replica(soft, &group.name, group, effects)
+            announce_no_good_replica(observations, &group.name, group, effects)
         }
-        Hold::Awaiting(servers) if soft.published.note_awaited(servers) => {
+        Hold::Awaiting(servers) if observations.published.note_awaited(servers) => {
             let master = InstanceRef::master(&group.name, &group.address);
             let event = Event::data_awaited(&master, servers, group.options.data_grace_ms);
             effects.push(GroupsEffect::Event(event));
@@ -24,12 +29,12 @@ pub(super) fn announce(hold: &Hold, soft: &mut GroupSoft, group: &Group, effects
 
 /// Says once for each ODOWN that no replica can be promoted.
 fn announce_no_good_replica(
-    soft: &mut GroupSoft,
+    observations: &mut GroupObservations,
     name: &MasterName,
     group: &Group,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    if soft.published.note_no_good_replica() {
+    if observations.published.note_no_good_replica() {
         let master = InstanceRef::master(name, &group.address);
         let event = Event::about(EventName::FailoverAbortNoGoodSlave, &master);
         effects.push(GroupsEffect::Event(event));
@@ -37,7 +42,7 @@ fn announce_no_good_replica(
 }
 
 pub(super) fn evidence(
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     members: &std::collections::BTreeMap<NodeId, crate::commit::Member>,
     now: MonoTime,
 ) -> Vec<EvidenceNote> {
@@ -50,5 +55,5 @@ pub(super) fn evidence(
             age_ms,
         })
     };
-    soft.opinions.iter().filter_map(note).collect()
+    observations.opinions.iter().filter_map(note).collect()
 }

@@ -5,7 +5,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::commit::Group;
 use crate::decide::data::{GroupView, sync};
-use crate::decide::groups::{GroupSoft, GroupsEffect, Hold};
+use crate::decide::groups::{GroupObservations, GroupsEffect, Hold};
 use crate::model::durability::{Blocker, Ledger};
 use crate::observe::delegation::{best_sighted, counts};
 use crate::observe::preflight::Finding;
@@ -18,12 +18,17 @@ use super::open::{Council, Decision, heed_witnesses, is_just_back};
 const UNCONFIRMED_BACKOFF_MS: u64 = 30_000;
 
 /// Whether the last survey found that the master's replicas are well, but none acknowledges its writes.
-pub(crate) fn cannot_confirm(group: &Group, soft: &GroupSoft, now: MonoTime, wall: WallTime) -> bool {
+pub(crate) fn cannot_confirm(
+    group: &Group,
+    observations: &GroupObservations,
+    now: MonoTime,
+    wall: WallTime,
+) -> bool {
     let is_about_master =
         |finding: &Finding| finding.code == UNCONFIRMED && finding.about == group.address.to_string();
     group.ledger.is_some()
-        && soft.surveyed.1.iter().any(is_about_master)
-        && !is_replicating(group, soft, now)
+        && observations.surveyed.1.iter().any(is_about_master)
+        && !is_replicating(group, observations, now)
         && group
             .history
             .back()
@@ -43,11 +48,11 @@ pub(crate) fn remedy_when_all_answer(master: &MasterName) -> String {
 }
 
 /// Whether a replica has received from the master too recently for its link to count as silent.
-pub(crate) fn is_replicating(group: &Group, soft: &GroupSoft, now: MonoTime) -> bool {
+pub(crate) fn is_replicating(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let reports = group
         .replicas
         .keys()
-        .filter_map(|replica| soft.instances.get(replica)?.report.as_ref());
+        .filter_map(|replica| observations.instances.get(replica)?.report.as_ref());
     reports
         .filter(|report| report.follows.as_ref() == Some(&group.address))
         .filter_map(|report| report.received_after)
@@ -58,15 +63,15 @@ pub(crate) fn is_replicating(group: &Group, soft: &GroupSoft, now: MonoTime) -> 
 pub(crate) fn announce(
     state: &crate::commit::State,
     group: &Group,
-    soft: &mut GroupSoft,
+    observations: &mut GroupObservations,
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let guarantee = guarantee(state, group, soft, now, wall);
+    let guarantee = guarantee(state, group, observations, now, wall);
     let level = guarantee
         .as_ref()
         .map_or("async", |guarantee| guarantee.level.name());
-    if soft.published.note_durability(level) {
+    if observations.published.note_durability(level) {
         let findings = guarantee.iter().flat_map(|guarantee| &guarantee.findings);
         let causes: String = findings
             .map(|found| format!("; {}: {} ({})", found.about, found.what, found.remedy))
@@ -80,15 +85,15 @@ pub(crate) fn announce(
 pub(crate) fn decide(
     group: &Group,
     ledger: &Ledger,
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     council: &Council<'_>,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> Result<Decision, Hold> {
-    let view = soft.view(group, now, wall);
-    if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, soft, now, wall) {
-        heed_witnesses(group, soft, council, odown_since, now)?;
-        if is_just_back(group, soft, now) {
+    let view = observations.view(group, now, wall);
+    if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, observations, now, wall) {
+        heed_witnesses(group, observations, council, odown_since, now)?;
+        if is_just_back(group, observations, now) {
             return Err(Hold::Reports);
         }
     }
@@ -97,13 +102,16 @@ pub(crate) fn decide(
     };
     // Another sentinel may reach more servers. What it said while the master was up does not count.
     let is_eligible = |node| {
-        let is_informed = soft.opinions.get(&node).is_some_and(|(opinion, _)| opinion.down);
+        let is_informed = observations
+            .opinions
+            .get(&node)
+            .is_some_and(|(opinion, _)| opinion.down);
         is_informed
             && node != council.me
             && council.connected.contains(&node)
             && counts(council.state, council.me, node, &group.name)
     };
-    let other = best_sighted(&soft.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
+    let other = best_sighted(&observations.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
     other.map(|(node, _)| (node, None)).ok_or(Hold::Unproven(blocker))
 }
 
@@ -165,11 +173,11 @@ pub struct Guarantee {
 pub(crate) fn guarantee(
     state: &crate::commit::State,
     group: &Group,
-    soft: &GroupSoft,
+    observations: &GroupObservations,
     now: MonoTime,
     wall: WallTime,
 ) -> Option<Guarantee> {
-    let (was_in_force, surveyed) = group.options.is_sync.then_some(&soft.surveyed)?;
+    let (was_in_force, surveyed) = group.options.is_sync.then_some(&observations.surveyed)?;
     let mut findings = if *was_in_force == group.ledger.is_some() {
         surveyed.clone()
     } else {
@@ -188,7 +196,7 @@ pub(crate) fn guarantee(
     let is_void = findings
         .iter()
         .any(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
-    let view = soft.view(group, now, wall);
+    let view = observations.view(group, now, wall);
     // A server that the monitor has lost too is reported below.
     let is_lost = |about: &str| {
         group
@@ -196,7 +204,7 @@ pub(crate) fn guarantee(
             .any(|server| server.to_string() == about && view.shown(server).is_none())
     };
     findings.retain(|found| found.what != NO_CONNECTION || !is_lost(&found.about));
-    let is_down = soft.odown.since().is_some() && !group.is_replacing_master();
+    let is_down = observations.odown.since().is_some() && !group.is_replacing_master();
     let blocker = is_down.then(|| sync::forecast(&view, ledger).err()).flatten();
     findings.extend(without_master(&view, group, ledger, blocker.as_ref()));
     if !group.is_replacing_master() {

@@ -5,7 +5,7 @@ use sentinel_proto::{HostPort, WallTime};
 
 use crate::commit::Group;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::decide::groups::{GroupSoft, GroupsEffect};
+use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
 /// A sentinel that has just started may not have applied the entry that explains the server.
@@ -13,27 +13,29 @@ const WARN_AFTER_MS: u64 = 1_000;
 
 pub(super) fn warn(
     group: &Group,
-    soft: &mut GroupSoft,
+    observations: &mut GroupObservations,
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let view = soft.view(group, now, wall);
+    let view = observations.view(group, now, wall);
     // Without a recorded history, this sentinel's own file may be wrong. It keeps sending hellos, to learn that from the others.
     let has_history = !group.lineage.line.is_empty();
     let unrelated: Vec<&HostPort> = group
         .servers()
         .filter(|server| has_history && is_unrelated(&view, server))
         .collect();
-    if unrelated.len() != soft.unrelated.len()
+    if unrelated.len() != observations.unrelated.len()
         || unrelated
             .iter()
-            .any(|server| !soft.unrelated.contains_key(*server))
+            .any(|server| !observations.unrelated.contains_key(*server))
     {
         effects.push(GroupsEffect::Changed(group.name.clone()));
     }
-    soft.unrelated.retain(|server, _| unrelated.contains(&server));
+    observations
+        .unrelated
+        .retain(|server, _| unrelated.contains(&server));
     for server in unrelated {
-        let due = soft
+        let due = observations
             .unrelated
             .entry(server.clone())
             .or_insert(Some(now.plus(WARN_AFTER_MS)));

@@ -210,9 +210,9 @@ fn what_ends_by_itself_says_when() {
     let mut world = World::new();
     world.see_master_down();
     world.hear(2, |_| {});
-    let soft = world.core.core.groups.get_mut(&name()).unwrap();
-    soft.backoff.delay_until(world.now.plus(700));
-    soft.hold = Some(Hold::Backoff);
+    let observations = world.core.core.groups.get_mut(&name()).unwrap();
+    observations.backoff.delay_until(world.now.plus(700));
+    observations.hold = Some(Hold::Backoff);
     let explained = world.explain();
     assert_eq!(explained.until_ms, Some(700));
     assert!(

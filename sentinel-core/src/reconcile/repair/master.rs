@@ -57,7 +57,7 @@ fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
 
 /// One of the replicas may have been promoted in the master's place, and they are seldom asked while the master is healthy.
 fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
-    cx.soft
+    cx.observations
         .replicas(cx.group)
         .iter()
         .filter(|facts| facts.answers(cx.now, 1_000))
@@ -76,7 +76,7 @@ fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
 /// Replicas with data that are not promoted yet, because an unreachable server may have more. They try to reach the master once a
 /// second, and would copy it before any sentinel could see that it came back with less.
 fn exposed<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
-    if !cx.group.options.data_park || cx.soft.odown.since().is_none() {
+    if !cx.group.options.data_park || cx.observations.odown.since().is_none() {
         return Vec::new();
     }
     let (view, master) = (cx.view(), &cx.group.address);

@@ -73,7 +73,7 @@ pub(super) fn step(cx: &mut Context<'_>) {
 /// Corrects the replicas if the caretaker has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
 pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
     let is_wrong = |replica: &HostPort| {
-        let need = reported(cx.soft, replica, &cx.group.address, cx.now);
+        let need = reported(cx.observations, replica, &cx.group.address, cx.now);
         matches!(need, Need::Demotion | Need::Correction) && !cx.group.lineage.protected.contains_key(replica)
     };
     if !cx.group.replicas.keys().any(is_wrong) {

@@ -5,7 +5,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use crate::decide::data::protection::{Overwrite, overwrite};
-use crate::decide::groups::GroupSoft;
+use crate::decide::groups::GroupObservations;
 use crate::model::instance::ReplicationLink;
 use crate::reconcile::context::Context;
 use crate::time::MonoTime;
@@ -48,14 +48,22 @@ pub(crate) fn needs(cx: &Context<'_>) -> Vec<(HostPort, Need)> {
         .map(|replica| {
             (
                 replica.clone(),
-                permitted(replica, reported(cx.soft, replica, &cx.group.address, cx.now)),
+                permitted(
+                    replica,
+                    reported(cx.observations, replica, &cx.group.address, cx.now),
+                ),
             )
         })
         .collect()
 }
 
-pub(crate) fn reported(soft: &GroupSoft, replica: &HostPort, master: &HostPort, now: MonoTime) -> Need {
-    let Some(facts) = soft
+pub(crate) fn reported(
+    observations: &GroupObservations,
+    replica: &HostPort,
+    master: &HostPort,
+    now: MonoTime,
+) -> Need {
+    let Some(facts) = observations
         .instances
         .get(replica)
         .filter(|f| f.is_reachable(now, 1_000) || f.cannot_persist())
@@ -64,7 +72,7 @@ pub(crate) fn reported(soft: &GroupSoft, replica: &HostPort, master: &HostPort, 
     };
     // The master under another address must never be told to replicate from itself.
     if !facts.run_id.is_empty()
-        && soft
+        && observations
             .instances
             .get(master)
             .is_some_and(|master| master.run_id == facts.run_id)
@@ -74,7 +82,7 @@ pub(crate) fn reported(soft: &GroupSoft, replica: &HostPort, master: &HostPort, 
     let Some(report) = facts
         .report
         .as_ref()
-        .filter(|report| report.at >= soft.config_since)
+        .filter(|report| report.at >= observations.config_since)
     else {
         return Need::Unknown;
     };

@@ -58,11 +58,11 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
         _ => Some(replica),
     };
     // The file of a sentinel that has not joined yet may name a newer master, unless these sentinels have seen the replica in sync.
-    let has_rival = rival.is_some_and(|rival| is_followed(rival, cx.soft.instances.values()));
+    let has_rival = rival.is_some_and(|rival| is_followed(rival, cx.observations.instances.values()));
     if has_rival || !cx.group.lineage.servers.contains_key(replica) {
         cx.not_before(settled_at(
             cx.group,
-            cx.soft.config_since,
+            cx.observations.config_since,
             cx.node.presence,
             has_rival,
         ))?;

@@ -40,7 +40,7 @@ pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
     {
         cx.work.hold = Some(Box::new(Hold {
             failover_epoch,
-            awaited_until: Some(cx.now.plus(drain_ms(cx.soft.round_trip_ms()))),
+            awaited_until: Some(cx.now.plus(drain_ms(cx.observations.round_trip_ms()))),
         }));
         cx.effects.push(GroupsEffect::Hold {
             master: cx.group.name.clone(),

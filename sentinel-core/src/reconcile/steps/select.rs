@@ -14,7 +14,7 @@ use crate::commit::{Command, Plan, PlanCause, PlanOutcome, Refusal, RefusalReaso
 use crate::deadlines::{ROUND_TRIPS_TO_ASK, silence_ms};
 use crate::decide::data::Loss;
 use crate::decide::data::selection::{Selection, is_late_and_ahead, trails};
-use crate::decide::groups::GroupSoft;
+use crate::decide::groups::GroupObservations;
 use crate::decide::groups::candidates::{Candidate, FRESH_REPORT_MS};
 use crate::model::instance::{InstanceFacts, Shown};
 use crate::operation::Operation;
@@ -39,7 +39,7 @@ pub(crate) struct Inquiry {
 
 /// [`REPLY_WITHIN_MS`], plus the time to ask the most distant server over a new connection.
 pub(crate) fn reply_within_ms(cx: &Context<'_>) -> u64 {
-    cx.soft
+    cx.observations
         .round_trip_ms()
         .saturating_mul(ROUND_TRIPS_TO_ASK)
         .saturating_add(REPLY_WITHIN_MS)
@@ -95,8 +95,13 @@ pub(crate) fn refresh_reports(cx: &mut Context<'_>) -> Flow {
 }
 
 /// Takes a replica's INFO ahead of its monitor, which is given the same report.
-pub(crate) fn update_facts(soft: &mut GroupSoft, replica: &HostPort, report: &InstanceReport, now: MonoTime) {
-    let Some(facts) = soft.instances.get_mut(replica) else {
+pub(crate) fn update_facts(
+    observations: &mut GroupObservations,
+    replica: &HostPort,
+    report: &InstanceReport,
+    now: MonoTime,
+) {
+    let Some(facts) = observations.instances.get_mut(replica) else {
         return;
     };
     if report.role.is_some() {
@@ -126,7 +131,8 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     let failures: Vec<HostPort> = plan.failed.iter().chain(replaced).cloned().collect();
     let mut selection = cx.select(&failures, started);
     // The log distinguishes replicas that were never sent a promotion: if one of those becomes a master, it was promoted manually.
-    let is_own = plan.executor_generation <= 1 && cx.soft.own_plan.proposed == Some(plan.failover_epoch);
+    let is_own =
+        plan.executor_generation <= 1 && cx.observations.own_plan.proposed == Some(plan.failover_epoch);
     let untouched = replaced
         .filter(|_| is_own && !cx.work.tenure.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
     for Refusal { replica, reason } in &mut selection.refused {
@@ -151,11 +157,14 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
         cx.wake_in(LOOK_AGAIN_MS);
         return false;
     }
-    let Some((replica, refused)) = cx.soft.for_the_plan(cx.group, selection) else {
+    let Some((replica, refused)) = cx.observations.for_the_plan(cx.group, selection) else {
         cx.close(plan, PlanOutcome::NoGoodReplica);
         return false;
     };
-    cx.work.candidates.proposed = Some((plan.failover_epoch, Candidate::of(&replica, &cx.soft.instances)));
+    cx.work.candidates.proposed = Some((
+        plan.failover_epoch,
+        Candidate::of(&replica, &cx.observations.instances),
+    ));
     cx.propose(Command::Choose {
         master: cx.group.name.clone(),
         failover_epoch: plan.failover_epoch,

@@ -65,8 +65,8 @@ impl World {
     fn silent_since(&self, node: Option<usize>, master: usize) -> u64 {
         let heard = || {
             let of = &self.nodes[node?];
-            let soft = of.memory.as_ref()?.groups.groups().get(&self.master)?;
-            let facts = soft.instances.get(&self.servers.list[master].address)?;
+            let observations = of.memory.as_ref()?.groups.groups().get(&self.master)?;
+            let facts = observations.instances.get(&self.servers.list[master].address)?;
             Some(of.real(facts.silent_since?))
         };
         heard().unwrap_or(0)

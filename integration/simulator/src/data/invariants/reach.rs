@@ -2,21 +2,21 @@
 
 use super::super::redis::Process;
 use super::super::world::World;
-use sentinel_core::decide::groups::GroupSoft;
+use sentinel_core::decide::groups::GroupObservations;
 use sentinel_core::model::instance::InstanceFacts;
 
 /// Who has been in reach for longer is known.
 const KNOWN_MS: u64 = 1_000;
 
 impl World {
-    fn soft(&self, node: usize) -> Option<&GroupSoft> {
+    fn observations(&self, node: usize) -> Option<&GroupObservations> {
         let groups = self.nodes[node].memory.as_ref()?.groups.groups();
         groups.get(&self.master).map(Box::as_ref)
     }
 
     pub(super) fn facts(&self, node: usize, server: usize) -> Option<&InstanceFacts> {
         let address = &self.servers.list[server].address;
-        self.soft(node)?.instances.get(address)
+        self.observations(node)?.instances.get(address)
     }
 
     pub(super) fn is_known(&self, node: usize, server: usize) -> bool {
