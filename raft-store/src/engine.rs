@@ -116,11 +116,11 @@ impl GroupEngine {
         context: &Context,
         generation: &Generation,
         stores: Stores,
-        shown: Arc<State>,
+        published: Arc<State>,
         announce: Announce,
     ) -> Result<Box<Self>, OpenError> {
         let log = stores.log.clone();
-        let started = Self::start_inner(context, generation, stores, shown, announce).await;
+        let started = Self::start_inner(context, generation, stores, published, announce).await;
         if started.is_err() {
             log.close().await;
         }
@@ -131,7 +131,7 @@ impl GroupEngine {
         context: &Context,
         generation: &Generation,
         stores: Stores,
-        shown: Arc<State>,
+        published: Arc<State>,
         announce: Announce,
     ) -> Result<Self, OpenError> {
         let me = generation.raft_id;
@@ -145,7 +145,7 @@ impl GroupEngine {
         let recovering = Arc::new(AtomicBool::new(true));
         let (view_sender, view) = watch::channel(View {
             index: None,
-            state: shown,
+            state: published,
         });
         let outlet = Outlet::new(generation.number, context.applied.clone());
         let machine = Machine::new(

@@ -324,9 +324,9 @@ impl Shared {
             Ok(next) => next,
             Err(e) => return Err(self.stopped(&slot, &member, &e)),
         };
-        let shown = engine.state();
+        let published = engine.state();
         let group = self
-            .switch_to_group(&mut slot, next, shown, Announce::News)
+            .switch_to_group(&mut slot, next, published, Announce::News)
             .await?;
         self.first_entry(&group).await
     }
@@ -369,7 +369,7 @@ impl Shared {
         &self,
         slot: &mut Option<DataDir>,
         next: Generation,
-        shown: Arc<State>,
+        published: Arc<State>,
         announce: Announce,
     ) -> Result<Arc<Running>, ExchangeError> {
         let before = self.running.load_full();
@@ -382,7 +382,7 @@ impl Shared {
             Ok(stores) => stores,
             Err(e) => return Err(self.stopped(slot, &before, &e)),
         };
-        match GroupEngine::start(&self.context, &generation, stores, shown, announce).await {
+        match GroupEngine::start(&self.context, &generation, stores, published, announce).await {
             Ok(engine) => Ok(self.put_running(generation, Engine::Group(engine))),
             Err(e) => Err(self.stopped(slot, &before, &e.into())),
         }
@@ -424,8 +424,8 @@ impl Shared {
             Ok(stores) => stores,
             Err(e) => return self.stopped(slot, before, &e),
         };
-        let (context, shown) = (&self.context, before.state());
-        match GroupEngine::start(context, &generation, stores, shown, Announce::Replayed).await {
+        let (context, published) = (&self.context, before.state());
+        match GroupEngine::start(context, &generation, stores, published, Announce::Replayed).await {
             Ok(engine) => {
                 self.put_running(generation, Engine::Group(engine));
                 ExchangeError::Refused(refusal)

@@ -369,13 +369,13 @@ impl GroupEngine {
 
     /// The configuration in use, once openraft shows the one at `index`: it answers a moment before.
     async fn config_from(&self, index: u64) -> Config {
-        let shown = |m: &openraft::RaftMetrics<TypeConfig>| {
+        let published = |m: &openraft::RaftMetrics<TypeConfig>| {
             index_of(m.membership_config.log_id().as_ref()) >= index
                 && index_of(m.committed_membership_config.log_id().as_ref()) >= index
         };
         let wait = self.raft.wait(Some(SHOW_DEADLINE));
         // If it is not shown in time, what is there is as good.
-        let _ = wait.metrics(shown, "the membership").await;
+        let _ = wait.metrics(published, "the membership").await;
         self.observer.config()
     }
 

@@ -304,10 +304,10 @@ impl Observer {
         own.send_replace(self.status());
         node.send_replace(self.status());
         let mut told = self.pulse();
-        let (mut shown, mut looked) = (self.progress(), now());
+        let (mut published, mut looked) = (self.progress(), now());
         let next_look = |looked, has_moved| looked + if has_moved { PROGRESS_EVERY } else { LOOK_EVERY };
         loop {
-            let look_at = next_look(looked, self.progress() != shown);
+            let look_at = next_look(looked, self.progress() != published);
             let has_ended = tokio::select! {
                 biased;
                 changed = self.metrics.changed() => changed.is_err(),
@@ -317,14 +317,14 @@ impl Observer {
             self.pace_sending(&mut acknowledged);
             let ended = has_ended || own.is_closed();
             let (pulse, progress) = (self.pulse(), self.progress());
-            if now() < next_look(looked, progress != shown) && !has_ended && pulse == told {
+            if now() < next_look(looked, progress != published) && !has_ended && pulse == told {
                 continue;
             }
             if pulse.role != ServerState::Leader {
                 // It is on only after a failed transfer: see `GroupEngine::transfer_leadership`.
                 raft.runtime_config().elect(false);
             }
-            (told, shown, looked) = (pulse, progress, now());
+            (told, published, looked) = (pulse, progress, now());
             let next = self.status();
             // An engine that was told to stop has nothing to say to the node; one that failed has.
             if (ended || self.is_stopped()) && next.failed.is_none() {

@@ -43,7 +43,7 @@ enum Ask {
 
 /// What the engine shows.
 #[derive(Debug, Clone)]
-struct Shown {
+struct Published {
     state: Arc<State>,
     /// The last attempt to store failed.
     failed: Option<String>,
@@ -53,7 +53,7 @@ struct Shown {
 pub(crate) struct LoneEngine {
     generation: Arc<Generation>,
     queue: mpsc::Sender<Ask>,
-    shown: watch::Receiver<Shown>,
+    published: watch::Receiver<Published>,
     outlet: Outlet,
 }
 
@@ -72,30 +72,30 @@ impl LoneEngine {
             let state = Arc::clone(&state);
             outlet.send(state.last_applied, state, Vec::new(), false).await;
         }
-        let (shown_sender, shown) = watch::channel(Shown { state, failed: None });
+        let (snapshot_sender, published) = watch::channel(Published { state, failed: None });
         let (queue, asks) = mpsc::channel(QUEUE);
         let worker = Worker {
             generation: Arc::clone(&generation),
             file,
             outlet: outlet.clone(),
-            shown: shown_sender,
+            published: snapshot_sender,
             status,
         };
         tokio::spawn(worker.run(asks));
         Self {
             generation,
             queue,
-            shown,
+            published,
             outlet,
         }
     }
 
     pub(crate) fn state(&self) -> Arc<State> {
-        Arc::clone(&self.shown.borrow().state)
+        Arc::clone(&self.published.borrow().state)
     }
 
     pub(crate) fn status(&self) -> RaftStatus {
-        status(&self.generation, &self.shown.borrow())
+        status(&self.generation, &self.published.borrow())
     }
 
     pub(crate) async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
@@ -141,13 +141,13 @@ fn not_taken() -> Proposal {
     Proposal::NoMajority("this sentinel is joining a cluster or shutting down".to_owned())
 }
 
-fn status(generation: &Generation, shown: &Shown) -> RaftStatus {
-    let index = shown.state.last_applied;
+fn status(generation: &Generation, published: &Published) -> RaftStatus {
+    let index = published.state.last_applied;
     RaftStatus {
         last_log: index,
         committed: index,
         applied: index,
-        ..RaftStatus::without_engine(generation, shown.failed.clone())
+        ..RaftStatus::without_engine(generation, published.failed.clone())
     }
 }
 
@@ -201,7 +201,7 @@ struct Worker {
     generation: Arc<Generation>,
     file: PathBuf,
     outlet: Outlet,
-    shown: watch::Sender<Shown>,
+    published: watch::Sender<Published>,
     status: Arc<watch::Sender<RaftStatus>>,
 }
 
@@ -237,7 +237,7 @@ impl Worker {
     }
 
     async fn perform(&self, group: Vec<(Box<Command>, Answer)>) {
-        let before = Arc::clone(&self.shown.borrow().state);
+        let before = Arc::clone(&self.published.borrow().state);
         let mut state = Arc::clone(&before);
         let mut all_tried = Vec::with_capacity(group.len());
         for (command, answer) in group {
@@ -272,7 +272,7 @@ impl Worker {
 
     async fn show(&self, state: Arc<State>, changes: Vec<Change>) -> u64 {
         let index = state.last_applied;
-        self.shown.send_replace(Shown {
+        self.published.send_replace(Published {
             state: Arc::clone(&state),
             failed: None,
         });
@@ -283,8 +283,8 @@ impl Worker {
 
     fn not_stored(&self, why: &str, all_tried: Vec<Tried>) {
         tracing::error!(error = %why, "raft: cannot store the settings");
-        self.shown
-            .send_modify(|shown| shown.failed = Some(why.to_owned()));
+        self.published
+            .send_modify(|published| published.failed = Some(why.to_owned()));
         self.publish_status();
         for tried in all_tried {
             // After a failed sync nobody knows what the next start finds.
@@ -303,7 +303,7 @@ impl Worker {
     }
 
     fn publish_status(&self) {
-        let status = status(&self.generation, &self.shown.borrow());
+        let status = status(&self.generation, &self.published.borrow());
         self.status.send_replace(status);
     }
 }

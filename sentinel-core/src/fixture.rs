@@ -10,7 +10,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 use crate::commit::{Command, GroupOptions, Membership, Outcome, State, apply};
 use crate::model::history::Branch;
 use crate::model::history::Lineage;
-use crate::model::instance::Shown;
+use crate::model::instance::ServerSnapshot;
 use crate::time::MonoTime;
 
 /// The group of [`three_nodes`].
@@ -112,7 +112,7 @@ pub(crate) fn lineage(ids: &[&str]) -> Arc<Lineage> {
 }
 
 /// What a process shows: an INFO of lines, with `role`, `master_replid` and the rest as given.
-pub(crate) fn shown(lines: &str, follows: Option<HostPort>) -> Shown {
+pub(crate) fn snapshot(lines: &str, follows: Option<HostPort>) -> ServerSnapshot {
     let text = format!(
         "loading:0\nmaster_replid2:0000\nsecond_repl_offset:-1\nrepl_backlog_active:1\n{lines}\n# Keyspace\n"
     );
@@ -123,5 +123,5 @@ pub(crate) fn shown(lines: &str, follows: Option<HostPort>) -> Shown {
         Some(keys) => format!("{text}db0:keys={keys},expires=0\n"),
         None => text,
     };
-    Shown::of(&InstanceReport::parse(&text), None, follows, MonoTime(0)).unwrap()
+    ServerSnapshot::of(&InstanceReport::parse(&text), None, follows, MonoTime(0)).unwrap()
 }

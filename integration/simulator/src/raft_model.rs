@@ -68,7 +68,7 @@ pub(crate) struct Raft {
     progress: BTreeMap<NodeId, Progress>,
     pub(crate) state: Arc<State>,
     /// What the core was told last: it hears of a membership before it hears what applying that did.
-    shown: Arc<State>,
+    published: Arc<State>,
     applied: u64,
     /// Indexes of the configurations in the log.
     configs: Vec<u64>,
@@ -92,7 +92,7 @@ impl Raft {
             elect_at,
             progress: BTreeMap::new(),
             state: Arc::default(),
-            shown: Arc::default(),
+            published: Arc::default(),
             applied: 0,
             configs: Vec::new(),
             dirty: true,
@@ -506,13 +506,13 @@ impl Raft {
         let facts = changed.then(|| RaftFacts {
             state: match storage.disk.cluster_id {
                 0 => Arc::clone(&storage.disk.settings),
-                _ => Arc::clone(&self.shown),
+                _ => Arc::clone(&self.published),
             },
             ..self.facts(storage, t)
         });
         // The rest comes with the next look.
-        self.dirty = !Arc::ptr_eq(&self.shown, &self.state);
-        self.shown = Arc::clone(&self.state);
+        self.dirty = !Arc::ptr_eq(&self.published, &self.state);
+        self.published = Arc::clone(&self.state);
         facts
     }
 

@@ -91,7 +91,10 @@ fn number(instance: &BTreeMap<String, String>, field: &str) -> Result<u64> {
 }
 
 /// As an exporter looks at somebody who was killed: the PING is unanswered for longer and longer.
-fn is_shown_as_asked(what: &str, mut look: impl FnMut() -> Result<BTreeMap<String, String>>) -> Result<()> {
+fn is_confirmed_by_status(
+    what: &str,
+    mut look: impl FnMut() -> Result<BTreeMap<String, String>>,
+) -> Result<()> {
     let mut last = 0;
     for at_least in [1_000, 3_000, 5_000] {
         let sent = wait_for(
@@ -136,12 +139,12 @@ fn of_a_killed_server_the_last_ping_is_unanswered() {
         }
         world.nodes[nodes[2]].kill()?;
         let node = &world.nodes[nodes[0]];
-        is_shown_as_asked("the master", || node.master_of(NAME))?;
-        is_shown_as_asked("the replica", || {
+        is_confirmed_by_status("the master", || node.master_of(NAME))?;
+        is_confirmed_by_status("the replica", || {
             let mut replicas = node.instances("REPLICAS", NAME)?;
             replicas.pop().context("no replica")
         })?;
-        is_shown_as_asked("the sentinel", || {
+        is_confirmed_by_status("the sentinel", || {
             let sentinels = node.instances("SENTINELS", NAME)?;
             let killed = |s: &BTreeMap<String, String>| s["flags"].contains("disconnected");
             sentinels.into_iter().find(killed).context("all are connected")

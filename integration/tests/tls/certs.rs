@@ -67,7 +67,7 @@ impl Ca {
     /// Issues one as `openssl x509 -req` does by itself: up to OpenSSL 3.0 of version 1, without any extension.
     pub(crate) fn issue_by_openssl(&self, folder: &Path, name: &str) -> Pair {
         let path = |ending: &str| folder.join(format!("{name}.{ending}"));
-        let shown = |path: &Path| path.display().to_string();
+        let certificate = |path: &Path| path.display().to_string();
         let (key, request, cert, ca_key) = (path("key"), path("csr"), path("crt"), path("ca-key"));
         std::fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
         std::fs::write(&ca_key, self.issuer.key().serialize_pem()).unwrap();
@@ -79,15 +79,15 @@ impl Ca {
                 String::from_utf8_lossy(&done.stderr)
             );
         };
-        let (key_text, request_text) = (shown(&key), shown(&request));
+        let (key_text, request_text) = (certificate(&key), certificate(&request));
         run(format!(
             "req -new -key {key_text} -subj /CN={name} -out {request_text}"
         ));
         run(format!(
             "x509 -req -in {request_text} -CA {} -CAkey {} -set_serial 5 -days 30 -out {}",
-            shown(&self.file),
-            shown(&ca_key),
-            shown(&cert)
+            certificate(&self.file),
+            certificate(&ca_key),
+            certificate(&cert)
         ));
         let der = CertificateDer::from_pem_file(&cert).unwrap().to_vec();
         Pair { cert, key, der }

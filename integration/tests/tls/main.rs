@@ -210,7 +210,7 @@ fn garbage_and_half_open_handshakes_keep_nobody_out_and_leave_nothing() {
     }
     let served = integration::harness::time::now();
     assert!(
-        is_served(&world, &node, Some(&world.shown)),
+        is_served(&world, &node, Some(&world.certificate)),
         "beside half-open handshakes"
     );
     assert!(
@@ -318,7 +318,7 @@ fn changed_certificates_are_used_without_a_restart() {
     let client = world.ca.issue(world.path(), "client");
     let mut node = world.alone("node", "");
     let port = node.port();
-    assert_eq!(shown_certificate(port, &client).unwrap(), world.shown.der);
+    assert_eq!(shown_certificate(port, &client).unwrap(), world.certificate.der);
 
     // A renewal, seen by the change of the files.
     let renewed = world.ca.issue(world.path(), "server");
@@ -395,8 +395,8 @@ fn wrong_lines_and_files_are_refused_with_a_remedy() {
     let world = World::new();
     let other = world.ca.issue(world.path(), "other");
     let (cert, key, ca) = (
-        world.shown.cert.display(),
-        world.shown.key.display(),
+        world.certificate.cert.display(),
+        world.certificate.key.display(),
         world.ca.file.display(),
     );
     let cases = [
@@ -478,19 +478,19 @@ fn an_encrypted_key_needs_its_password() {
     let lines = |key: &std::path::Path, pass: &str| {
         format!(
             "tls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n{pass}",
-            world.shown.cert.display(),
+            world.certificate.cert.display(),
             key.display(),
             world.ca.file.display()
         )
     };
-    let key = encrypt(&world.shown, &["pkcs8", "-topk8", "-v2", "aes-256-cbc"]);
+    let key = encrypt(&world.certificate, &["pkcs8", "-topk8", "-v2", "aes-256-cbc"]);
     assert!(refused(&world, &lines(&key, "")).contains("set tls-key-file-pass"));
     let wrong = refused(&world, &lines(&key, "tls-key-file-pass wrong\n"));
     assert!(wrong.contains("the password is wrong"), "{wrong}");
     let right = lines(&key, "tls-key-file-pass \"open sesame\"\n");
     let node = world.alone("node", &right);
-    assert!(is_served(&world, &node, Some(&world.shown)));
-    let old = encrypt(&world.shown, &["ec", "-aes256"]);
+    assert!(is_served(&world, &node, Some(&world.certificate)));
+    let old = encrypt(&world.certificate, &["ec", "-aes256"]);
     let told = refused(&world, &lines(&old, "tls-key-file-pass \"open sesame\"\n"));
     assert!(told.contains("openssl pkcs8 -topk8"), "{told}");
 }
@@ -521,8 +521,8 @@ fn a_unix_socket_is_served_and_removed() {
         "{info}"
     );
     let line = ask(&["CLIENT", "LIST"]);
-    let shown = format!("addr={0}:0 laddr={0}:0", path.display());
-    assert!(line.contains(&shown) && line.contains("flags=U"), "{line}");
+    let certificate = format!("addr={0}:0 laddr={0}:0", path.display());
+    assert!(line.contains(&certificate) && line.contains("flags=U"), "{line}");
     node.process().unwrap().terminate().unwrap();
     assert!(!path.exists(), "the socket's file is left");
 }
@@ -556,7 +556,7 @@ fn links_to_redis_leave_from_the_source_address() {
 fn certificates_as_openssl_makes_them_are_good_enough() {
     require("openssl");
     let mut world = World::new();
-    world.shown = world.ca.issue_by_openssl(world.path(), "openssl");
+    world.certificate = world.ca.issue_by_openssl(world.path(), "openssl");
     let server = world.redis("redis", Port::reserve().unwrap(), None).unwrap();
     let lines = format!("sentinel monitor {GROUP} 127.0.0.1 {} 1\n", server.port());
     let node = world.alone("node", &lines);
@@ -614,6 +614,6 @@ fn a_plain_port_and_a_tls_port_side_by_side() {
         info.contains("listener0:name=tcp") && info.contains("listener2:name=tls"),
         "{info}"
     );
-    assert!(is_served(&world, &node, Some(&world.shown)));
+    assert!(is_served(&world, &node, Some(&world.certificate)));
     assert!(node.dir().join(format!("raft-{}", plain.number())).is_dir());
 }

@@ -19,7 +19,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 pub(crate) struct World {
     deployment: Deployment,
     pub(crate) ca: Ca,
-    pub(crate) shown: Pair,
+    pub(crate) certificate: Pair,
     /// Whether clients must show a certificate.
     auth_clients: &'static str,
 }
@@ -28,11 +28,11 @@ impl World {
     pub(crate) fn new() -> Self {
         let deployment = Deployment::new().unwrap();
         let ca = Ca::new(deployment.base(), "ca");
-        let shown = ca.issue(deployment.base(), "server");
+        let certificate = ca.issue(deployment.base(), "server");
         Self {
             deployment,
             ca,
-            shown,
+            certificate,
             auth_clients: "yes",
         }
     }
@@ -40,7 +40,7 @@ impl World {
     /// For client libraries: a certificate for 127.0.0.1, and clients need none.
     pub(crate) fn for_libraries() -> Self {
         let mut world = Self::new();
-        world.shown = world.ca.issue_for_address(world.path(), "address");
+        world.certificate = world.ca.issue_for_address(world.path(), "address");
         world.auth_clients = "no";
         world
     }
@@ -54,8 +54,8 @@ impl World {
         format!(
             "port 0\ntls-port {port}\ntls-replication yes\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n\
              tls-auth-clients {}\n",
-            self.shown.cert.display(),
-            self.shown.key.display(),
+            self.certificate.cert.display(),
+            self.certificate.key.display(),
             self.ca.file.display(),
             self.auth_clients,
         )
@@ -129,7 +129,7 @@ impl World {
 
     /// The same of a node, with the certificate that all servers have.
     pub(crate) fn tell(&self, node: &Daemon, words: &[&str]) -> Result<String> {
-        self.ask(node.port(), Some(&self.shown), words)
+        self.ask(node.port(), Some(&self.certificate), words)
     }
 
     /// Port of the master that a sentinel names.

@@ -17,7 +17,7 @@ use super::phase::{Phase, Transition};
 use super::reasons::Reason;
 use super::recovery::{self, RecoverRefusal};
 use super::removal::{self, Removal, RemoveRefusal};
-use super::snapshot::{self, MembersShown};
+use super::snapshot::{self, ClusterSnapshot};
 use super::succession::Backer;
 use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
 use super::{admission, explain, follow, statement};
@@ -357,7 +357,7 @@ impl MembershipCore {
 
     /// The cluster, as operators see it.
     #[must_use]
-    pub fn shown(&self, now: MonoTime) -> MembersShown {
+    pub fn snapshot(&self, now: MonoTime) -> ClusterSnapshot {
         let is_needed =
             removal::is_needed_for_change(&self.known, self.phase.has_surplus_voter(self.raft()), now);
         snapshot::cluster(&self.known, &self.reasons, is_needed, now)
@@ -365,7 +365,7 @@ impl MembershipCore {
 
     /// Updates only the members of `before`, which is enough while [`Self::is_resting`].
     #[must_use]
-    pub fn shown_again(&self, before: &MembersShown, now: MonoTime) -> MembersShown {
+    pub fn shown_again(&self, before: &ClusterSnapshot, now: MonoTime) -> ClusterSnapshot {
         snapshot::refreshed(&self.known, before, now)
     }
 

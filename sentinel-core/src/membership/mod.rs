@@ -59,7 +59,7 @@ pub use offer::Offer;
 pub use pace::{Rest, rest_after_look_ms};
 pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
-pub use snapshot::{MemberShown, MembersShown, NameShown, Role};
+pub use snapshot::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
 pub use types::{
     BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, Met, Published, RaftFacts,
     RebuildCause, Request, Topic,

@@ -40,7 +40,7 @@ impl Role {
 
 /// One sentinel.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberShown {
+pub struct MemberSnapshot {
     /// Its Raft ID, if it is a member.
     pub node: Option<NodeId>,
     /// Its `myid`, unless it is expected by address only.
@@ -71,7 +71,7 @@ pub struct MemberShown {
 
 /// One master.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NameShown {
+pub struct MasterSnapshot {
     /// Its name.
     pub name: MasterName,
     /// Failover is enabled, unless it is suspended.
@@ -86,13 +86,13 @@ pub struct NameShown {
 
 /// The whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MembersShown {
+pub struct ClusterSnapshot {
     /// The cluster's ID, or 0.
     pub cluster_id: u64,
     /// The members, then the expected and the unjoined sentinels.
-    pub members: Vec<MemberShown>,
+    pub members: Vec<MemberSnapshot>,
     /// The masters.
-    pub names: Vec<NameShown>,
+    pub names: Vec<MasterSnapshot>,
     /// How many more voters may fail.
     pub failures_tolerated: u64,
     /// A sentinel connected or joined within the last few seconds.
@@ -105,7 +105,7 @@ pub struct MembersShown {
     pub reason: Option<String>,
 }
 
-impl MembersShown {
+impl ClusterSnapshot {
     /// Whether stalled disks leave too few voters to commit. Heartbeats do not show that.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
@@ -115,9 +115,14 @@ impl MembersShown {
     }
 }
 
-pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now: MonoTime) -> MembersShown {
+pub(super) fn cluster(
+    known: &Knowledge,
+    reasons: &Reasons,
+    is_needed: bool,
+    now: MonoTime,
+) -> ClusterSnapshot {
     let raft = &known.raft;
-    let mut members: Vec<MemberShown> = match raft.cluster_id {
+    let mut members: Vec<MemberSnapshot> = match raft.cluster_id {
         0 => vec![this_node(known, Role::Lone, Arc::new(known.watched()))],
         _ => raft
             .config
@@ -127,7 +132,7 @@ pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now
             .collect(),
     };
     members.extend(expected(known));
-    members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberShown {
+    members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberSnapshot {
         myid: Some(peer.statement.myid.clone()),
         watches: Arc::new(peer.statement.names.keys().cloned().collect()),
         healthy: true,
@@ -137,7 +142,7 @@ pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now
         ..unseen(&peer.address, Role::Lone)
     }));
     let reason = reasons.get(&None).map(ToString::to_string);
-    MembersShown {
+    ClusterSnapshot {
         cluster_id: raft.cluster_id,
         members,
         names: masters(known, reasons, reason.as_deref()),
@@ -152,14 +157,14 @@ pub(super) fn cluster(known: &Knowledge, reasons: &Reasons, is_needed: bool, now
 }
 
 /// Updates the members, without looking at any master.
-pub(super) fn refreshed(known: &Knowledge, before: &MembersShown, now: MonoTime) -> MembersShown {
-    let refresh = |old: &MemberShown| {
+pub(super) fn refreshed(known: &Knowledge, before: &ClusterSnapshot, now: MonoTime) -> ClusterSnapshot {
+    let refresh = |old: &MemberSnapshot| {
         let new = old
             .node
             .and_then(|node| member(known, node, Arc::clone(&old.watches), now));
         new.unwrap_or_else(|| old.clone())
     };
-    MembersShown {
+    ClusterSnapshot {
         members: before.members.iter().map(refresh).collect(),
         ..before.clone()
     }
@@ -207,8 +212,8 @@ fn watched_by(known: &Knowledge, node: NodeId) -> Arc<BTreeSet<MasterName>> {
 }
 
 /// A sentinel of which only the address is known.
-fn unseen(address: &HostPort, role: Role) -> MemberShown {
-    MemberShown {
+fn unseen(address: &HostPort, role: Role) -> MemberSnapshot {
+    MemberSnapshot {
         node: None,
         myid: None,
         address: address.clone(),
@@ -225,9 +230,9 @@ fn unseen(address: &HostPort, role: Role) -> MemberShown {
     }
 }
 
-fn this_node(known: &Knowledge, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberShown {
+fn this_node(known: &Knowledge, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberSnapshot {
     let (raft, measured) = (&known.raft, known.measured_of(known.raft.raft_id));
-    MemberShown {
+    MemberSnapshot {
         node: Some(raft.raft_id),
         myid: Some(known.local.myid.clone()),
         is_self: true,
@@ -247,7 +252,7 @@ fn member(
     node: NodeId,
     watches: Arc<BTreeSet<MasterName>>,
     now: MonoTime,
-) -> Option<MemberShown> {
+) -> Option<MemberSnapshot> {
     let raft = &known.raft;
     let role = if raft.config.is_voter(node) {
         Role::Voter
@@ -261,7 +266,7 @@ fn member(
     let peer = known.peers.get(&member.key);
     let fellow =
         peer.filter(|peer| (peer.statement.cluster_id, peer.statement.raft_id) == (raft.cluster_id, node));
-    Some(MemberShown {
+    Some(MemberSnapshot {
         node: Some(node),
         myid: Some(member.myid.clone()),
         leads: raft.raft_leader == Some(node),
@@ -279,8 +284,8 @@ fn member(
     })
 }
 
-fn expected(known: &Knowledge) -> Vec<MemberShown> {
-    let mut rows: Vec<MemberShown> = Vec::new();
+fn expected(known: &Knowledge) -> Vec<MemberSnapshot> {
+    let mut rows: Vec<MemberSnapshot> = Vec::new();
     for expected in known
         .raft
         .state
@@ -296,7 +301,7 @@ fn expected(known: &Knowledge) -> Vec<MemberShown> {
             Some(row) => {
                 Arc::make_mut(&mut row.watches).insert(expected.master.clone());
             }
-            None => rows.push(MemberShown {
+            None => rows.push(MemberSnapshot {
                 myid: expected.myid.clone(),
                 watches: Arc::new(BTreeSet::from([expected.master.clone()])),
                 ..unseen(&expected.address, Role::Expected)
@@ -306,12 +311,12 @@ fn expected(known: &Knowledge) -> Vec<MemberShown> {
     rows
 }
 
-fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<NameShown> {
+fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<MasterSnapshot> {
     let raft = &known.raft;
     let row = |name: &MasterName| {
         let settled = known.is_settled(name);
         let general = general.filter(|_| !settled || raft.raft_leader.is_none());
-        NameShown {
+        MasterSnapshot {
             name: name.clone(),
             settled,
             suspended_for: raft.state.membership.suspended.get(name).copied(),

@@ -67,7 +67,7 @@ pub(super) fn remarks(
     });
     let alone = group.replicas.keys().filter_map(|server| {
         let matter = match (overwrite(&view, server), group.lineage.protected.get(server)) {
-            (Overwrite::Unrelated, _) => view.shown(server).map(|_| Matter::Foreign)?,
+            (Overwrite::Unrelated, _) => view.snapshot(server).map(|_| Matter::Foreign)?,
             (Overwrite::Wait, Some(protection)) => Matter::Held(protection.text()),
             _ if group.ledger.is_some() => return None,
             (other, _) => Matter::Held(other.held()?),
@@ -77,11 +77,13 @@ pub(super) fn remarks(
             matter,
         })
     });
-    let master = view.shown(&group.address);
-    let stuck = master.filter(|shown| shown.is_handing_over).map(|_| Remark {
-        server: group.address.clone(),
-        matter: Matter::HandingOver,
-    });
+    let master = view.snapshot(&group.address);
+    let stuck = master
+        .filter(|snapshot| snapshot.is_handing_over)
+        .map(|_| Remark {
+            server: group.address.clone(),
+            matter: Matter::HandingOver,
+        });
     let is_foreign = master.is_some() && is_unrelated(&view, &group.address);
     let foreign = is_foreign.then(|| Remark {
         server: group.address.clone(),

@@ -404,9 +404,13 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
     }
     // Probes ask for the offset more often than for the rest.
     let offset = report.offset;
-    if let Some(shown) = facts.shown.as_mut().filter(|shown| shown.offset.is_some()) {
-        let shown = Arc::make_mut(shown);
-        shown.offset = shown.offset.max(Some(offset));
+    if let Some(snapshot) = facts
+        .snapshot
+        .as_mut()
+        .filter(|snapshot| snapshot.offset.is_some())
+    {
+        let snapshot = Arc::make_mut(snapshot);
+        snapshot.offset = snapshot.offset.max(Some(offset));
     }
 }
 

@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 
 use crate::commit::{Plan, PlanCause};
 use crate::decide::groups::candidates::Candidate;
-use crate::model::instance::{InstanceFacts, Instances, Shown};
+use crate::model::instance::{InstanceFacts, Instances, ServerSnapshot};
 
 /// Every sentinel keeps this, because any of them may take the plan over.
 #[derive(Debug, Default)]
@@ -45,20 +45,20 @@ impl Candidates {
     }
 
     /// What that process reported at the choice.
-    pub(super) fn shown(&self, replica: &HostPort) -> Option<&Arc<Shown>> {
+    pub(super) fn snapshot(&self, replica: &HostPort) -> Option<&Arc<ServerSnapshot>> {
         let run_id = self.run_id(replica)?;
         self.at(replica)?
-            .shown
+            .snapshot
             .as_ref()
-            .filter(|shown| shown.run_id == *run_id)
+            .filter(|snapshot| snapshot.run_id == *run_id)
     }
 
     /// Whether another process than the chosen one may have given these facts.
     pub(super) fn may_be_other(&self, plan: &Plan, facts: &InstanceFacts) -> bool {
         let is_other = |run_id: &SmolStr| *run_id != facts.run_id;
         !matches!(plan.cause, PlanCause::Named { .. })
-            && self
-                .at(&facts.address)
-                .is_some_and(|chosen| !facts.is_shown || chosen.run_id.as_ref().is_some_and(is_other))
+            && self.at(&facts.address).is_some_and(|chosen| {
+                !facts.has_current_snapshot || chosen.run_id.as_ref().is_some_and(is_other)
+            })
     }
 }

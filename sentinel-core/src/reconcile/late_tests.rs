@@ -440,7 +440,7 @@ impl Late {
             let now = MonoTime(self.now);
             let mut facts = InstanceFacts::new(address.clone(), now);
             facts.class_since = MonoTime::default();
-            (facts.connected, facts.is_shown) = (true, true);
+            (facts.connected, facts.has_current_snapshot) = (true, true);
             facts.run_id = format!("process-{}", address.port).into();
             facts.silent_since = stopped.then(|| MonoTime(self.now.saturating_sub(1_500)));
             facts.sdown_since = stopped.then_some(now);

@@ -1,7 +1,7 @@
 //! A choice that had to wait, and what the log learns with the switch.
 
 use super::*;
-use crate::fixture::{lineage, shown};
+use crate::fixture::{lineage, snapshot};
 use crate::model::history::Position;
 
 /// The log knows the id `aa`.
@@ -22,9 +22,9 @@ fn the_switch_names_the_id_that_the_promotion_made() {
     world.probe();
     let replica = "run_id:process-6381 role:slave master_replid:aa master_repl_offset:100 keys:10";
     let mut facts = InstanceFacts::new(at(6381), world.now);
-    (facts.connected, facts.is_shown) = (true, true);
+    (facts.connected, facts.has_current_snapshot) = (true, true);
     facts.run_id = "process-6381".into();
-    facts.shown = Some(Arc::new(shown(&replica.replace(' ', "\n"), Some(at(6379)))));
+    facts.snapshot = Some(Arc::new(snapshot(&replica.replace(' ', "\n"), Some(at(6379)))));
     world.input(GroupsInput::Instance(name(), Arc::new(facts)));
 
     let promoted = world.servers.get_mut(&at(6381)).unwrap();
@@ -54,10 +54,10 @@ fn the_switch_names_the_id_that_the_old_master_had_for_a_moment() {
         "role:master master_replid:cc master_replid2:aa second_repl_offset:91 master_repl_offset:95 keys:10";
     for (port, words, follows) in [(6379, master, None), (6381, replica, Some(at(6379)))] {
         let mut facts = InstanceFacts::new(at(port), world.now);
-        (facts.connected, facts.is_shown) = (true, true);
+        (facts.connected, facts.has_current_snapshot) = (true, true);
         facts.run_id = format!("process-{port}").into();
         let text = format!("run_id:process-{port} {words}").replace(' ', "\n");
-        facts.shown = Some(Arc::new(shown(&text, follows)));
+        facts.snapshot = Some(Arc::new(snapshot(&text, follows)));
         world.input(GroupsInput::Instance(name(), Arc::new(facts)));
     }
     world.servers.get_mut(&at(6379)).unwrap().up = false;
@@ -139,10 +139,10 @@ fn the_switch_names_no_other_process_than_the_chosen_one() {
     world.probe();
     let seen = |world: &mut World, run_id: &str, words: &str, follows| {
         let mut facts = InstanceFacts::new(at(6381), world.now);
-        (facts.connected, facts.is_shown) = (true, true);
+        (facts.connected, facts.has_current_snapshot) = (true, true);
         facts.run_id = run_id.into();
         let text = format!("run_id:{run_id} {words}").replace(' ', "\n");
-        facts.shown = Some(Arc::new(shown(&text, follows)));
+        facts.snapshot = Some(Arc::new(snapshot(&text, follows)));
         world.input(GroupsInput::Instance(name(), Arc::new(facts)));
     };
     let replica = "role:slave master_replid:aa master_repl_offset:100 keys:10";

@@ -205,10 +205,10 @@ impl SyncFailover {
         self.alarm = earlier.or_else(|| Some((ledger.version, sync::unparked(&view)?.clone())));
         for server in cx.group.servers() {
             let is_next = match *server == cx.group.address {
-                true => is_sealed && view.shown(server).is_some(),
+                true => is_sealed && view.snapshot(server).is_some(),
                 false => {
                     ledger.replicas.contains_key(server)
-                        || view.shown(server).is_some()
+                        || view.snapshot(server).is_some()
                             && !sync::is_alias(&view, server)
                             && !self.is_alias_of_choice(cx, plan, server)
                 }
@@ -223,7 +223,7 @@ impl SyncFailover {
     /// process through one would close the connection that promotes it, or undo the promotion.
     fn is_alias_of_choice(&self, cx: &Context<'_>, plan: &Plan, server: &HostPort) -> bool {
         let view = cx.view();
-        let run_id = |server| view.last_shown(server).map(|shown| &shown.run_id);
+        let run_id = |server| view.last_snapshot(server).map(|snapshot| &snapshot.run_id);
         plan.phase.replica().is_some_and(|chosen| {
             chosen != server && !self.failed.contains(chosen) && run_id(chosen) == run_id(server)
         })

@@ -35,7 +35,7 @@ struct Server {
     offset: i64,
     paused: bool,
     refuses: Option<&'static str>,
-    is_shown: bool,
+    has_current_snapshot: bool,
     /// `FAILOVER TO` is waiting for this replica.
     handing_to: Option<HostPort>,
     /// Does what `FAILOVER TO` asks at once; else it waits.
@@ -83,7 +83,7 @@ impl World {
             offset: 100,
             paused: false,
             refuses: None,
-            is_shown: true,
+            has_current_snapshot: true,
             handing_to: None,
             hands_over: true,
             is_mute: false,
@@ -251,17 +251,21 @@ impl World {
                 facts.class = sentinel_proto::EvidenceClass::Alive;
                 facts.class_since = MonoTime::default();
             }
-            facts.is_shown = server.is_shown;
+            facts.has_current_snapshot = server.has_current_snapshot;
             facts.run_id = server.run_id.as_str().into();
             facts.priority = server.priority;
-            facts.shown =
-                crate::model::instance::Shown::of(&server.info(), None, server.follows.clone(), self.now)
-                    .map(|shown| {
-                        Arc::new(crate::model::instance::Shown {
-                            id: "".into(),
-                            ..shown
-                        })
-                    });
+            facts.snapshot = crate::model::instance::ServerSnapshot::of(
+                &server.info(),
+                None,
+                server.follows.clone(),
+                self.now,
+            )
+            .map(|snapshot| {
+                Arc::new(crate::model::instance::ServerSnapshot {
+                    id: "".into(),
+                    ..snapshot
+                })
+            });
             facts.sdown_since = (!server.up).then_some(self.now);
             facts.report = Some(Report {
                 role: if server.follows.is_none() {
@@ -714,10 +718,10 @@ fn nothing_is_done_in_tilt() {
 fn a_server_that_nobody_has_looked_at_waits() {
     let mut world = World::new();
     let server = world.servers.get_mut(&at(6381)).unwrap();
-    (server.follows, server.is_shown) = (None, false);
+    (server.follows, server.has_current_snapshot) = (None, false);
     world.run(1_000);
     assert_eq!(world.lines(), Vec::<&str>::new());
-    world.servers.get_mut(&at(6381)).unwrap().is_shown = true;
+    world.servers.get_mut(&at(6381)).unwrap().has_current_snapshot = true;
     world.run(100);
     assert!(world.transcript.contains("6381 SLAVEOF"), "{}", world.transcript);
 }
@@ -731,9 +735,10 @@ fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
     world.open(ME, false, Some(at(6380)));
     world.run(500);
     assert_eq!(world.group().address, at(6380));
-    let alias = |run_id: &str, is_shown| {
+    let alias = |run_id: &str, has_current_snapshot| {
         let mut facts = InstanceFacts::new(at(6379), MonoTime::default());
-        (facts.connected, facts.is_shown, facts.run_id) = (true, is_shown, run_id.into());
+        (facts.connected, facts.has_current_snapshot, facts.run_id) =
+            (true, has_current_snapshot, run_id.into());
         facts
     };
     let mut observations = GroupObservations::default();

@@ -382,7 +382,7 @@ pub fn instance_view(
         class_since: facts.class_since,
         role: report.map_or(core.assignment().role, |r| r.role),
         role_since: report.map_or(facts.class_since, |r| r.role_since),
-        is_shown: facts.is_shown,
+        has_current_snapshot: facts.has_current_snapshot,
         no_hand_over_after: core.no_hand_over_after(),
         info_at: core.info_at(),
         info_text: None,
@@ -392,7 +392,7 @@ pub fn instance_view(
         follows: core.followed_raw().cloned(),
         priority: facts.priority,
         offset: report.map_or(0, |r| r.offset),
-        rate: facts.shown.as_ref().map_or(0, |shown| shown.memory.rate),
+        rate: facts.snapshot.as_ref().map_or(0, |snapshot| snapshot.memory.rate),
         announced: core.announced(),
         rebooting: facts.rebooting_since.is_some(),
         script_kill_sent: facts.script_kill_sent,
@@ -404,7 +404,7 @@ pub fn instance_view(
 mod tests {
     use actix::dev::ContextFut;
     use sentinel_core::commit::Group;
-    use sentinel_core::model::instance::Shown;
+    use sentinel_core::model::instance::ServerSnapshot;
 
     use super::*;
 
@@ -414,7 +414,7 @@ mod tests {
         let (task, counts) = (104, 16);
         let actor = size_of::<ContextFut<Monitor, Context<Monitor>>>();
         assert!(actor + task <= 1_792, "{actor}");
-        assert!(size_of::<Shown>() + counts <= 640);
+        assert!(size_of::<ServerSnapshot>() + counts <= 640);
         assert!(size_of::<InstanceView>() + counts <= 320);
         assert!(size_of::<Group>() + counts <= 384);
     }

@@ -86,7 +86,7 @@ pub struct Quorum {
     asked: BTreeMap<u64, oneshot::Sender<Result<Prospect, NoChoice>>>,
     questions: u64,
     /// Groups in the view.
-    shown: usize,
+    snapshot: usize,
 }
 
 impl Quorum {
@@ -107,7 +107,7 @@ impl Quorum {
             load: Load::default(),
             asked: BTreeMap::new(),
             questions: 0,
-            shown: 0,
+            snapshot: 0,
         }
     }
 
@@ -120,7 +120,7 @@ impl Quorum {
             self.run(effect, &mut changed, ctx);
         }
         self.tell_monitors();
-        if !changed.is_empty() || self.core.groups().len() != self.shown {
+        if !changed.is_empty() || self.core.groups().len() != self.snapshot {
             self.publish(&changed);
         }
         self.timer
@@ -316,8 +316,8 @@ impl Quorum {
                 None => new.push((name.clone(), Arc::new(ArcSwap::new(view)))),
             }
         }
-        self.shown = self.core.groups().len();
-        if new.is_empty() && known.len() == self.shown {
+        self.snapshot = self.core.groups().len();
+        if new.is_empty() && known.len() == self.snapshot {
             return;
         }
         let mut groups = BTreeMap::clone(&known);

@@ -9,10 +9,10 @@ use super::model::Health;
 
 /// Why this node should not be asked by clients; empty = ready.
 pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
-    let shown = reader.view.members.load();
-    let mut reasons = why_nothing_acts(&shown, reader.has_majority());
+    let snapshot = reader.view.members.load();
+    let mut reasons = why_nothing_acts(&snapshot, reader.has_majority());
     // A lone node has no majority to be in touch with.
-    if shown.cluster_id != 0 {
+    if snapshot.cluster_id != 0 {
         if !reader.has_majority() {
             reasons.push(format!(
                 "no contact with a Raft majority of the sentinels: {}",

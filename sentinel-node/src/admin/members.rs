@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sentinel_core::commit::disabled::{BY_OPERATOR, Standstill};
 use sentinel_core::decide::groups::Hold;
-use sentinel_core::membership::{MemberShown, MembersShown, NameShown};
+use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot};
 use sentinel_core::operators::Obstacle;
 use sentinel_proto::MasterName;
 use sentinel_proto::reply::members::cluster_id_text;
@@ -15,70 +15,74 @@ use super::model;
 const LISTED_NAMES: usize = 10;
 
 /// `/v1/members`.
-pub(super) fn members(shown: &MembersShown) -> model::Members {
+pub(super) fn members(snapshot: &ClusterSnapshot) -> model::Members {
     model::Members {
-        cluster_id: (shown.cluster_id != 0).then(|| cluster_id_text(shown.cluster_id)),
-        names: shown.names.iter().map(name).collect(),
-        failures_tolerated: shown.failures_tolerated,
-        reason: shown.reason.clone(),
-        members: shown.members.iter().map(member).collect(),
+        cluster_id: (snapshot.cluster_id != 0).then(|| cluster_id_text(snapshot.cluster_id)),
+        names: snapshot.names.iter().map(name).collect(),
+        failures_tolerated: snapshot.failures_tolerated,
+        reason: snapshot.reason.clone(),
+        members: snapshot.members.iter().map(member).collect(),
     }
 }
 
-fn name(shown: &NameShown) -> model::MemberName {
+fn name(snapshot: &MasterSnapshot) -> model::MemberName {
     model::MemberName {
-        name: shown.name.to_string(),
-        settled: shown.settled,
-        suspended_for: other_group(shown),
-        paused: is_paused(shown),
-        classic_sentinels: shown.classic,
-        reason: not_acting(Some(shown)),
+        name: snapshot.name.to_string(),
+        settled: snapshot.settled,
+        suspended_for: other_group(snapshot),
+        paused: is_paused(snapshot),
+        classic_sentinels: snapshot.classic,
+        reason: not_acting(Some(snapshot)),
     }
 }
 
-fn member(shown: &MemberShown) -> model::Member {
+fn member(snapshot: &MemberSnapshot) -> model::Member {
     model::Member {
-        myid: shown.myid.as_ref().map(ToString::to_string),
-        address: shown.address.to_string(),
-        role: shown.role.name().to_owned(),
-        this: shown.is_self,
-        raft_leader: shown.leads,
-        watches: shown.watches.iter().map(ToString::to_string).collect(),
-        healthy: shown.healthy,
-        last_contact_ms: shown.last_contact_ms,
-        last_index: shown.last_index,
-        stable_since_ms: shown.stable_ms,
-        version: shown.version,
-        round_trip_us: shown.measured.round_trip_us,
-        fsync_us: shown.measured.disk.map(|disk| disk.fsync_us),
-        disk_stalled: shown.measured.is_stalled(),
+        myid: snapshot.myid.as_ref().map(ToString::to_string),
+        address: snapshot.address.to_string(),
+        role: snapshot.role.name().to_owned(),
+        this: snapshot.is_self,
+        raft_leader: snapshot.leads,
+        watches: snapshot.watches.iter().map(ToString::to_string).collect(),
+        healthy: snapshot.healthy,
+        last_contact_ms: snapshot.last_contact_ms,
+        last_index: snapshot.last_index,
+        stable_since_ms: snapshot.stable_ms,
+        version: snapshot.version,
+        round_trip_us: snapshot.measured.round_trip_us,
+        fsync_us: snapshot.measured.disk.map(|disk| disk.fsync_us),
+        disk_stalled: snapshot.measured.is_stalled(),
     }
 }
 
 /// The group of sentinels that acts on it instead.
-pub(super) fn other_group(shown: &NameShown) -> Option<String> {
-    shown
+pub(super) fn other_group(snapshot: &MasterSnapshot) -> Option<String> {
+    snapshot
         .suspended_for
         .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id))
         .map(cluster_id_text)
 }
 
 /// An operator said so.
-pub(super) fn is_paused(shown: &NameShown) -> bool {
-    shown.suspended_for == Some(BY_OPERATOR)
+pub(super) fn is_paused(snapshot: &MasterSnapshot) -> bool {
+    snapshot.suspended_for == Some(BY_OPERATOR)
 }
 
 /// Names by name, for those who look up many.
-pub(super) fn by_name(shown: &MembersShown) -> BTreeMap<&MasterName, &NameShown> {
-    shown.names.iter().map(|shown| (&shown.name, shown)).collect()
+pub(super) fn by_name(snapshot: &ClusterSnapshot) -> BTreeMap<&MasterName, &MasterSnapshot> {
+    snapshot
+        .names
+        .iter()
+        .map(|snapshot| (&snapshot.name, snapshot))
+        .collect()
 }
 
 /// What to do about an obstacle. Only membership knows why failover has not been enabled.
-pub(super) fn remedy(shown: &MembersShown, master: &MasterName, obstacle: &Obstacle) -> String {
-    let own = shown.names.iter().find(|name| name.name == *master);
+pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: &Obstacle) -> String {
+    let own = snapshot.names.iter().find(|name| name.name == *master);
     let reason = own
         .and_then(|name| name.reason.as_ref())
-        .or(shown.reason.as_ref());
+        .or(snapshot.reason.as_ref());
     match (obstacle, reason) {
         (Obstacle::Held(Hold::NotSettled(Standstill::Lone | Standstill::NotSettled)), Some(reason)) => {
             reason.clone()
@@ -88,7 +92,7 @@ pub(super) fn remedy(shown: &MembersShown, master: &MasterName, obstacle: &Obsta
 }
 
 /// Why the group does not act on a name; `None` = it acts. A name that is not shown was added a moment ago.
-pub(super) fn not_acting(name: Option<&NameShown>) -> Option<String> {
+pub(super) fn not_acting(name: Option<&MasterSnapshot>) -> Option<String> {
     let Some(name) = name else {
         return Some("not checked yet".to_owned());
     };
@@ -105,17 +109,17 @@ pub(super) fn not_acting(name: Option<&NameShown>) -> Option<String> {
 
 /// Why this node acts on nothing; empty = it acts, at least on some names. What stands in its way for single names only is
 /// no reason to keep clients of the others away, and a general reason alone none either: it may be about a stranger.
-pub(super) fn why_nothing_acts(shown: &MembersShown, has_majority: bool) -> Vec<String> {
-    if shown.cluster_id == 0 && shown.members.is_empty() {
+pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -> Vec<String> {
+    if snapshot.cluster_id == 0 && snapshot.members.is_empty() {
         return vec!["the cluster is not known yet: this sentinel is starting".to_owned()];
     }
-    let lone = shown.cluster_id == 0;
-    let ill = shown
+    let lone = snapshot.cluster_id == 0;
+    let ill = snapshot
         .members
         .iter()
         .any(|member| member.is_self && !member.healthy);
     // A pause is wanted: clients are served as before.
-    let mut names = shown.names.iter().filter(|name| !is_paused(name)).peekable();
+    let mut names = snapshot.names.iter().filter(|name| !is_paused(name)).peekable();
     let idle = names.peek().is_some() && names.all(|name| not_acting(Some(name)).is_some());
     if has_majority && !lone && !ill && !idle {
         return Vec::new();
@@ -124,10 +128,10 @@ pub(super) fn why_nothing_acts(shown: &MembersShown, has_majority: bool) -> Vec<
     if lone {
         reasons.push("this sentinel has not joined a cluster, and does not reconfigure Redis".to_owned());
     }
-    reasons.extend(shown.reason.clone());
-    let of_names = shown.names.iter().filter_map(|name| {
+    reasons.extend(snapshot.reason.clone());
+    let of_names = snapshot.names.iter().filter_map(|name| {
         let why = not_acting(Some(name))?;
-        (shown.reason.as_ref() != Some(&why)).then(|| format!("{}: {why}", name.name))
+        (snapshot.reason.as_ref() != Some(&why)).then(|| format!("{}: {why}", name.name))
     });
     let of_names: Vec<String> = of_names.collect();
     let more = of_names.len().saturating_sub(LISTED_NAMES);

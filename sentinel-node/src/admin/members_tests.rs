@@ -11,8 +11,8 @@ fn master(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn of_name(name: &str) -> NameShown {
-    NameShown {
+fn of_name(name: &str) -> MasterSnapshot {
+    MasterSnapshot {
         name: master(name),
         settled: true,
         suspended_for: None,
@@ -21,8 +21,8 @@ fn of_name(name: &str) -> NameShown {
     }
 }
 
-fn this(role: Role) -> MemberShown {
-    MemberShown {
+fn this(role: Role) -> MemberSnapshot {
+    MemberSnapshot {
         measured: Default::default(),
         node: Some(NodeId(1)),
         myid: Some(SentinelId::from_bytes([1; 20])),
@@ -39,8 +39,8 @@ fn this(role: Role) -> MemberShown {
     }
 }
 
-fn acting() -> MembersShown {
-    MembersShown {
+fn acting() -> ClusterSnapshot {
+    ClusterSnapshot {
         is_forming: false,
         is_needed: false,
         warnings: Vec::new(),
@@ -54,8 +54,8 @@ fn acting() -> MembersShown {
 
 #[test]
 fn the_json_is_read_back_as_it_was_written() {
-    let mut shown = acting();
-    shown.members.push(MemberShown {
+    let mut snapshot = acting();
+    snapshot.members.push(MemberSnapshot {
         measured: Default::default(),
         node: None,
         myid: None,
@@ -70,9 +70,9 @@ fn the_json_is_read_back_as_it_was_written() {
         stable_ms: None,
         version: None,
     });
-    shown.names[1].suspended_for = Some(0xaa);
-    shown.names[1].classic = 2;
-    let written = members(&shown);
+    snapshot.names[1].suspended_for = Some(0xaa);
+    snapshot.names[1].classic = 2;
+    let written = members(&snapshot);
     let value = serde_json::to_value(&written).unwrap();
     let read: model::Members = serde_json::from_value(value.clone()).unwrap();
     assert_eq!(read, written);
@@ -95,14 +95,14 @@ fn the_json_is_read_back_as_it_was_written() {
         ],
     });
     assert_eq!(value, expected);
-    let lone = members(&MembersShown::default());
+    let lone = members(&ClusterSnapshot::default());
     assert_eq!(serde_json::to_value(lone).unwrap()["gid"], json!(null));
 }
 
 #[test]
 fn a_name_is_acted_on_or_says_why_not() {
     assert_eq!(not_acting(Some(&of_name("m"))), None);
-    let unsettled = NameShown {
+    let unsettled = MasterSnapshot {
         settled: false,
         ..of_name("m")
     };
@@ -110,7 +110,7 @@ fn a_name_is_acted_on_or_says_why_not() {
         not_acting(Some(&unsettled)).as_deref(),
         Some("failover is not enabled yet")
     );
-    let explained = NameShown {
+    let explained = MasterSnapshot {
         reason: Some("start the others".to_owned()),
         ..unsettled
     };
@@ -145,8 +145,8 @@ fn a_node_is_ready_unless_nothing_acts() {
     assert_eq!(why_nothing_acts(&ill, true), ["its data directory is a copy"]);
 
     let mut unsettled = acting();
-    for shown in &mut unsettled.names {
-        shown.settled = false;
+    for snapshot in &mut unsettled.names {
+        snapshot.settled = false;
     }
     unsettled.names[0].reason = Some("1 voter(s), the quorum is 2".to_owned());
     assert_eq!(
@@ -154,7 +154,7 @@ fn a_node_is_ready_unless_nothing_acts() {
         ["m: 1 voter(s), the quorum is 2", "n: failover is not enabled yet"]
     );
     assert_eq!(
-        why_nothing_acts(&MembersShown::default(), true),
+        why_nothing_acts(&ClusterSnapshot::default(), true),
         ["the cluster is not known yet: this sentinel is starting"]
     );
 }
@@ -162,7 +162,7 @@ fn a_node_is_ready_unless_nothing_acts() {
 #[test]
 fn a_lone_node_says_each_reason_once_and_not_without_end() {
     let general = "no other sentinel was met: start the others";
-    let mut lone = MembersShown {
+    let mut lone = ClusterSnapshot {
         is_forming: false,
         is_needed: false,
         warnings: Vec::new(),
@@ -180,7 +180,7 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
         "{reasons:?}"
     );
     assert_eq!(reasons[1], general);
-    let many = (0..2 * LISTED_NAMES).map(|number| NameShown {
+    let many = (0..2 * LISTED_NAMES).map(|number| MasterSnapshot {
         settled: false,
         ..of_name(&format!("m{number}"))
     });

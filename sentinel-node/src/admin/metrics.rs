@@ -8,7 +8,7 @@ mod servers;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sentinel_core::membership::{MembersShown, NameShown, Role};
+use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, Role};
 use sentinel_core::observe::infrastructure::Measured;
 use sentinel_core::operators::Explanation;
 use sentinel_core::time::WallTime;
@@ -170,10 +170,10 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     }
 }
 
-fn infrastructure(page: &mut Page, shown: &MembersShown) {
+fn infrastructure(page: &mut Page, snapshot: &ClusterSnapshot) {
     let mut family = |name: &str, help: &str, value: fn(&Measured) -> Option<f64>| {
         page.family(name, "gauge", help);
-        for member in &shown.members {
+        for member in &snapshot.members {
             if let Some(value) = value(&member.measured) {
                 page.sample(name, &[("member", &member.address.to_string())], value);
             }
@@ -199,15 +199,19 @@ fn infrastructure(page: &mut Page, shown: &MembersShown) {
     );
 }
 
-fn members(page: &mut Page, shown: &MembersShown) {
-    infrastructure(page, shown);
+fn members(page: &mut Page, snapshot: &ClusterSnapshot) {
+    infrastructure(page, snapshot);
     page.family(
         "members",
         "gauge",
         "Sentinels by role; expected and lone sentinels are not members.",
     );
     for role in [Role::Voter, Role::Learner, Role::Expected, Role::Lone] {
-        let count = shown.members.iter().filter(|member| member.role == role).count();
+        let count = snapshot
+            .members
+            .iter()
+            .filter(|member| member.role == role)
+            .count();
         let count = u64::try_from(count).unwrap_or(u64::MAX);
         page.sample("members", &[("role", role.name())], count);
     }
@@ -215,12 +219,12 @@ fn members(page: &mut Page, shown: &MembersShown) {
         "failures_tolerated",
         "gauge",
         "Voters that can fail without losing the majority.",
-        shown.failures_tolerated,
+        snapshot.failures_tolerated,
     );
-    let mut family = |name: &str, help: &str, value: fn(&NameShown) -> u64| {
+    let mut family = |name: &str, help: &str, value: fn(&MasterSnapshot) -> u64| {
         page.family(name, "gauge", help);
-        for shown in &shown.names {
-            page.sample(name, &[("master", shown.name.as_str())], value(shown));
+        for snapshot in &snapshot.names {
+            page.sample(name, &[("master", snapshot.name.as_str())], value(snapshot));
         }
     };
     family(

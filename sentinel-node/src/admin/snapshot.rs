@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use sentinel_core::commit::options::{OPTIONS, OptionRow, Takes};
 use sentinel_core::commit::{Group, GroupOptions};
-use sentinel_core::membership::NameShown;
+use sentinel_core::membership::MasterSnapshot;
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_proto::reply::info::MasterLine;
 use sentinel_proto::{EvidenceClass, HostPort};
@@ -82,8 +82,8 @@ fn sentinels(reader: &Reader<'_>) -> Vec<model::Sentinel> {
 
 /// `/v1/masters`.
 pub(super) fn masters(reader: &Reader<'_>, now: WallTime) -> Vec<model::MasterSummary> {
-    let shown = reader.view.members.load();
-    let names = members::by_name(&shown);
+    let snapshot = reader.view.members.load();
+    let names = members::by_name(&snapshot);
     let groups = reader.state.groups.values();
     groups
         .map(|group| {
@@ -102,7 +102,7 @@ fn summary(
     reader: &Reader<'_>,
     group: &Group,
     line: &MasterLine,
-    name: Option<&NameShown>,
+    name: Option<&MasterSnapshot>,
     now: WallTime,
 ) -> model::MasterSummary {
     let attached = |address: &&HostPort| {
@@ -141,23 +141,23 @@ fn summary(
 }
 
 fn downtimes(group: &Group, now: WallTime) -> Vec<model::Downtime> {
-    let shown = group.resting(now).map(|(server, downtime)| model::Downtime {
+    let snapshot = group.resting(now).map(|(server, downtime)| model::Downtime {
         server: server.to_string(),
         until: downtime.until.0,
         reason: downtime.reason.clone(),
         by: downtime.by.clone(),
     });
-    shown.collect()
+    snapshot.collect()
 }
 
 fn all_options(options: &GroupOptions) -> BTreeMap<String, String> {
-    let shown = |row: &OptionRow| {
+    let snapshot = |row: &OptionRow| {
         let value = row.of(options).value();
         let is_secret = matches!(row.takes, Takes::Secret(_)) && !value.is_empty();
-        let shown = if is_secret { "******".to_owned() } else { value };
-        (row.name.to_owned(), shown)
+        let snapshot = if is_secret { "******".to_owned() } else { value };
+        (row.name.to_owned(), snapshot)
     };
-    OPTIONS.iter().map(shown).collect()
+    OPTIONS.iter().map(snapshot).collect()
 }
 
 /// `/v1/masters/{name}`; `None` = unknown name.
@@ -165,11 +165,11 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
     let group = reader.group(name)?;
     let line = info::line(reader, group);
     let options = &group.options;
-    let shown = reader.view.members.load();
-    let shown = shown.names.iter().find(|shown| shown.name == group.name);
+    let snapshot = reader.view.members.load();
+    let snapshot = snapshot.names.iter().find(|snapshot| snapshot.name == group.name);
     let observations = reader.group_view(group).unwrap_or_default();
     Some(model::Master {
-        summary: summary(reader, group, &line, shown, now),
+        summary: summary(reader, group, &line, snapshot, now),
         hold: observations.hold.clone(),
         options: model::Options {
             odown_quorum: options.odown_quorum,
@@ -206,7 +206,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
 
 fn recorded_servers(group: &Group) -> Vec<model::RecordedServer> {
     let servers = group.lineage.servers.iter();
-    let shown = servers.map(|(address, record)| model::RecordedServer {
+    let snapshot = servers.map(|(address, record)| model::RecordedServer {
         address: address.to_string(),
         in_sync: record.in_sync,
         run_id: record.run_id.to_string(),
@@ -215,7 +215,7 @@ fn recorded_servers(group: &Group) -> Vec<model::RecordedServer> {
         persists: record.persists,
         seen_ms: record.seen.0,
     });
-    shown.collect()
+    snapshot.collect()
 }
 
 fn config_files(group: &Group) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::membership::MembersShown;
+use sentinel_core::membership::ClusterSnapshot;
 use sentinel_core::operators::{Explanation, refusal_text};
 use sentinel_proto::MasterName;
 use serde::{Deserialize, Serialize};
@@ -118,7 +118,7 @@ pub struct Refusal {
 /// Follows the summary.
 const OVERLOADED: &str = " This sentinel gets too little CPU: detecting a hang can take 25% longer.";
 
-fn why(explained: &Explanation, members: &MembersShown, opinions: Vec<model::Opinion>) -> Why {
+fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::Opinion>) -> Why {
     let forecast = &explained.forecast;
     let remarks = explained.remarks.iter().map(|remark| Remark {
         reason: remark.name().to_owned(),
@@ -198,7 +198,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
             why.summary.push_str(OVERLOADED);
         }
         let name = explained.master.as_str();
-        if members.names.iter().any(|shown| shown.name.as_str() == name && !shown.settled && shown.classic > 0) {
+        if members.names.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.settled && snapshot.classic > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
         why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {

@@ -67,7 +67,7 @@ pub struct Proposals {
     /// For the times in commands.
     pub clock: SharedClock,
     /// Index of the state that clients read.
-    pub shown: watch::Receiver<u64>,
+    pub snapshot: watch::Receiver<u64>,
     /// Chooses for forced failovers.
     pub forced_choice: ForcedChoicePort,
     /// Takes simulated crashes.
@@ -190,7 +190,11 @@ impl Proposals {
         }
         // The actors take over each entry a moment after the log has applied it.
         let applied = self.raft.state().last_applied;
-        let _ = tokio::time::timeout(SHOWN_WITHIN, self.shown.wait_for(|shown| *shown >= applied)).await;
+        let _ = tokio::time::timeout(
+            SHOWN_WITHIN,
+            self.snapshot.wait_for(|snapshot| *snapshot >= applied),
+        )
+        .await;
         Ok(words)
     }
 

@@ -143,11 +143,11 @@ fn listeners(config: &Config) -> Vec<ListenerInfo> {
 }
 
 fn shown_bind(bind: &[BindAddress]) -> Vec<String> {
-    let shown = |address: &BindAddress| {
+    let snapshot = |address: &BindAddress| {
         let mark = if address.optional { "-" } else { "" };
         format!("{mark}{}", address.host)
     };
-    bind.iter().map(shown).collect()
+    bind.iter().map(snapshot).collect()
 }
 
 /// Counters of the server, for INFO and metrics.

@@ -1,49 +1,53 @@
 //! From the snapshot of the group to the description that RAFT MEMBERS answers.
 
-use sentinel_core::membership::{MemberShown, NameShown};
+use sentinel_core::membership::{MasterSnapshot, MemberSnapshot};
 use sentinel_proto::reply::members::{MemberDescription, MembersDescription, NameDescription};
 
 use crate::views::view::NodeView;
 
 /// The group as this node sees it; addresses as clients are told them.
 pub(super) fn description(view: &NodeView) -> MembersDescription {
-    let shown = view.members.load();
+    let snapshot = view.members.load();
     MembersDescription {
-        cluster_id: (shown.cluster_id != 0).then_some(shown.cluster_id),
-        names: shown.names.iter().map(name).collect(),
-        failures_tolerated: shown.failures_tolerated,
-        reason: shown.reason.clone(),
-        members: shown.members.iter().map(|shown| member(view, shown)).collect(),
+        cluster_id: (snapshot.cluster_id != 0).then_some(snapshot.cluster_id),
+        names: snapshot.names.iter().map(name).collect(),
+        failures_tolerated: snapshot.failures_tolerated,
+        reason: snapshot.reason.clone(),
+        members: snapshot
+            .members
+            .iter()
+            .map(|snapshot| member(view, snapshot))
+            .collect(),
     }
 }
 
-fn name(shown: &NameShown) -> NameDescription {
+fn name(snapshot: &MasterSnapshot) -> NameDescription {
     NameDescription {
-        name: shown.name.clone(),
-        settled: shown.settled,
+        name: snapshot.name.clone(),
+        settled: snapshot.settled,
         // Of a pause the reason tells.
-        suspended_for: shown
+        suspended_for: snapshot
             .suspended_for
             .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id)),
-        classic_sentinels: shown.classic,
-        reason: shown.reason.clone(),
+        classic_sentinels: snapshot.classic,
+        reason: snapshot.reason.clone(),
     }
 }
 
-fn member(view: &NodeView, shown: &MemberShown) -> MemberDescription {
+fn member(view: &NodeView, snapshot: &MemberSnapshot) -> MemberDescription {
     MemberDescription {
-        myid: shown.myid.clone(),
-        address: view.names.shown(&shown.address),
-        role: shown.role.name(),
-        is_self: shown.is_self,
-        leads: shown.leads,
-        watches: shown.watches.iter().cloned().collect(),
-        healthy: shown.healthy,
-        last_contact_ms: shown.last_contact_ms,
-        last_index: shown.last_index,
-        stable_ms: shown.stable_ms,
-        version: shown.version,
-        round_trip_us: shown.measured.round_trip_us,
-        disk: shown.measured.disk,
+        myid: snapshot.myid.clone(),
+        address: view.names.announced(&snapshot.address),
+        role: snapshot.role.name(),
+        is_self: snapshot.is_self,
+        leads: snapshot.leads,
+        watches: snapshot.watches.iter().cloned().collect(),
+        healthy: snapshot.healthy,
+        last_contact_ms: snapshot.last_contact_ms,
+        last_index: snapshot.last_index,
+        stable_ms: snapshot.stable_ms,
+        version: snapshot.version,
+        round_trip_us: snapshot.measured.round_trip_us,
+        disk: snapshot.measured.disk,
     }
 }

@@ -154,7 +154,7 @@ pub(super) fn discovered(
         .groups
         .get(name)
         .filter(|group| may_name(view, (is_fresh, state), group, rule, || context.clock.mono()))
-        .map(|group| view.names.shown(&group.address));
+        .map(|group| view.names.announced(&group.address));
     replies::master_address(address.as_ref())
 }
 

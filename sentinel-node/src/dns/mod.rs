@@ -11,7 +11,7 @@
 //!   result is taken when it comes. These are threads of their own and not the runtime's: a lookup that hangs holds
 //!   up neither other work nor the end of the process.
 //! * Names in the log and in `sentinel peer` lines are always resolved. `resolve-hostnames` says whether this node
-//!   accepts new ones; `announce-hostnames` whether addresses are shown as names ([`Resolver::shown`]).
+//!   accepts new ones; `announce-hostnames` whether addresses are shown as names ([`Resolver::announced`]).
 
 mod cache_file;
 mod table;
@@ -127,7 +127,7 @@ impl Resolver {
 
     /// The address as clients and servers are told it: with an IP, unless `announce-hostnames` is yes.
     #[must_use]
-    pub fn shown(&self, address: &HostPort) -> HostPort {
+    pub fn announced(&self, address: &HostPort) -> HostPort {
         if address.ip().is_some() || self.shared.announces.load(Ordering::Relaxed) {
             return address.clone();
         }

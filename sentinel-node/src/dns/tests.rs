@@ -72,16 +72,16 @@ async fn what_is_shown_follows_the_policy_and_the_connection() {
     let look_up = model(Arc::default());
     let resolver = start(look_up);
     let address = at("db2:6379");
-    assert_eq!(resolver.shown(&address), address, "nothing better is known");
+    assert_eq!(resolver.announced(&address), address, "nothing better is known");
     let _ = resolver.refreshed("db2").await;
-    assert_eq!(resolver.shown(&address), at("10.0.0.2:6379"));
+    assert_eq!(resolver.announced(&address), at("10.0.0.2:6379"));
     resolver.connected("db2", ip("::1"));
     let mut changes = resolver.shared.changes.subscribe();
-    while resolver.shown(&address) != at("[::1]:6379") {
+    while resolver.announced(&address) != at("[::1]:6379") {
         changes.changed().await.unwrap();
     }
     resolver.set_policy(true, true);
-    assert_eq!(resolver.shown(&address), address);
+    assert_eq!(resolver.announced(&address), address);
 }
 
 #[tokio::test]

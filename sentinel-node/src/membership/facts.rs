@@ -93,7 +93,7 @@ pub(super) fn roles(view: &NodeView) -> BTreeMap<MasterName, Roles> {
     let mut roles: BTreeMap<MasterName, Roles> = BTreeMap::new();
     for ((name, address), cell) in view.instances.load().iter() {
         let instance = cell.load();
-        if instance.connected && instance.is_shown {
+        if instance.connected && instance.has_current_snapshot {
             let follows = instance
                 .follows
                 .clone()

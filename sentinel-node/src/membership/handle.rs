@@ -50,7 +50,7 @@ impl Ask {
         match self {
             Self::Operator(word) => Some(Input::Operator(word)),
             Self::IsNeeded(answer) => {
-                let _ = answer.send(core.shown(now).is_needed);
+                let _ = answer.send(core.snapshot(now).is_needed);
                 None
             }
             Self::Absent(answer) => {

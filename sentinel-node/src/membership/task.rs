@@ -279,8 +279,8 @@ impl Task {
         self.step(Input::Measured(self.parts.view.measured.load_full()));
         if self.core.is_resting() {
             self.step(Input::Hellos);
-            let (now, shown) = (self.parts.clock.mono(), &self.parts.view.members);
-            return shown.store(Arc::new(self.core.shown_again(&shown.load(), now)));
+            let (now, snapshot) = (self.parts.clock.mono(), &self.parts.view.members);
+            return snapshot.store(Arc::new(self.core.shown_again(&snapshot.load(), now)));
         }
         self.step(Input::Masters(facts::masters(&self.parts.view)));
         self.step(Input::Foreign(facts::foreign(&self.parts.view)));
@@ -368,7 +368,7 @@ impl Task {
                 (everywhere, on_master),
             ),
             Effect::AnnounceSwitch(mut hello) => {
-                hello.master = self.parts.view.names.shown(&hello.master);
+                hello.master = self.parts.view.names.announced(&hello.master);
                 self.publish(&hello.master_name, hello.announcement(), true, (true, false));
             }
             Effect::Back(key, backing) => peers.back(key, backing),
@@ -533,8 +533,8 @@ impl Task {
                     tracing::info!("{text}");
                     // The next one is decided on what the status says, which follows a moment later.
                     let mut status = raft.watch();
-                    let shown = status.wait_for(|status| status.config.index >= config.index);
-                    let _ = tokio::time::timeout(SHOWN_WITHIN, shown).await;
+                    let snapshot = status.wait_for(|status| status.config.index >= config.index);
+                    let _ = tokio::time::timeout(SHOWN_WITHIN, snapshot).await;
                 }
                 Err(why) => tracing::debug!("A membership change failed ({text}): {why}"),
             }
@@ -555,7 +555,7 @@ impl Task {
     /// What operators and clients read.
     fn show(&self) {
         let (now, view) = (self.parts.clock.mono(), &self.parts.view);
-        view.members.store(Arc::new(self.core.shown(now)));
+        view.members.store(Arc::new(self.core.snapshot(now)));
         // Who enters a group has nothing of its log at first, and is still asked about the names of its settings.
         let state = view.state.load();
         let mut met = self.core.met(now);

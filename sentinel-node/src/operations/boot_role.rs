@@ -58,16 +58,16 @@ impl Operations {
                 )
             }
         };
-        let shown = group
+        let snapshot = group
             .replicas
             .keys()
             .filter_map(|replica| Some((replica, may_hold_keys(&reader, group, replica)?)));
-        let shown: Vec<(&HostPort, bool)> = shown.collect();
+        let snapshot: Vec<(&HostPort, bool)> = snapshot.collect();
         let address = |(replica, _): &(&HostPort, bool)| (*replica).clone();
         let running = Running {
             master: live(&reader, group),
-            replicas: shown.iter().map(address).collect(),
-            holding: shown.iter().filter(|(_, holds)| *holds).map(address).collect(),
+            replicas: snapshot.iter().map(address).collect(),
+            holding: snapshot.iter().filter(|(_, holds)| *holds).map(address).collect(),
             is_left_alone: !reader.state.may_act(&group.name),
         };
         let starting = Starting {

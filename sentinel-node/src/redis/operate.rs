@@ -349,8 +349,8 @@ async fn reconfigure(
                 }
                 return Ok(OperationResult::Refused(error));
             }
-            let shown = of(receipt).and_then(reply::text).map(InstanceReport::parse);
-            return after(commands, settings, replies.last(), shown.map(Box::new)).await;
+            let snapshot = of(receipt).and_then(reply::text).map(InstanceReport::parse);
+            return after(commands, settings, replies.last(), snapshot.map(Box::new)).await;
         }
         let refused: Vec<Option<String>> = queued.iter().map(reply::error_text).collect();
         let of_order = place(order).and_then(|at| refused.get(at)?.clone());
@@ -382,17 +382,22 @@ async fn after(
     commands: &mut Channel,
     settings: &LinkSettings,
     role: Option<&Value>,
-    shown: Option<Box<InstanceReport>>,
+    snapshot: Option<Box<InstanceReport>>,
 ) -> Answer {
     if let Some(RoleAnswer::Role(role)) = role.map(reply::role) {
         return Ok(OperationResult::Done {
             role: Some(role),
-            report: shown,
+            report: snapshot,
         });
     }
     Ok(match read_replication(commands, settings).await? {
-        OperationResult::Done { role, report } if shown.is_none() => OperationResult::Done { role, report },
-        OperationResult::Done { role, .. } => OperationResult::Done { role, report: shown },
+        OperationResult::Done { role, report } if snapshot.is_none() => {
+            OperationResult::Done { role, report }
+        }
+        OperationResult::Done { role, .. } => OperationResult::Done {
+            role,
+            report: snapshot,
+        },
         other => other,
     })
 }

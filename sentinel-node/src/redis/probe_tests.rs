@@ -309,7 +309,7 @@ async fn where_the_subscription_is_refused_the_connection_goes_back_to_resp2() {
 #[tokio::test]
 async fn it_is_asked_again_later_on_the_same_connection() {
     let short = Duration::from_millis(20);
-    for (refusal, shown) in [
+    for (refusal, snapshot) in [
         ("-BUSY x\r\n", Hearing::Unknown),
         ("-ERR x\r\n", Hearing::NoResp3),
     ] {
@@ -324,7 +324,7 @@ async fn it_is_asked_again_later_on_the_same_connection() {
         peer.expect(&["HELLO", "3"]).await;
         peer.say(refusal).await;
         peer.expect(&["HELLO", "3"]).await;
-        assert_eq!(world.hearing.get(), shown);
+        assert_eq!(world.hearing.get(), snapshot);
         peer.say(RESP3).await;
         peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
         peer.say(SUBSCRIBED).await;

@@ -19,7 +19,7 @@ pub(super) const AT_ONCE: Duration = Duration::from_millis(PERMITS_LAST_MS / 2);
 /// What a server showed on this connection.
 #[derive(Debug)]
 pub(super) struct Ahead {
-    shown: Box<InstanceReport>,
+    snapshot: Box<InstanceReport>,
     /// Afterwards it only says which process that is.
     fresh_until: Moment,
 }
@@ -28,7 +28,10 @@ pub(super) struct Ahead {
 pub(super) async fn look_ahead(connection: &mut Connection, settings: &LinkSettings) {
     let fresh_until = Moment::now().plus(AT_ONCE);
     connection.ahead = match read_all(&mut connection.commands, settings).await {
-        Ok(OperationResult::Done { report, .. }) => report.map(|shown| Ahead { shown, fresh_until }),
+        Ok(OperationResult::Done { report, .. }) => report.map(|snapshot| Ahead {
+            snapshot,
+            fresh_until,
+        }),
         _ => None,
     };
 }
@@ -44,10 +47,10 @@ pub(super) async fn look(
     };
     let holds = |ahead: &&Ahead| recheck.condition == Condition::None || ahead.fresh_until.is_to_come();
     if let Some(ahead) = connection.ahead.as_ref().filter(holds) {
-        return recheck.judge(&ahead.shown).map_err(OperationResult::Unfit);
+        return recheck.judge(&ahead.snapshot).map_err(OperationResult::Unfit);
     }
-    let shown = read_all(&mut connection.commands, settings).await;
-    match shown.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
+    let snapshot = read_all(&mut connection.commands, settings).await;
+    match snapshot.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
         OperationResult::Done {
             report: Some(report), ..
         } => recheck.judge(&report).map_err(OperationResult::Unfit),

@@ -37,7 +37,7 @@ use sentinel_core::observe::monitor::{MonitorInput, ScriptKill};
 pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSink {
     let (hub, scripts, names) = (hub.clone(), scripts.clone(), names.clone());
     Arc::new(move |event| {
-        let event = event.respelled(&|address| names.shown(address));
+        let event = event.respelled(&|address| names.announced(address));
         hub.publish(event.clone());
         scripts.notify(&event);
     })
@@ -47,7 +47,7 @@ pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSin
 #[must_use]
 pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
     Arc::new(move |call| {
-        let (from, to) = (names.shown(&call.from), names.shown(&call.to));
+        let (from, to) = (names.announced(&call.from), names.announced(&call.to));
         scripts.reconfigure(&ClientReconfig { from, to, ..call });
     })
 }
@@ -145,11 +145,11 @@ fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &
             let listed = info.map(|text| text.report().replicas);
             let same = |listed: &HostPort| names.same(listed, to);
             let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
-            *to = listed.unwrap_or_else(|| names.shown(to));
+            *to = listed.unwrap_or_else(|| names.announced(to));
         }
         Operation::Follow { master, .. }
         | Operation::TakeBack { master, .. }
-        | Operation::StepDown { parking: master, .. } => *master = names.shown(master),
+        | Operation::StepDown { parking: master, .. } => *master = names.announced(master),
         _ => {}
     }
     what

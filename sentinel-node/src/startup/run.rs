@@ -124,8 +124,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (clients, pulse) = (runtimes.0, ClientThread::pulse(runtimes.0, actors.pulse()));
     let say_ready = watch_over(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);
-    let shown = (Arc::clone(&view), hub);
-    let (context, requests) = context(settings, rewrites, shown, control, &peers, shared, clients);
+    let snapshot = (Arc::clone(&view), hub);
+    let (context, requests) = context(settings, rewrites, snapshot, control, &peers, shared, clients);
     let asked = (actors.explain(&context.view), peers.sight_port());
     listeners.serve(&context, &config, counters::install(), asked, outgoing.clone());
     say_ready();
@@ -255,7 +255,7 @@ fn proposals(
         raft: raft.clone(),
         main: Handle::current(),
         clock: Arc::clone(clock),
-        shown: view.shown(),
+        snapshot: view.snapshot(),
         forced_choice: ports::forced_choice(Arc::clone(view), actors.ask_failover.clone()),
         simulate: ports::simulate(actors.quorum_actor.clone()),
         heard: ports::heard(actors.quorum_actor.clone()),

@@ -195,14 +195,14 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     }
     let trust = Arc::new(trust.unwrap_or_default());
     let own = trust.complete(own);
-    let shown = files::own(&settings.client, files::CLIENT, &provider)?;
-    let shown = shown.map(|shown| trust.complete(shown));
+    let certificate = files::own(&settings.client, files::CLIENT, &provider)?;
+    let certificate = certificate.map(|certificate| trust.complete(certificate));
     let chains: Vec<_> = [("server", &own)]
         .into_iter()
-        .chain(shown.iter().map(|shown| ("client", shown)))
+        .chain(certificate.iter().map(|certificate| ("client", certificate)))
         .collect();
     let expiry = Expiry::of(&chains, &trust.certificates);
-    let shown = shown.unwrap_or_else(|| Arc::clone(&own));
+    let certificate = certificate.unwrap_or_else(|| Arc::clone(&own));
     let server = server_config(settings, &provider, Arc::clone(&own), &trust, clock)?;
     // Tokens say who may do what there; no browser has a certificate of its own.
     let for_anybody = TlsConfig {
@@ -210,7 +210,7 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
         ..settings.clone()
     };
     let admin = server_config(&for_anybody, &provider, own, &trust, clock)?;
-    let client = client_config(settings, &provider, Some(shown), trust)?;
+    let client = client_config(settings, &provider, Some(certificate), trust)?;
     Ok((server, admin, client, expiry))
 }
 

@@ -76,7 +76,7 @@ pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
     Sighting {
         answered_probe: view.answered_probe(),
         is_up: view.connected && view.sdown_since.is_none(),
-        role: view.is_shown.then_some(view.role),
+        role: view.has_current_snapshot.then_some(view.role),
         follows: view.follows.as_ref(),
         is_linked: view.master_link_up,
         no_hand_over_after: view.no_hand_over_after,
@@ -168,8 +168,8 @@ impl<'a> Reader<'a> {
     }
 
     /// An address as clients are told it.
-    pub(crate) fn shown(&self, address: &HostPort) -> HostPort {
-        self.view.names.shown(address)
+    pub(crate) fn announced(&self, address: &HostPort) -> HostPort {
+        self.view.names.announced(address)
     }
 
     fn summary(
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
         let unanswered = view.as_ref().and_then(|view| view.unanswered());
         InstanceSummary {
             name,
-            address: self.shown(address),
+            address: self.snapshot(address),
             run_id: view
                 .as_ref()
                 .map_or_else(String::new, |view| view.run_id.to_string()),
@@ -267,7 +267,7 @@ impl<'a> Reader<'a> {
         let view = view.as_deref();
         let mut summary = self.summary(
             InstanceKind::Replica,
-            self.shown(address).to_string(),
+            self.snapshot(address).to_string(),
             group,
             address,
         );

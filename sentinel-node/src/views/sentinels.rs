@@ -114,7 +114,7 @@ impl Reader<'_> {
         SentinelDescription {
             summary: InstanceSummary {
                 name: member.myid.to_string(),
-                address: self.shown(&member.address),
+                address: self.snapshot(&member.address),
                 run_id: member.myid.to_string(),
                 flags,
                 link_pending_commands: u64::from(pending.is_some()),
@@ -147,7 +147,7 @@ impl Reader<'_> {
         SentinelDescription {
             summary: InstanceSummary {
                 name: id.to_string(),
-                address: self.shown(address),
+                address: self.snapshot(address),
                 run_id: id.to_string(),
                 flags,
                 link_pending_commands: 0,

@@ -77,13 +77,13 @@ fn the_watchers_of_a_name_and_those_that_are_expected_by_id_are_counted_and_show
     let group = reader.group("m").unwrap();
     assert_eq!(reader.other_sentinels(group), 3);
     assert_eq!(reader.usable_sentinels(group), 3, "who is expected is not there");
-    let shown = reader.sentinels(group);
-    let names: Vec<&str> = shown.iter().map(|s| s.summary.name.as_str()).collect();
+    let snapshot = reader.sentinels(group);
+    let names: Vec<&str> = snapshot.iter().map(|s| s.summary.name.as_str()).collect();
     assert_eq!(names, [id(2), id(3), id(9)].map(|id| id.to_string()));
-    assert_eq!(shown[2].summary.s_down_ms, Some(5_000));
-    assert!(shown[2].summary.flags.disconnected);
+    assert_eq!(snapshot[2].summary.s_down_ms, Some(5_000));
+    assert!(snapshot[2].summary.flags.disconnected);
     assert_eq!(
-        shown[1].summary.link_refcount, 1,
+        snapshot[1].summary.link_refcount, 1,
         "`m` only: this node does not watch the other"
     );
 }
@@ -117,9 +117,9 @@ fn those_that_a_node_has_met_are_shown_each_once() {
         let reader = reader(&view);
         let (m, other) = (reader.group("m").unwrap(), reader.group("other").unwrap());
         assert_eq!((reader.other_sentinels(m), reader.other_sentinels(other)), (1, 0));
-        let shown = reader.sentinels(m);
-        assert_eq!(shown[0].summary.run_id, id(7).to_string());
-        assert!(!shown[0].summary.flags.disconnected && shown[0].summary.s_down_ms.is_none());
+        let snapshot = reader.sentinels(m);
+        assert_eq!(snapshot[0].summary.run_id, id(7).to_string());
+        assert!(!snapshot[0].summary.flags.disconnected && snapshot[0].summary.s_down_ms.is_none());
         assert_eq!(reader.listed().count(), 2);
         assert!(reader.may_name(m), "its own settings are its word");
     }
@@ -128,9 +128,9 @@ fn those_that_a_node_has_met_are_shown_each_once() {
     meet(&[2, 7, 9]);
     let reader = reader(&view);
     let m = reader.group("m").unwrap();
-    let shown = reader.sentinels(m);
-    let names: Vec<&str> = shown.iter().map(|s| s.summary.name.as_str()).collect();
+    let snapshot = reader.sentinels(m);
+    let names: Vec<&str> = snapshot.iter().map(|s| s.summary.name.as_str()).collect();
     assert_eq!(names, [id(2), id(3), id(7), id(9)].map(|id| id.to_string()));
-    assert!(!shown[3].summary.flags.disconnected, "expected, and there");
+    assert!(!snapshot[3].summary.flags.disconnected, "expected, and there");
     assert_eq!(reader.usable_sentinels(m), 5);
 }

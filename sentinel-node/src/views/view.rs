@@ -21,7 +21,7 @@ use sentinel_core::clients::scripts::ScriptJob;
 use sentinel_core::commit::State;
 use sentinel_core::decide::groups::Reconf;
 use sentinel_core::decide::groups::{Chronicle, Executing};
-use sentinel_core::membership::MembersShown;
+use sentinel_core::membership::ClusterSnapshot;
 pub use sentinel_core::model::instance::ReportedRole;
 use sentinel_core::observe::odown::Opinions;
 use sentinel_core::time::MonoTime;
@@ -44,7 +44,7 @@ pub type LoneMet = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
 #[derive(Debug)]
 pub struct NodeView {
     node: AtomicU64,
-    shown: watch::Sender<u64>,
+    snapshot: watch::Sender<u64>,
     /// This node's `myid`.
     pub myid: SentinelId,
     /// Applied state.
@@ -62,7 +62,7 @@ pub struct NodeView {
     /// Why other sentinels refuse this one's connections, by address.
     pub refusals: ArcSwap<BTreeMap<HostPort, String>>,
     /// The group of sentinels, and why it does not act where it does not. Empty until it is known for the first time.
-    pub members: ArcSwap<MembersShown>,
+    pub members: ArcSwap<ClusterSnapshot>,
     /// Scripts waiting and running, oldest first.
     pub scripts: ArcSwap<Vec<ScriptJob>>,
     /// Which scripts may be run here.
@@ -141,7 +141,7 @@ impl NodeView {
     pub fn new(node: NodeId, myid: SentinelId, state: Arc<State>) -> Self {
         Self {
             node: AtomicU64::new(node.0),
-            shown: watch::Sender::new(state.last_applied),
+            snapshot: watch::Sender::new(state.last_applied),
             myid,
             state: ArcSwap::new(state),
             instances: ArcSwap::default(),
@@ -182,13 +182,13 @@ impl NodeView {
     pub(crate) fn show(&self, state: Arc<State>) {
         let index = state.last_applied;
         self.state.store(state);
-        self.shown.send_replace(index);
+        self.snapshot.send_replace(index);
     }
 
     /// Index of the last entry in [`Self::state`].
     #[must_use]
-    pub fn shown(&self) -> watch::Receiver<u64> {
-        self.shown.subscribe()
+    pub fn snapshot(&self) -> watch::Receiver<u64> {
+        self.snapshot.subscribe()
     }
 
     /// Whether this node is in TILT.
@@ -266,7 +266,7 @@ pub struct InstanceView {
     /// Since when that role is reported.
     pub role_since: MonoTime,
     /// It has told what it is on the present connection.
-    pub is_shown: bool,
+    pub has_current_snapshot: bool,
     /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
     pub no_hand_over_after: Option<MonoTime>,
     /// When the last INFO arrived; `None` = never.

@@ -407,12 +407,12 @@ async fn the_group_is_shown_measured_and_judged() {
     assert_eq!(group["members"][0]["this"], true);
     assert_eq!(group["names"][0]["settled"], true);
 
-    let mut shown = members();
-    shown.names[0].suspended_for = Some(0xaa);
-    shown.names[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
-    shown.names[0].classic = 2;
-    shown.members[2].role = Role::Expected;
-    server.view.members.store(Arc::new(shown));
+    let mut snapshot = members();
+    snapshot.names[0].suspended_for = Some(0xaa);
+    snapshot.names[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
+    snapshot.names[0].classic = 2;
+    snapshot.members[2].role = Role::Expected;
+    server.view.members.store(Arc::new(snapshot));
     let (status, body) = http(address, "GET /readyz", "").await;
     assert!(
         status == 503 && body.contains("m: another group acts on it"),
@@ -552,10 +552,10 @@ async fn operators_see_the_group() {
         1
     );
 
-    let mut shown = members();
-    shown.names[0].settled = false;
-    shown.names[0].reason = Some("1 voter(s): newcomers are being taken in".to_owned());
-    server.view.members.store(Arc::new(shown));
+    let mut snapshot = members();
+    snapshot.names[0].settled = false;
+    snapshot.names[0].reason = Some("1 voter(s): newcomers are being taken in".to_owned());
+    server.view.members.store(Arc::new(snapshot));
     let (status, page, _) = binary(address, &["members"], None).await;
     assert_eq!(status, Some(2));
     assert!(

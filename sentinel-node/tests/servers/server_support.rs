@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use sentinel_core::commit::{
     Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, Signature, State,
 };
-use sentinel_core::membership::{MemberShown, MembersShown, NameShown, Role};
+use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_node::changes::control::{Answer, Control, ControlError, MembersWrite, Write};
 use sentinel_node::clients::{self, Context, Settings};
@@ -91,8 +91,8 @@ pub fn state(index: u64, master: u16) -> Arc<State> {
 }
 
 /// The group of [`state`] as sentinel 1 sees it, which leads: all three are there, and may act on `m`.
-pub fn members() -> MembersShown {
-    let member = |number: u8| MemberShown {
+pub fn members() -> ClusterSnapshot {
+    let member = |number: u8| MemberSnapshot {
         measured: Default::default(),
         node: Some(NodeId(u64::from(number))),
         myid: Some(SentinelId::from_bytes([number; 20])),
@@ -107,13 +107,13 @@ pub fn members() -> MembersShown {
         stable_ms: (number != 1).then_some(5_000),
         version: Some(2),
     };
-    MembersShown {
+    ClusterSnapshot {
         is_forming: false,
         is_needed: false,
         warnings: Vec::new(),
         cluster_id: 255,
         members: (1..=3).map(member).collect(),
-        names: vec![NameShown {
+        names: vec![MasterSnapshot {
             name: name("m"),
             settled: true,
             suspended_for: None,
@@ -141,7 +141,7 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
         class_since: now,
         role,
         role_since: now,
-        is_shown: true,
+        has_current_snapshot: true,
         no_hand_over_after: None,
         info_at: Some(now),
         info_text: Some(InfoText::new(b"role:master\r\n")),

@@ -3,20 +3,20 @@
 use std::fmt::Write as _;
 
 use sentinel_core::model::instance::InstanceFacts;
-use sentinel_core::model::instance::Shown;
+use sentinel_core::model::instance::ServerSnapshot;
 use sentinel_core::time::MonoTime;
 
 use super::world::World;
 
-fn shown(shown: &Shown, now: MonoTime) -> String {
-    let id = shown.id.get(36..).unwrap_or_default();
-    let run = shown.run_id.get(36..).unwrap_or_default();
-    let (offset, keys) = (shown.offset.unwrap_or(0), shown.keys.unwrap_or(0));
-    let linked = if shown.is_linked { ", linked" } else { "" };
-    let follows = shown.follows.as_ref().map(|f| format!(" of {f}{linked}"));
-    let (role, follows) = (shown.role, follows.unwrap_or_default());
-    let (age, all) = (now.ms_since(shown.at), now.ms_since(shown.all_at));
-    let rate = shown.memory.mean_rate;
+fn snapshot(snapshot: &ServerSnapshot, now: MonoTime) -> String {
+    let id = snapshot.id.get(36..).unwrap_or_default();
+    let run = snapshot.run_id.get(36..).unwrap_or_default();
+    let (offset, keys) = (snapshot.offset.unwrap_or(0), snapshot.keys.unwrap_or(0));
+    let linked = if snapshot.is_linked { ", linked" } else { "" };
+    let follows = snapshot.follows.as_ref().map(|f| format!(" of {f}{linked}"));
+    let (role, follows) = (snapshot.role, follows.unwrap_or_default());
+    let (age, all) = (now.ms_since(snapshot.at), now.ms_since(snapshot.all_at));
+    let rate = snapshot.memory.mean_rate;
     format!(
         "{role:?}{follows}, process {run}, {keys} keys, {offset} of {id}, {age} ms ago, all {all} ms ago, {rate} B/s"
     )
@@ -60,7 +60,10 @@ impl World {
             observations.hold, group.lineage
         );
         for (address, facts) in observations.instances.iter() {
-            let data = facts.shown.as_ref().map_or(String::new(), |s| shown(s, now));
+            let data = facts
+                .snapshot
+                .as_ref()
+                .map_or(String::new(), |s| snapshot(s, now));
 
             let is_master = if *address == group.address {
                 " (master)"

@@ -100,13 +100,16 @@ fn answer(result: OperationResult) -> Came {
 }
 
 /// What a server showed in the transaction: before it became a replica, or after it became a master.
-fn with_receipt(came: Came, shown: Option<Box<InstanceReport>>) -> Came {
+fn with_receipt(came: Came, snapshot: Option<Box<InstanceReport>>) -> Came {
     match came {
         Came::Answer {
             result: OperationResult::Done { role, .. },
             clients_cut,
         } => Came::Answer {
-            result: OperationResult::Done { role, report: shown },
+            result: OperationResult::Done {
+                role,
+                report: snapshot,
+            },
             clients_cut,
         },
         other => other,

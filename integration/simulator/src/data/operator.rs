@@ -66,8 +66,8 @@ impl World {
             .filter(|server| *server != master && self.answering(node, *server).is_some())
             .filter_map(|server| Some((&self.servers.list[server].address, report(server)?)))
             .collect();
-        let shown = others.iter().map(|(address, report)| (*address, report));
-        let truth = report(master).and_then(|master| Truth::of(&master, shown));
+        let snapshot = others.iter().map(|(address, report)| (*address, report));
+        let truth = report(master).and_then(|master| Truth::of(&master, snapshot));
         let address = self.servers.list[master].address.clone();
         if let Some(truth) = truth {
             let master = self.master.clone();

@@ -51,7 +51,7 @@ fn sighting(monitor: &MonitorCore) -> Sighting<'_> {
     Sighting {
         answered_probe: monitor.answered_probe(),
         is_up: facts.connected && facts.sdown_since.is_none(),
-        role: facts.role().filter(|_| facts.is_shown),
+        role: facts.role().filter(|_| facts.has_current_snapshot),
         // `stale-reads auto` needs none of these.
         is_linked: false,
         no_hand_over_after: None,

@@ -331,7 +331,7 @@ pub(crate) struct Surroundings<'a> {
 }
 
 /// An id as it is shown.
-pub(crate) fn shown(id: u64) -> String {
+pub(crate) fn snapshot(id: u64) -> String {
     // Padding by `format!` takes a call for each zero.
     format!("000000000000000000000000{id:016x}")
 }
@@ -381,12 +381,12 @@ impl Server {
         writeln!(
             text,
             "master_failover_state:{state}\nmaster_replid:{}",
-            shown(process.id)
+            snapshot(process.id)
         )?;
         writeln!(
             text,
             "master_replid2:{}\nmaster_repl_offset:{}",
-            shown(former),
+            snapshot(former),
             process.offset
         )?;
         writeln!(text, "second_repl_offset:{second}\nrepl_backlog_active:{active}")?;
@@ -406,7 +406,7 @@ impl Server {
         writeln!(
             text,
             "# Server\nredis_version:7.0.15\nredis_mode:standalone\nrun_id:{}",
-            shown(process.run)
+            snapshot(process.run)
         )?;
         writeln!(
             text,

@@ -16,7 +16,7 @@ pub(crate) type Claim = (u64, u64, HostPort);
 
 /// What one sentinel has told its clients.
 #[derive(Debug)]
-struct Shown {
+struct Published {
     state: Arc<State>,
     /// All values that it has shown for the options that histories change. Each change has a value of its own.
     values: BTreeSet<u64>,
@@ -24,7 +24,7 @@ struct Shown {
 
 #[derive(Debug, Default)]
 pub(crate) struct Merged {
-    shown: BTreeMap<PublicKey, Shown>,
+    published: BTreeMap<PublicKey, Published>,
     in_reach_ms: BTreeMap<Claim, u64>,
     /// The claims of sentinels that have joined the first cluster.
     pub(crate) brought: BTreeSet<Claim>,
@@ -46,7 +46,7 @@ impl Merged {
         is_branch: impl Fn(u64) -> bool,
     ) -> Result<Option<Arc<State>>, String> {
         let before = self
-            .shown
+            .published
             .remove(&key)
             .filter(|before| is_branch(before.state.membership.cluster_id));
         let other = before
@@ -63,11 +63,11 @@ impl Merged {
         let mut seen = before.map(|before| before.values).unwrap_or_default();
         seen.extend(state.groups.values().flat_map(|group| values(group)));
         let state = Arc::clone(state);
-        self.shown.insert(key, Shown { state, values: seen });
+        self.published.insert(key, Published { state, values: seen });
         Ok(other)
     }
 
-    fn compare(&self, name: &MasterName, before: &Shown, state: &State) -> Result<(), String> {
+    fn compare(&self, name: &MasterName, before: &Published, state: &State) -> Result<(), String> {
         let (Some(old), Some(new)) = (before.state.groups.get(name), state.groups.get(name)) else {
             return match self.has_removal {
                 true => Ok(()),

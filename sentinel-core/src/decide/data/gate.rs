@@ -10,7 +10,7 @@ use super::protection::{Overwrite, is_manually_promoted, overwrite};
 use super::unrelated::is_unrelated;
 use crate::commit::PlanCause;
 use crate::model::durability::{Ledger, Receipt};
-use crate::model::instance::{ReportedRole, Shown};
+use crate::model::instance::{ReportedRole, ServerSnapshot};
 use crate::operation::{Condition, Operation, Recheck};
 
 /// A role change that the failover logic asks for. [`Operation`] describes the commands of each.
@@ -18,7 +18,7 @@ use crate::operation::{Condition, Operation, Recheck};
 pub(crate) enum RoleChange<'a> {
     Promote {
         /// The server as it was when it was chosen.
-        chosen: Option<&'a Shown>,
+        chosen: Option<&'a ServerSnapshot>,
         is_rehearsed: bool,
     },
     Follow {
@@ -47,20 +47,20 @@ pub(crate) fn pass(
     }
     let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
     let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
-    let shown = view.last_shown(server);
-    let recheck = |shown: Option<&Shown>, condition| {
-        let run_id = shown
-            .map(|shown| shown.run_id.clone())
+    let snapshot = view.last_snapshot(server);
+    let recheck = |snapshot: Option<&ServerSnapshot>, condition| {
+        let run_id = snapshot
+            .map(|snapshot| snapshot.run_id.clone())
             .filter(|run_id| !run_id.is_empty());
         Box::new(Recheck { run_id, condition })
     };
-    let same_process = || recheck(shown, Condition::None);
-    let unchanged = || recheck(shown, before_overwriting(view, server));
+    let same_process = || recheck(snapshot, Condition::None);
+    let unchanged = || recheck(snapshot, before_overwriting(view, server));
     let master = view.group.address.clone();
     is_allowed(view, server, change, accepts_loss).then(|| match change {
         RoleChange::Promote { chosen, is_rehearsed } => {
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
-            let chosen = chosen.or(shown);
+            let chosen = chosen.or(snapshot);
             let bound = chosen.filter(|_| !is_named);
             let condition = Condition::Promotable {
                 id: bound.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
@@ -149,12 +149,12 @@ fn pass_strictly(
             recheck: of(ledger.replicas.get(server)?.run_id.as_ref()?),
         }),
         RoleChange::Park => {
-            let shown = view.last_shown(server)?;
+            let snapshot = view.last_snapshot(server)?;
             let is_chosen = ledger.chosen.as_ref().is_some_and(|(_, chosen)| chosen == server);
-            let is_alias = shown.run_id == ledger.master && *server != group.address && !is_chosen;
+            let is_alias = snapshot.run_id == ledger.master && *server != group.address && !is_chosen;
             (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
                 parking,
-                recheck: of(&shown.run_id),
+                recheck: of(&snapshot.run_id),
             })
         }
         _ => None,
@@ -163,10 +163,10 @@ fn pass_strictly(
 
 /// What must still hold for rule 4 not to apply.
 fn before_overwriting(view: &GroupView<'_>, server: &HostPort) -> Condition {
-    match view.last_shown(server).filter(|_| !view.is_classic()) {
-        Some(shown) if shown.role == ReportedRole::Replica => Condition::Replica,
-        Some(shown) if is_manually_promoted(view, server) && !shown.is_written() => {
-            Condition::Unwritten(shown.change)
+    match view.last_snapshot(server).filter(|_| !view.is_classic()) {
+        Some(snapshot) if snapshot.role == ReportedRole::Replica => Condition::Replica,
+        Some(snapshot) if is_manually_promoted(view, server) && !snapshot.is_written() => {
+            Condition::Unwritten(snapshot.change)
         }
         _ => Condition::None,
     }

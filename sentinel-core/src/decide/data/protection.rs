@@ -7,7 +7,7 @@ use super::unrelated::{is_unrelated, visitor};
 use super::{GroupView, Loss};
 use crate::commit::{Plan, RefusalReason};
 use crate::model::history::{Protection, Record};
-use crate::model::instance::{ReplicationLink, ReportedRole, Shown};
+use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
 use crate::observe::repair_delay::{is_decided, is_followed};
 use crate::time::MonoTime;
 
@@ -69,17 +69,18 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
             Overwrite::Protect(*protection)
         };
     }
-    let is_current = |shown: &&Shown| shown.role == report.role && shown.all_at >= report.role_since;
+    let is_current =
+        |snapshot: &&ServerSnapshot| snapshot.role == report.role && snapshot.all_at >= report.role_since;
     let is_master_sound = view.is_master(master) && verdict(view).is_none();
-    let Some(shown) = view
-        .shown(server)
-        .filter(|shown| is_current(shown) && is_master_sound)
+    let Some(snapshot) = view
+        .snapshot(server)
+        .filter(|snapshot| is_current(snapshot) && is_master_sound)
     else {
         return Overwrite::Wait;
     };
-    if shown.is_empty
+    if snapshot.is_empty
         || view.streams(server)
-        || is_given_up(view, server, shown)
+        || is_given_up(view, server, snapshot)
         || view.loss(master, server) == Loss::None
     {
         Overwrite::Allowed
@@ -96,7 +97,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
         })
     } else if was_not_awaited(view, server) {
         Overwrite::Protect(Protection::NotAwaited)
-    } else if is_disputed(view, shown.follows.as_ref().unwrap_or(server)) {
+    } else if is_disputed(view, snapshot.follows.as_ref().unwrap_or(server)) {
         Overwrite::Disputed
     } else {
         Overwrite::Allowed
@@ -106,13 +107,13 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
 /// Whether a protected server is empty or has copied the master. A sync can finish just before the fence cuts its link.
 fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
     let master = view
-        .shown(&view.group.address)
+        .snapshot(&view.group.address)
         .filter(|master| master.role == ReportedRole::Master);
-    let is_copy = |shown: &Shown| master.is_some_and(|master| master.id == shown.id);
+    let is_copy = |snapshot: &ServerSnapshot| master.is_some_and(|master| master.id == snapshot.id);
     view.streams(server)
         || view
-            .shown(server)
-            .is_some_and(|shown| shown.is_empty || is_copy(shown))
+            .snapshot(server)
+            .is_some_and(|snapshot| snapshot.is_empty || is_copy(snapshot))
 }
 
 /// Whether a server started parked and has never been seen in sync. New sentinels cannot tell it from the last good copy.
@@ -122,24 +123,24 @@ fn is_parked_newcomer(view: &GroupView<'_>, server: &HostPort) -> bool {
 
 /// Whether somebody other than the sentinels turned a running replica into a master.
 pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> bool {
-    let Some(shown) = view
-        .last_shown(server)
-        .filter(|shown| shown.role == ReportedRole::Master)
+    let Some(snapshot) = view
+        .last_snapshot(server)
+        .filter(|snapshot| snapshot.role == ReportedRole::Master)
     else {
         return false;
     };
     let record = view.record(server);
-    let was_replica = match record.filter(|record| record.run_id == shown.run_id) {
+    let was_replica = match record.filter(|record| record.run_id == snapshot.run_id) {
         // A former master shows a new fork only after it has been a replica again.
         Some(record) if record.was_master => {
-            shown.former.is_some() && record.position.as_ref().is_some_and(|at| at.id != shown.id)
+            snapshot.former.is_some() && record.position.as_ref().is_some_and(|at| at.id != snapshot.id)
         }
         Some(_) => true,
-        None => shown.memory.followed.is_some(),
+        None => snapshot.memory.followed.is_some(),
     };
     let is_committed = || {
         view.tip()
-            .is_some_and(|tip| view.line.reach(&tip, &shown.id).is_some())
+            .is_some_and(|tip| view.line.reach(&tip, &snapshot.id).is_some())
     };
     let closed = view.group.history.iter().map(|closed| &closed.plan);
     let mut plans = view.group.plan.as_deref().into_iter().chain(closed);
@@ -165,10 +166,10 @@ pub(crate) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a
 /// Until when a manually promoted server and its replicas are left alone, so that an operator can finish a switchover.
 /// Another deployment's new replica gets as long to begin its sync.
 pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Option<MonoTime> {
-    if let Some(shown) = visitor(view, server) {
-        return Some(shown.memory.ready_at.plus(MANUAL_PATIENCE_MS)).filter(|until| *until > view.now);
+    if let Some(snapshot) = visitor(view, server) {
+        return Some(snapshot.memory.ready_at.plus(MANUAL_PATIENCE_MS)).filter(|until| *until > view.now);
     }
-    let source = view.shown(server)?.follows.as_ref().unwrap_or(server);
+    let source = view.snapshot(server)?.follows.as_ref().unwrap_or(server);
     let until = view
         .instances
         .get(source)?
@@ -182,13 +183,17 @@ pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Optio
 
 /// Whether a server was promoted manually and written to, or replicated such a server.
 fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
-    let Some(own) = view.last_shown(server) else {
+    let Some(own) = view.last_snapshot(server) else {
         return false;
     };
     let is_source = |source: &HostPort| {
         let is_protected = view.group.lineage.protected.get(source) == Some(&Protection::ManualWrites);
-        let shown = view.last_shown(source).filter(|shown| shown.id == own.id);
-        shown.is_some_and(|shown| is_protected || shown.is_written() && is_manually_promoted(view, source))
+        let snapshot = view
+            .last_snapshot(source)
+            .filter(|snapshot| snapshot.id == own.id);
+        snapshot.is_some_and(|snapshot| {
+            is_protected || snapshot.is_written() && is_manually_promoted(view, source)
+        })
     };
     // Log version 6 held such servers by marking their IDs.
     let held = view
@@ -213,16 +218,16 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
 }
 
 /// Whether `ACCEPT-LOSS` covered a server's data.
-fn is_given_up(view: &GroupView<'_>, server: &HostPort, shown: &Shown) -> bool {
+fn is_given_up(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> bool {
     view.group.lineage.given_up.as_ref().is_some_and(|given_up| {
         let has_synced_since = view.record(server).is_some_and(|record| record.in_sync);
-        is_process_given_up(view, server) || !has_synced_since && given_up.ids.contains(&shown.id)
+        is_process_given_up(view, server) || !has_synced_since && given_up.ids.contains(&snapshot.id)
     })
 }
 
 fn is_process_given_up(view: &GroupView<'_>, server: &HostPort) -> bool {
-    let both = view.group.lineage.given_up.as_ref().zip(view.shown(server));
-    both.is_some_and(|(given_up, shown)| given_up.processes.get(server) == Some(&shown.run_id))
+    let both = view.group.lineage.given_up.as_ref().zip(view.snapshot(server));
+    both.is_some_and(|(given_up, snapshot)| given_up.processes.get(server) == Some(&snapshot.run_id))
 }
 
 /// Whether a failover went ahead without a server that has not been in sync since.

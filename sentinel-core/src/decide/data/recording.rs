@@ -6,7 +6,7 @@ use super::GroupView;
 use super::restart::{Verdict, may_have_lost_data, verdict};
 use super::unrelated::{CLOCKS_APART_MS, has_foreign_data, is_unrelated};
 use crate::model::history::{Branch, Record};
-use crate::model::instance::{Shown, Start};
+use crate::model::instance::{ServerSnapshot, Start};
 
 /// How often offsets are recorded while clients write.
 const REFRESH_MS: u64 = 30_000;
@@ -29,13 +29,13 @@ pub(crate) fn forks(view: &GroupView<'_>) -> Vec<Branch> {
 pub(crate) fn news(view: &GroupView<'_>) -> Option<News> {
     let master = &view.group.address;
     let may_stay = view.is_master(master) && matches!(verdict(view), None | Some(Verdict::Keep));
-    let shown = view
-        .shown(master)
-        .filter(|shown| may_stay && !shown.id.is_empty())?;
+    let snapshot = view
+        .snapshot(master)
+        .filter(|snapshot| may_stay && !snapshot.id.is_empty())?;
     let is_refresh_due = view.record(master).is_some_and(|record| {
         let age_ms = view.wall.ms_since(record.seen);
         let is_clock_set_back = record.seen.ms_since(timestamp(view)) > CLOCKS_APART_MS;
-        let grown = shown
+        let grown = snapshot
             .offset
             .unwrap_or(0)
             .saturating_sub(record.position.as_ref().map_or(0, |at| at.offset));
@@ -46,66 +46,68 @@ pub(crate) fn news(view: &GroupView<'_>) -> Option<News> {
         .servers()
         .filter(|server| *server == master || view.streams(server));
     let records = in_sync.filter_map(|server| {
-        let record = record(view, view.shown(server)?, server == master);
+        let record = record(view, view.snapshot(server)?, server == master);
         let is_new = is_refresh_due || view.record(server).is_none_or(|before| differs(before, &record));
         is_new.then(|| (server.clone(), record))
     });
     Some(News {
-        branches: adopt(view, master, shown),
+        branches: adopt(view, master, snapshot),
         servers: records.collect(),
     })
 }
 
 /// The branches that make the history of a new or restarted master the group's.
-pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, shown: &Shown) -> Vec<Branch> {
+pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> Vec<Branch> {
     let mut line = view.line.clone();
     let master = &view.group.address;
     let recorded = view.record(master).and_then(|record| record.position.as_ref());
     let has_restarted = view
         .record(server)
-        .is_some_and(|record| record.run_id != shown.run_id);
-    let began_anew = has_restarted && shown.memory.start == Some(Start::Empty);
-    let has_lost = began_anew || has_restarted && server == master && may_have_lost_data(shown);
+        .is_some_and(|record| record.run_id != snapshot.run_id);
+    let began_anew = has_restarted && snapshot.memory.start == Some(Start::Empty);
+    let has_lost = began_anew || has_restarted && server == master && may_have_lost_data(snapshot);
     if let Some(recorded) = recorded.filter(|_| has_lost && !view.is_classic()) {
         line.to_mut().enter(Branch::end_of(&recorded.id));
     }
-    if !line.knows(&shown.id) && shown.branch(&line).is_none() {
+    if !line.knows(&snapshot.id) && snapshot.branch(&line).is_none() {
         // The server may have copied an unrelated one, which must not become ours.
         let is_foreign = |id: &str| {
             view.group.servers().any(|other| {
                 other != server
                     && is_unrelated(view, other)
-                    && view.last_shown(other).is_some_and(|other| other.id == id)
+                    && view.last_snapshot(other).is_some_and(|other| other.id == id)
             })
         };
-        let former = shown.former.as_ref().filter(|former| !is_foreign(&former.id));
+        let former = snapshot.former.as_ref().filter(|former| !is_foreign(&former.id));
         let is_replaced = server == master && has_foreign_data(view, server);
         let parent = recorded.filter(|_| !began_anew && !is_replaced);
         line.to_mut().enter(Branch::assumed(
-            former.map_or(&shown.id, |former| &former.id),
+            former.map_or(&snapshot.id, |former| &former.id),
             parent,
         ));
     }
-    if let Some(branch) = shown.branch(&line) {
+    if let Some(branch) = snapshot.branch(&line) {
         line.to_mut().enter(branch);
     }
     line.beyond(&view.group.lineage.line)
 }
 
 /// The record of the master, or of a replica that is in sync.
-pub(crate) fn record(view: &GroupView<'_>, shown: &Shown, was_master: bool) -> Record {
+pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, was_master: bool) -> Record {
     // Another sentinel may have seen this process save.
-    let saved = |record: &Record| record.run_id == shown.run_id && record.persists && !record.has_aof;
+    let saved = |record: &Record| record.run_id == snapshot.run_id && record.persists && !record.has_aof;
     Record {
         in_sync: true,
-        run_id: shown.run_id.clone(),
-        position: shown.place(),
-        keys: shown.keys.unwrap_or(0),
-        persists: shown.has_aof || shown.memory.has_saved || view.group.lineage.servers.values().any(saved),
-        has_aof: shown.has_aof,
+        run_id: snapshot.run_id.clone(),
+        position: snapshot.place(),
+        keys: snapshot.keys.unwrap_or(0),
+        persists: snapshot.has_aof
+            || snapshot.memory.has_saved
+            || view.group.lineage.servers.values().any(saved),
+        has_aof: snapshot.has_aof,
         was_master,
-        config_file: shown.config_file.clone(),
-        executable: shown.executable.clone(),
+        config_file: snapshot.config_file.clone(),
+        executable: snapshot.executable.clone(),
         seen: timestamp(view),
     }
 }

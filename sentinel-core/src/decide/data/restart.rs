@@ -5,7 +5,7 @@ use sentinel_proto::HostPort;
 use super::unrelated::{has_foreign_data, is_unrelated};
 use super::{GroupView, Loss};
 use crate::model::history::{Position, Record};
-use crate::model::instance::{Shown, Start};
+use crate::model::instance::{ServerSnapshot, Start};
 
 /// How long a verdict waits for the replicas to report what they have.
 const REPORTS_WITHIN_MS: u64 = 1_000;
@@ -45,7 +45,7 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
     if super::protection::promoted_by_redis_sentinel(view).is_some() {
         return Some(Verdict::WrongRole);
     }
-    let shown = view.shown(master)?;
+    let snapshot = view.snapshot(master)?;
     let is_stale = || view.replicas().any(|replica| has_more_than_master(view, replica));
     if !view.has_restarted(master) {
         return is_stale().then_some(Verdict::Stale);
@@ -57,8 +57,8 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         let is_connected = view.instances.get(replica).is_none_or(|facts| facts.connected);
         is_connected
             && view
-                .shown(replica)
-                .is_none_or(|other| other.at < shown.memory.ready_at)
+                .snapshot(replica)
+                .is_none_or(|other| other.at < snapshot.memory.ready_at)
     };
     Some(if is_unrelated(view, master) {
         match !view.is_classic() && view.replicas().any(has_history) {
@@ -67,7 +67,7 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         }
     } else if view.is_classic() {
         Verdict::Keep
-    } else if shown
+    } else if snapshot
         .follows
         .as_ref()
         .is_some_and(|other| view.group.replicas.contains_key(other))
@@ -75,9 +75,10 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         Verdict::WrongRole
     } else if is_stale() {
         Verdict::Stale
-    } else if is_to_park(view, shown) {
+    } else if is_to_park(view, snapshot) {
         Verdict::Park
-    } else if view.now.ms_since(shown.memory.ready_at) < REPORTS_WITHIN_MS && view.replicas().any(is_unheard)
+    } else if view.now.ms_since(snapshot.memory.ready_at) < REPORTS_WITHIN_MS
+        && view.replicas().any(is_unheard)
     {
         Verdict::Wait
     } else {
@@ -97,10 +98,10 @@ fn is_candidate(view: &GroupView<'_>, replica: &HostPort) -> bool {
 /// The end of the history that the master had before a restart within the last `data-grace`.
 pub(super) fn before_restart(view: &GroupView<'_>) -> Option<Position> {
     let master = &view.group.address;
-    let shown = view.shown(master).filter(|_| !view.is_classic())?;
-    let serving_ms = match shown.memory.was_loading {
-        true => view.now.ms_since(shown.memory.ready_at),
-        false => shown.uptime_ms(view.now),
+    let snapshot = view.snapshot(master).filter(|_| !view.is_classic())?;
+    let serving_ms = match snapshot.memory.was_loading {
+        true => view.now.ms_since(snapshot.memory.ready_at),
+        false => snapshot.uptime_ms(view.now),
     };
     let is_recent = serving_ms < view.group.options.data_grace_ms;
     if view.has_restarted(master) {
@@ -110,16 +111,16 @@ pub(super) fn before_restart(view: &GroupView<'_>) -> Option<Position> {
     let was_promoted = || {
         view.switches()
             .next()
-            .is_some_and(|plan| plan.age_ms(view.wall) < shown.uptime_ms(view.now).saturating_add(1_000))
+            .is_some_and(|plan| plan.age_ms(view.wall) < snapshot.uptime_ms(view.now).saturating_add(1_000))
     };
-    let applies = is_recent && may_have_lost_data(shown) && !was_promoted();
+    let applies = is_recent && may_have_lost_data(snapshot) && !was_promoted();
     view.line.ends().next_back().filter(|_| applies).cloned()
 }
 
 /// Whether a process started empty or from a snapshot with a fork offset.
-pub(super) fn may_have_lost_data(shown: &Shown) -> bool {
-    shown.memory.start == Some(Start::Empty)
-        || !shown.has_aof && shown.former.as_ref().is_some_and(|fork| fork.offset > 0)
+pub(super) fn may_have_lost_data(snapshot: &ServerSnapshot) -> bool {
+    snapshot.memory.start == Some(Start::Empty)
+        || !snapshot.has_aof && snapshot.former.as_ref().is_some_and(|fork| fork.offset > 0)
 }
 
 /// Whether a candidate has data that the master lost in a recent restart.
@@ -131,7 +132,7 @@ pub(crate) fn has_more_than_master(view: &GroupView<'_>, replica: &HostPort) -> 
 /// not count: a failover wrote them off.
 pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Position) -> bool {
     let master = &view.group.address;
-    let Some((own, shown)) = view.shown(server).zip(view.shown(master)) else {
+    let Some((own, snapshot)) = view.snapshot(server).zip(view.snapshot(master)) else {
         return false;
     };
     let record = view.record(server);
@@ -140,12 +141,13 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     let is_given_up =
         given_up.is_some_and(|given_up| given_up.ids.contains(&end.id)) && record.is_none_or(|r| !r.in_sync);
     let has_synced_since = recorded.is_some_and(|at| view.line.is_later(&at.id, &end.id));
-    if is_given_up || has_synced_since || own.id == shown.id && view.is_master(master) {
+    if is_given_up || has_synced_since || own.id == snapshot.id && view.is_master(master) {
         return false;
     }
     // A fenced master and a replica that restarted from its AOF have no comparable offsets, so the key count breaks the tie.
-    let is_tie = view.is_fenced(master) && !shown.has_aof && own.has_aof && view.position(server).is_none();
-    if is_tie && record.is_some_and(|record| record.in_sync) && own.keys > shown.keys {
+    let is_tie =
+        view.is_fenced(master) && !snapshot.has_aof && own.has_aof && view.position(server).is_none();
+    if is_tie && record.is_some_and(|record| record.in_sync) && own.keys > snapshot.keys {
         return true;
     }
     // An AOF has at least what the server was last known to have.
@@ -157,19 +159,19 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
         .as_ref()
         .zip(view.position(master))
         .and_then(|(part, at)| view.line.excess(part, &at, false));
-    match (lacked, shown.memory.start) {
+    match (lacked, snapshot.memory.start) {
         (Some(lacked), _) => lacked.bytes > 0,
-        (None, _) if !view.has_restarted(master) => part.is_some() && view.line.knows(&shown.id),
+        (None, _) if !view.has_restarted(master) => part.is_some() && view.line.knows(&snapshot.id),
         (None, Some(Start::Empty)) => true,
         // Redis 6 does not say whether it loaded a snapshot, so the key count breaks the tie.
         (None, Some(Start::PossiblyEmpty)) => {
-            view.stayed_in_sync(server) && (shown.has_aof || own.keys > shown.keys)
+            view.stayed_in_sync(server) && (snapshot.has_aof || own.keys > snapshot.keys)
         }
         (None, _) => part.is_some() && has_foreign_data(view, master),
     }
 }
 
-fn is_to_park(view: &GroupView<'_>, shown: &Shown) -> bool {
+fn is_to_park(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
     let master = &view.group.address;
     let has_survivor = || {
         view.replicas()
@@ -183,7 +185,8 @@ fn is_to_park(view: &GroupView<'_>, shown: &Shown) -> bool {
     };
     // Recorded offsets are old, so without a survivor any other snapshot may be the later one.
     let may_have_more = |record: &Record| {
-        record.keys > 0 && (!view.has_data(master) || is_behind(record)) || !shown.has_aof && !has_survivor()
+        record.keys > 0 && (!view.has_data(master) || is_behind(record))
+            || !snapshot.has_aof && !has_survivor()
     };
     view.group.options.data_park
         && !view.is_grace_over()

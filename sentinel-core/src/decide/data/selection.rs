@@ -147,9 +147,9 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
     refuse_if(replica.priority == 0, Reason::PriorityZero)?;
     let report = replica.report.as_ref().ok_or(Reason::StaleReport)?;
     let reported_at = replica
-        .shown
+        .snapshot
         .as_ref()
-        .map_or(report.offset_at, |shown| shown.at.max(report.offset_at));
+        .map_or(report.offset_at, |snapshot| snapshot.at.max(report.offset_at));
     refuse_if(
         reported_at.plus(replica.round_trip_ms) < criteria.reports_since,
         Reason::StaleReport,
@@ -171,11 +171,11 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
     if !view.is_classic() {
         // A replica keeps its data until it starts to load the copy.
         refuse_if(
-            is_syncing && replica.is_shown && !replica.is_identified(),
+            is_syncing && replica.has_current_snapshot && !replica.is_identified(),
             Reason::Syncing,
         )?;
 
-        return refuse_if(view.shown(address).is_none(), Reason::StaleReport);
+        return refuse_if(view.snapshot(address).is_none(), Reason::StaleReport);
     }
     refuse_if(
         report.role == ReportedRole::Master && !is_successor,
@@ -227,8 +227,8 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
         .iter()
         .any(|x| view.has_restarted(x) && view.has_data(x));
     let has_saved = |server| {
-        view.last_shown(server)
-            .is_some_and(|shown| shown.memory.has_saved)
+        view.last_snapshot(server)
+            .is_some_and(|snapshot| snapshot.memory.has_saved)
     };
     let persistent = view
         .missing()
@@ -252,7 +252,11 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Op
         });
         narrow(&mut field, |x, all| !all.iter().any(|y| trails(view, x, y)));
         narrow(&mut field, |x, _| is_manually_promoted(view, x));
-        let defects = |x: &HostPort| view.last_shown(x).map(|shown| shown.defects).unwrap_or_default();
+        let defects = |x: &HostPort| {
+            view.last_snapshot(x)
+                .map(|snapshot| snapshot.defects)
+                .unwrap_or_default()
+        };
         narrow(&mut field, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
         let is_comparable =
             |x: &&HostPort| view.stayed_in_sync(x) || field.iter().all(|y| view.loss(x, y) != Loss::Unknown);
@@ -262,7 +266,7 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Op
                 (
                     !view.has_restarted(x),
                     was_in_sync,
-                    view.shown(x).and_then(|shown| shown.keys),
+                    view.snapshot(x).and_then(|snapshot| snapshot.keys),
                 )
             };
             narrow(&mut field, |x, all| all.iter().all(|y| rank(x) >= rank(y)));
@@ -333,26 +337,28 @@ fn successor<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
 
 /// Whether a replica whose report is late was last seen ahead of `candidate`.
 pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate: &HostPort) -> bool {
-    let Some((facts, shown)) = view.instances.get(late).zip(view.last_shown(late)) else {
+    let Some((facts, snapshot)) = view.instances.get(late).zip(view.last_snapshot(late)) else {
         return false;
     };
     let is_ahead = match view.last_position(late).map(|at| view.lacks(candidate, &at)) {
         Some(Loss::None) | None => false,
-        Some(Loss::Bytes(bytes)) => shown.is_linked || bytes > view.lag_limit(),
-        Some(Loss::Unknown) => !shown.is_empty && !view.stayed_in_sync(candidate),
+        Some(Loss::Bytes(bytes)) => snapshot.is_linked || bytes > view.lag_limit(),
+        Some(Loss::Unknown) => !snapshot.is_empty && !view.stayed_in_sync(candidate),
     };
     is_ahead
         && !view.is_classic()
-        && !shown.is_loading
+        && !snapshot.is_loading
         && !facts.has_crashed()
         && view.now.ms_since(facts.last_ok) < LATE_PROBE_MS
-        && view.now.ms_since(shown.at) < LATE_INFO_MS
+        && view.now.ms_since(snapshot.at) < LATE_INFO_MS
 }
 
 /// Whether a committed master that replicates from one of its replicas should be promoted again, instead of replaced.
 pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> bool {
     let master = &view.group.address;
-    let followed = view.shown(master).and_then(|shown| shown.follows.as_ref());
+    let followed = view
+        .snapshot(master)
+        .and_then(|snapshot| snapshot.follows.as_ref());
     let follows_replica = followed.is_some_and(|other| view.group.replicas.contains_key(other));
     if view.is_classic() || !follows_replica || follows_newer_decision(view, master) {
         return false;
@@ -373,8 +379,8 @@ pub(crate) fn needs_consent(view: &GroupView<'_>, named: &HostPort) -> bool {
     let master = &view.group.address;
     let has_data = |server| view.has_data(server) && !is_unrelated(view, server);
     let is_empty = view
-        .shown(named)
-        .is_some_and(|shown| shown.is_empty && !shown.is_linked);
+        .snapshot(named)
+        .is_some_and(|snapshot| snapshot.is_empty && !snapshot.is_linked);
     let is_apart = view.is_master(named) || view.group.lineage.protected.contains_key(named);
     is_unrelated(view, named)
         || is_empty && view.group.servers().any(has_data)

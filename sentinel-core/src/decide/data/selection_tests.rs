@@ -123,9 +123,9 @@ fn who_waits_for_a_copy_has_its_data_yet() {
             report(f).link = ReplicationLink::Syncing;
             let text =
                 format!("run_id:6380\nrole:slave\nmaster_replid:aaaa\nmaster_repl_offset:9\nkeys:7\n{lines}");
-            let shown = crate::fixture::shown(&text, Some(at(6379)));
-            f.shown = Some(std::sync::Arc::new(shown));
-            f.is_shown = true;
+            let snapshot = crate::fixture::snapshot(&text, Some(at(6379)));
+            f.snapshot = Some(std::sync::Arc::new(snapshot));
+            f.has_current_snapshot = true;
         })
     };
     let waits = syncing("master_sync_in_progress:1");

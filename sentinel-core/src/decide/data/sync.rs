@@ -9,7 +9,7 @@ use sentinel_proto::types::HostPort;
 
 use crate::commit::{Refusal, RefusalReason};
 use crate::model::durability::{Blocker, Ledger, Receipt, Receipts};
-use crate::model::instance::{ReplicationLink, ReportedRole, Shown};
+use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
 use crate::operation::{NoChoice, Wish};
 
 use super::GroupView;
@@ -18,8 +18,8 @@ use super::selection::Selection;
 /// The reachable servers, as the monitors report them.
 pub(crate) fn reported(view: &GroupView<'_>) -> Receipts {
     let receipt = |server: &HostPort| {
-        let (shown, facts) = (view.shown(server)?, view.instances.get(server)?);
-        let mut position = shown.place()?;
+        let (snapshot, facts) = (view.snapshot(server)?, view.instances.get(server)?);
+        let mut position = snapshot.place()?;
         if let Some(report) = facts
             .report
             .as_ref()
@@ -28,13 +28,13 @@ pub(crate) fn reported(view: &GroupView<'_>) -> Receipts {
             position.offset = position.offset.max(report.offset);
         }
         let receipt = Receipt {
-            run_id: shown.run_id.clone(),
+            run_id: snapshot.run_id.clone(),
             position,
-            fork: shown.former.clone(),
+            fork: snapshot.former.clone(),
             priority: facts.priority,
-            keys: shown.keys.unwrap_or(0),
-            defects: shown.defects,
-            has_failed_load: shown.is_empty && shown.is_unsynced && shown.offset > Some(1),
+            keys: snapshot.keys.unwrap_or(0),
+            defects: snapshot.defects,
+            has_failed_load: snapshot.is_empty && snapshot.is_unsynced && snapshot.offset > Some(1),
         };
         Some((server.clone(), receipt))
     };
@@ -47,10 +47,10 @@ pub(crate) fn reported(view: &GroupView<'_>) -> Receipts {
 
 /// Whether the process at this address is the master or a sync replica under another address.
 pub(crate) fn is_alias(view: &GroupView<'_>, server: &HostPort) -> bool {
-    let (group, run_id) = (view.group, view.shown(server).map(|shown| &shown.run_id));
+    let (group, run_id) = (view.group, view.snapshot(server).map(|snapshot| &snapshot.run_id));
     group.ledger.as_ref().zip(run_id).is_some_and(|(ledger, run_id)| {
         let is_master = view
-            .last_shown(&group.address)
+            .last_snapshot(&group.address)
             .is_some_and(|master| master.run_id == *run_id);
         *server != group.address
             && !ledger.replicas.contains_key(server)
@@ -74,8 +74,8 @@ pub(crate) fn can_restore_master(view: &GroupView<'_>, ledger: &Ledger) -> bool 
 
 /// The committed master process answers as a master.
 pub(crate) fn is_serving(view: &GroupView<'_>, ledger: &Ledger) -> bool {
-    view.shown(&view.group.address)
-        .is_some_and(|shown| shown.run_id == ledger.master && shown.role == ReportedRole::Master)
+    view.snapshot(&view.group.address)
+        .is_some_and(|snapshot| snapshot.run_id == ledger.master && snapshot.role == ReportedRole::Master)
 }
 
 /// The master has restarted or was parked, so only a failover can provide one.
@@ -83,45 +83,46 @@ pub(crate) fn is_deposed(view: &GroupView<'_>, ledger: &Ledger) -> bool {
     let facts = view
         .instances
         .get(&view.group.address)
-        .filter(|facts| facts.connected && facts.is_shown);
-    let shown = facts.and_then(|facts| facts.shown.as_deref());
+        .filter(|facts| facts.connected && facts.has_current_snapshot);
+    let snapshot = facts.and_then(|facts| facts.snapshot.as_deref());
     // A report from before the promotion has an earlier replication ID.
-    let is_current = |shown: &Shown| {
+    let is_current = |snapshot: &ServerSnapshot| {
         ledger
             .floor
             .iter()
             .rev()
             .skip(1)
-            .all(|floor| floor.id != shown.id)
+            .all(|floor| floor.id != snapshot.id)
     };
     !view.group.is_replacing_master()
-        && shown.is_some_and(|shown| {
-            shown.run_id != ledger.master || shown.role == ReportedRole::Replica && is_current(shown)
+        && snapshot.is_some_and(|snapshot| {
+            snapshot.run_id != ledger.master || snapshot.role == ReportedRole::Replica && is_current(snapshot)
         })
 }
 
 /// Under `durability sync`, the server is parked or has its role from the sentinels.
 pub(super) fn is_accounted_for(view: &GroupView<'_>, server: &HostPort) -> bool {
-    let Some((ledger, shown)) = view
+    let Some((ledger, snapshot)) = view
         .group
         .ledger
         .as_ref()
-        .and_then(|ledger| Some((ledger, view.last_shown(server)?)))
+        .and_then(|ledger| Some((ledger, view.last_snapshot(server)?)))
     else {
         return false;
     };
-    let follows_another = shown
+    let follows_another = snapshot
         .follows
         .as_ref()
         .is_some_and(|other| other != server && view.group.has_server(other));
-    ledger.knows(&shown.run_id) || shown.role == ReportedRole::Replica && !shown.is_linked && !follows_another
+    ledger.knows(&snapshot.run_id)
+        || snapshot.role == ReportedRole::Replica && !snapshot.is_linked && !follows_another
 }
 
 /// A server that did not start parked.
 pub(crate) fn unparked<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     view.group
         .servers()
-        .find(|server| view.shown(server).is_some() && !is_accounted_for(view, server))
+        .find(|server| view.snapshot(server).is_some() && !is_accounted_for(view, server))
 }
 
 /// The best `allowed` server at the floor. A planned failover keeps the old master only if no replica with data qualifies.

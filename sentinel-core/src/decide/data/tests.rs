@@ -13,7 +13,7 @@ use super::{GroupView, Loss, recording};
 use crate::commit::{Group, RefusalReason};
 use crate::fixture::{at, name, options, three_nodes};
 use crate::model::history::{Protection, Truth};
-use crate::model::instance::{InstanceFacts, Instances, ReplicationLink, Report, Shown};
+use crate::model::instance::{InstanceFacts, Instances, ReplicationLink, Report, ServerSnapshot};
 use crate::operation::Unfit;
 use crate::time::MonoTime;
 
@@ -72,13 +72,13 @@ impl World {
         let before = self
             .instances
             .get(&at(port))
-            .and_then(|facts| facts.shown.as_deref());
-        let shown = Shown::of(&info, before, follows.clone(), now).unwrap();
+            .and_then(|facts| facts.snapshot.as_deref());
+        let snapshot = ServerSnapshot::of(&info, before, follows.clone(), now).unwrap();
         let report = Report {
-            role: shown.role,
+            role: snapshot.role,
             role_since: now,
             follows,
-            link: if shown.is_linked {
+            link: if snapshot.is_linked {
                 ReplicationLink::Up
             } else {
                 ReplicationLink::Down
@@ -88,7 +88,7 @@ impl World {
                 .and_then(|s| u64::try_from(s * 1_000).ok()),
             last_io_s: None,
             last_io_at: now,
-            offset: shown.offset.unwrap(),
+            offset: snapshot.offset.unwrap(),
             offset_at: now,
             received_after: None,
             at: now,
@@ -98,9 +98,9 @@ impl World {
             class: EvidenceClass::Alive,
             report: Some(report),
             priority: u32::try_from(info.priority()).unwrap(),
-            run_id: shown.run_id.clone(),
-            shown: Some(Arc::new(shown)),
-            is_shown: true,
+            run_id: snapshot.run_id.clone(),
+            snapshot: Some(Arc::new(snapshot)),
+            has_current_snapshot: true,
             ..InstanceFacts::new(at(port), now)
         }));
         self

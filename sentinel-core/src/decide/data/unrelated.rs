@@ -4,7 +4,7 @@ use sentinel_proto::HostPort;
 
 use super::GroupView;
 use crate::model::history::Record;
-use crate::model::instance::{ReportedRole, Shown};
+use crate::model::instance::{ReportedRole, ServerSnapshot};
 
 /// How far the clocks of two sentinels may differ.
 pub(super) const CLOCKS_APART_MS: u64 = 120_000;
@@ -16,47 +16,50 @@ pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
     }
     let is_attached = || {
         let followed = view
-            .last_shown(server)
-            .and_then(|shown| shown.memory.followed.as_ref());
+            .last_snapshot(server)
+            .and_then(|snapshot| snapshot.memory.followed.as_ref());
         followed.is_some_and(|master| view.group.has_server(master))
             || view.group.lineage.protected.contains_key(server)
             || *server == view.group.address && is_consistent(view)
     };
     has_foreign_data(view, server) && !is_attached()
-        || visitor(view, server).is_some_and(|shown| shown.is_linked)
+        || visitor(view, server).is_some_and(|snapshot| snapshot.is_linked)
 }
 
 /// A new process at a replica's address that has nothing of the group, and is to replicate from a server outside it. If that works,
 /// it is another deployment's new replica. If not, it is one of ours with an outdated file.
-pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a Shown> {
-    let (group, shown) = (view.group, view.last_shown(server)?);
+pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a ServerSnapshot> {
+    let (group, snapshot) = (view.group, view.last_snapshot(server)?);
     let is_recorded = group
         .lineage
         .servers
         .values()
-        .any(|record| record.run_id == shown.run_id);
-    let follows_outsider = shown
+        .any(|record| record.run_id == snapshot.run_id);
+    let follows_outsider = snapshot
         .follows
         .as_ref()
         .is_some_and(|master| !group.has_server(master));
     // A cluster that has just formed has recorded no history yet.
     let is_other_history = match view.line.is_empty() {
-        true => view.last_shown(&group.address).is_some_and(|master| {
+        true => view.last_snapshot(&group.address).is_some_and(|master| {
             master.role == ReportedRole::Master
-                && master.id != shown.id
-                && shown.former.as_ref().is_none_or(|former| former.id != master.id)
+                && master.id != snapshot.id
+                && snapshot
+                    .former
+                    .as_ref()
+                    .is_none_or(|former| former.id != master.id)
         }),
-        false => !view.line.knows(&shown.id),
+        false => !view.line.knows(&snapshot.id),
     };
     let is_new = !is_recorded && is_other_history;
-    (follows_outsider && is_new && *server != group.address).then_some(shown)
+    (follows_outsider && is_new && *server != group.address).then_some(snapshot)
 }
 
 /// Whether a server lacks the group's history although one of ours would show it.
 pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool {
-    let Some(shown) = view
-        .last_shown(server)
-        .filter(|shown| shown.memory.had_data && !shown.is_loading)
+    let Some(snapshot) = view
+        .last_snapshot(server)
+        .filter(|snapshot| snapshot.memory.had_data && !snapshot.is_loading)
     else {
         return false;
     };
@@ -66,8 +69,8 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
     let is_recorded = lineage
         .servers
         .values()
-        .any(|record| record.run_id == shown.run_id);
-    if is_recorded || is_first_master || view.line.is_empty() || view.line.knows(&shown.id) {
+        .any(|record| record.run_id == snapshot.run_id);
+    if is_recorded || is_first_master || view.line.is_empty() || view.line.knows(&snapshot.id) {
         return false;
     }
     // Snapshots carry a replication ID only while there is a backlog, which a master without replicas drops.
@@ -81,14 +84,14 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
             && !was_promoted
             && lineage.servers.values().filter(|r| r.in_sync).count() == 1
     };
-    let had_backlog = shown
+    let had_backlog = snapshot
         .memory
         .predecessor_had_backlog
         .unwrap_or_else(|| !record.is_some_and(was_alone));
     let predates = |record: &Record| {
-        shown.uptime_ms(view.now) > view.wall.ms_since(record.seen).saturating_add(CLOCKS_APART_MS)
+        snapshot.uptime_ms(view.now) > view.wall.ms_since(record.seen).saturating_add(CLOCKS_APART_MS)
     };
-    shown.loaded_snapshot && had_backlog || shown.memory.overlapped || record.is_some_and(predates)
+    snapshot.loaded_snapshot && had_backlog || snapshot.memory.overlapped || record.is_some_and(predates)
 }
 
 /// Whether the master serves and every reachable replica streams from it: at least one, if any is known.

@@ -6,7 +6,7 @@ use sentinel_proto::{HostPort, WallTime};
 
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{Line, Position, Record};
-use crate::model::instance::{Instances, ReplicationLink, ReportedRole, Shown, Start};
+use crate::model::instance::{Instances, ReplicationLink, ReportedRole, ServerSnapshot, Start};
 use crate::time::MonoTime;
 
 /// A server that leaves a probe unanswered for longer is unreachable.
@@ -57,8 +57,8 @@ impl<'a> GroupView<'a> {
         let mut line = Cow::Borrowed(&group.lineage.line);
         // One server may show the ID from which another forked.
         for _ in group.servers() {
-            let mut shown = instances.values().filter_map(|facts| facts.shown.as_deref());
-            let Some(branch) = shown.find_map(|shown| shown.branch(&line)) else {
+            let mut snapshot = instances.values().filter_map(|facts| facts.snapshot.as_deref());
+            let Some(branch) = snapshot.find_map(|snapshot| snapshot.branch(&line)) else {
                 break;
             };
             line.to_mut().enter(branch);
@@ -85,9 +85,9 @@ impl<'a> GroupView<'a> {
     /// What `discard` has and `keep` lacks.
     #[must_use]
     pub fn loss(&self, keep: &HostPort, discard: &HostPort) -> Loss {
-        match (self.shown(discard), self.position(discard)) {
-            (Some(shown), Some(position)) if !shown.is_frozen() => self.lacks(keep, &position),
-            (Some(shown), _) if shown.is_empty => Loss::None,
+        match (self.snapshot(discard), self.position(discard)) {
+            (Some(snapshot), Some(position)) if !snapshot.is_frozen() => self.lacks(keep, &position),
+            (Some(snapshot), _) if snapshot.is_empty => Loss::None,
             _ => Loss::Unknown,
         }
     }
@@ -109,11 +109,11 @@ impl<'a> GroupView<'a> {
     /// A reachable server's ID and offset, if they describe its data.
     pub(super) fn position(&self, server: &HostPort) -> Option<Position> {
         // An interrupted load leaves the old ID and offset behind.
-        let shown = self
-            .shown(server)
-            .filter(|shown| !(shown.is_unsynced && shown.is_empty))?;
-        let has_history = match self.has_restarted(server) && !shown.memory.was_linked {
-            true => !shown.has_aof && (shown.offset > Some(0) || self.line.knows(&shown.id)),
+        let snapshot = self
+            .snapshot(server)
+            .filter(|snapshot| !(snapshot.is_unsynced && snapshot.is_empty))?;
+        let has_history = match self.has_restarted(server) && !snapshot.memory.was_linked {
+            true => !snapshot.has_aof && (snapshot.offset > Some(0) || self.line.knows(&snapshot.id)),
             false => true,
         };
         self.last_position(server).filter(|_| has_history)
@@ -121,16 +121,16 @@ impl<'a> GroupView<'a> {
 
     /// The last ID and offset that a server reported. Probes report the offset more often than `INFO`.
     pub(super) fn last_position(&self, server: &HostPort) -> Option<Position> {
-        let shown = self.last_shown(server)?;
-        let mut position = shown.place()?;
+        let snapshot = self.last_snapshot(server)?;
+        let mut position = snapshot.place()?;
         let facts = self.instances.get(server)?;
-        let is_same_stream =
-            shown.role == ReportedRole::Master || shown.is_linked && !self.has_restarted(&self.group.address);
+        let is_same_stream = snapshot.role == ReportedRole::Master
+            || snapshot.is_linked && !self.has_restarted(&self.group.address);
         let probe = facts.report.as_ref().filter(|report| {
             is_same_stream
-                && report.offset_at >= shown.at
-                && report.role == shown.role
-                && report.follows == shown.follows
+                && report.offset_at >= snapshot.at
+                && report.role == snapshot.role
+                && report.follows == snapshot.follows
         });
         position.offset = position.offset.max(probe.map_or(0, |report| report.offset));
         Some(position)
@@ -143,18 +143,18 @@ impl<'a> GroupView<'a> {
     }
 
     /// What a server reports now; `None` if it is unreachable or loading.
-    pub(crate) fn shown(&self, server: &HostPort) -> Option<&'a Shown> {
+    pub(crate) fn snapshot(&self, server: &HostPort) -> Option<&'a ServerSnapshot> {
         let facts = self.instances.get(server)?;
         let patience_ms = PATIENCE_MS.min(self.group.options.down_after_ms);
         let answers = facts.answers(self.now, patience_ms) || facts.cannot_persist();
         facts
-            .shown
+            .snapshot
             .as_deref()
             .filter(|_| answers && facts.is_identified())
     }
 
-    pub(crate) fn last_shown(&self, server: &HostPort) -> Option<&'a Shown> {
-        self.instances.get(server)?.shown.as_deref()
+    pub(crate) fn last_snapshot(&self, server: &HostPort) -> Option<&'a ServerSnapshot> {
+        self.instances.get(server)?.snapshot.as_deref()
     }
 
     pub(super) fn record(&self, server: &HostPort) -> Option<&'a Record> {
@@ -166,46 +166,46 @@ impl<'a> GroupView<'a> {
     }
 
     pub(crate) fn is_master(&self, server: &HostPort) -> bool {
-        self.shown(server)
-            .is_some_and(|shown| shown.role == ReportedRole::Master)
+        self.snapshot(server)
+            .is_some_and(|snapshot| snapshot.role == ReportedRole::Master)
     }
 
     /// Whether a server replicates from itself, which makes it read-only and impossible to copy.
     pub(crate) fn is_fenced(&self, server: &HostPort) -> bool {
-        self.shown(server)
-            .is_some_and(|shown| shown.follows.as_ref() == Some(server))
+        self.snapshot(server)
+            .is_some_and(|snapshot| snapshot.follows.as_ref() == Some(server))
     }
 
     /// Whether the last process seen at an address differs from the recorded one.
     pub(crate) fn has_restarted(&self, server: &HostPort) -> bool {
-        let both = self.record(server).zip(self.last_shown(server));
-        both.is_some_and(|(record, shown)| !record.run_id.is_empty() && record.run_id != shown.run_id)
+        let both = self.record(server).zip(self.last_snapshot(server));
+        both.is_some_and(|(record, snapshot)| !record.run_id.is_empty() && record.run_id != snapshot.run_id)
     }
 
     /// Whether a server answers as the recorded process, as far as that can be known.
     pub(crate) fn is_recorded_process(&self, server: &HostPort) -> bool {
-        !self.has_restarted(server) && (self.shown(server).is_some() || self.record(server).is_none())
+        !self.has_restarted(server) && (self.snapshot(server).is_some() || self.record(server).is_none())
     }
 
     /// Whether a server has data of the group. Writes made since an empty restart do not count, nor do copies of them.
     pub(crate) fn has_data(&self, server: &HostPort) -> bool {
-        let Some(shown) = self.shown(server) else {
+        let Some(snapshot) = self.snapshot(server) else {
             return false;
         };
         let began_anew = |other: &HostPort| {
-            self.last_shown(other)
+            self.last_snapshot(other)
                 .is_some_and(|source| match source.memory.start {
-                    Some(Start::Empty) => source.id == shown.id && self.has_restarted(other),
-                    _ => source.memory.emptied_id.as_ref() == Some(&shown.id),
+                    Some(Start::Empty) => source.id == snapshot.id && self.has_restarted(other),
+                    _ => source.memory.emptied_id.as_ref() == Some(&snapshot.id),
                 })
         };
-        !shown.is_empty && (self.line.knows(&shown.id) || !self.group.servers().any(began_anew))
+        !snapshot.is_empty && (self.line.knows(&snapshot.id) || !self.group.servers().any(began_anew))
     }
 
     /// Whether a replica receives the master's present stream, directly or through another replica.
     pub(super) fn streams(&self, replica: &HostPort) -> bool {
-        let both = self.shown(replica).zip(self.shown(&self.group.address));
-        both.is_some_and(|(shown, master)| shown.is_linked && shown.id == master.id)
+        let both = self.snapshot(replica).zip(self.snapshot(&self.group.address));
+        both.is_some_and(|(snapshot, master)| snapshot.is_linked && snapshot.id == master.id)
     }
 
     /// Whether one process replicated from the master until that failed, or still does.
@@ -215,7 +215,7 @@ impl<'a> GroupView<'a> {
             .instances
             .get(replica)
             .and_then(|facts| facts.report.as_ref());
-        let Some((shown, report)) = self.shown(replica).zip(report) else {
+        let Some((snapshot, report)) = self.snapshot(replica).zip(report) else {
             return false;
         };
         let was_in_sync =
@@ -231,8 +231,8 @@ impl<'a> GroupView<'a> {
             _ if report.role == ReportedRole::Master && was_in_sync => report.role_since,
             _ => return false,
         };
-        let failed_at = match self.last_shown(master) {
-            Some(new) if self.has_restarted(master) && new.id == shown.id && new.follows.is_none() => {
+        let failed_at = match self.last_snapshot(master) {
+            Some(new) if self.has_restarted(master) && new.id == snapshot.id && new.follows.is_none() => {
                 return false;
             }
             Some(new) if self.has_restarted(master) => new.memory.predecessor_seen,
@@ -241,7 +241,7 @@ impl<'a> GroupView<'a> {
                 .get(master)
                 .and_then(|facts| Some(facts.report.as_ref()?.at)),
         };
-        !(shown.is_unsynced && shown.is_empty)
+        !(snapshot.is_unsynced && snapshot.is_empty)
             && failed_at.map_or(was_in_sync, |at| linked_until.plus(LINK_DOWN_ERROR_MS) >= at)
     }
 
@@ -251,13 +251,16 @@ impl<'a> GroupView<'a> {
             let record = self
                 .record(server)
                 .filter(|record| record.in_sync || *server == self.group.address)?;
-            self.shown(server).is_none().then_some((server, record))
+            self.snapshot(server).is_none().then_some((server, record))
         })
     }
 
     /// Whether rules 1 to 4 are off: `data-grace` is 0, or the servers report no replication IDs.
     pub(crate) fn is_classic(&self) -> bool {
-        let has_no_id = |server| self.last_shown(server).is_none_or(|shown| shown.id.is_empty());
+        let has_no_id = |server| {
+            self.last_snapshot(server)
+                .is_none_or(|snapshot| snapshot.id.is_empty())
+        };
         self.group.options.data_grace_ms == 0 || self.line.is_empty() && self.group.servers().all(has_no_id)
     }
 
@@ -273,7 +276,7 @@ impl<'a> GroupView<'a> {
 
     /// How far a candidate may trail the best one and still win by priority: half a second of writes.
     pub(super) fn lag_limit(&self) -> u64 {
-        let rate = |server| Some(self.last_shown(server)?.memory.mean_rate).filter(|rate| *rate > 0);
+        let rate = |server| Some(self.last_snapshot(server)?.memory.mean_rate).filter(|rate| *rate > 0);
         // A replica that has just caught up received faster than clients wrote.
         let mean = rate(&self.group.address).or_else(|| self.replicas().filter_map(rate).min());
         (mean.unwrap_or(0) / 2).max(LEAST_BYTES)
@@ -290,16 +293,18 @@ impl<'a> GroupView<'a> {
     /// last offset, plus twice its recent rate for the time that nobody observed.
     pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
         let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;
-        let shown = self.last_shown(old).filter(|shown| !shown.is_frozen())?;
-        let known = self
-            .line
-            .excess(&self.last_position(old)?, &self.last_shown(new)?.place()?, false)?;
+        let snapshot = self.last_snapshot(old).filter(|snapshot| !snapshot.is_frozen())?;
+        let known = self.line.excess(
+            &self.last_position(old)?,
+            &self.last_snapshot(new)?.place()?,
+            false,
+        )?;
         let seen = facts
             .report
             .as_ref()
-            .map_or(shown.at, |report| report.offset_at.max(shown.at));
+            .map_or(snapshot.at, |report| report.offset_at.max(snapshot.at));
         let unseen_ms = facts.class_since.ms_since(seen).saturating_add(IN_FLIGHT_MS);
-        let rate = shown.memory.rate.max(LEAST_BYTES).saturating_mul(2);
+        let rate = snapshot.memory.rate.max(LEAST_BYTES).saturating_mul(2);
         let unseen = rate.saturating_mul(unseen_ms).div_ceil(1_000);
         known
             .is_exact

@@ -10,7 +10,7 @@ use super::GroupObservations;
 use crate::commit::{Group, Refusal, RefusalReason};
 use crate::decide::data::GroupView;
 use crate::decide::data::selection::{Criteria, Selection, select};
-use crate::model::instance::{InstanceFacts, Instances, Shown};
+use crate::model::instance::{InstanceFacts, Instances, ServerSnapshot};
 use crate::time::MonoTime;
 
 /// Replica reports older than this do not count as fresh.
@@ -40,7 +40,7 @@ impl Occasion<'_> {
 pub(crate) struct Candidate {
     pub(crate) replica: HostPort,
     pub(crate) run_id: Option<SmolStr>,
-    pub(crate) shown: Option<Arc<Shown>>,
+    pub(crate) snapshot: Option<Arc<ServerSnapshot>>,
 }
 
 impl Candidate {
@@ -49,7 +49,7 @@ impl Candidate {
         Box::new(Self {
             replica: replica.clone(),
             run_id: facts.map(|f| f.run_id.clone()).filter(|id| !id.is_empty()),
-            shown: facts.and_then(|f| f.shown.clone()),
+            snapshot: facts.and_then(|f| f.snapshot.clone()),
         })
     }
 }

@@ -105,12 +105,12 @@ fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
     let mut attended = full_of_suspicions();
     let state = three_nodes(options());
     let mut group = Group::clone(state.groups.values().next().unwrap());
-    let (nobody, shown) = (
+    let (nobody, snapshot) = (
         crate::model::instance::Instances::default(),
-        crate::fixture::shown("run_id:first\nrole:master", None),
+        crate::fixture::snapshot("run_id:first\nrole:master", None),
     );
     let view = crate::decide::data::GroupView::new(&group, &nobody, START, sentinel_proto::WallTime(1));
-    let record = crate::decide::data::recording::record(&view, &shown, true);
+    let record = crate::decide::data::recording::record(&view, &snapshot, true);
     std::sync::Arc::make_mut(&mut group.lineage)
         .servers
         .insert(group.address.clone(), record);

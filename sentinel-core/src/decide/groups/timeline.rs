@@ -94,8 +94,11 @@ impl Chronicle {
     /// Takes them in: its stream has more than PINGs beyond the place where it was promoted.
     pub(crate) fn look_for_write(&mut self, master: &InstanceFacts, wall: WallTime) {
         // What it showed as a replica has the fork of an earlier failover.
-        let promoted = master.shown.as_ref().filter(|shown| shown.follows.is_none());
-        let fork = promoted.and_then(|shown| shown.former.as_ref());
+        let promoted = master
+            .snapshot
+            .as_ref()
+            .filter(|snapshot| snapshot.follows.is_none());
+        let fork = promoted.and_then(|snapshot| snapshot.former.as_ref());
         let beyond = fork
             .zip(master.report.as_ref())
             .map(|(fork, report)| report.offset.saturating_sub(fork.offset));

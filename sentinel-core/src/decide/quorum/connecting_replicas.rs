@@ -45,12 +45,12 @@ pub(super) fn is_dialling(
 ) -> bool {
     let is_recent = |at: MonoTime| at > after && now.ms_since(at) < RETURN_NOTICED_MS;
     let has_woken = replica.class == EvidenceClass::Alive && is_recent(replica.class_since);
-    let shown = replica
-        .shown
+    let snapshot = replica
+        .snapshot
         .as_ref()
-        .filter(|_| replica.connected && replica.is_shown);
-    shown.is_some_and(|shown| {
-        let has_started = shown.uptime_s == Some(0) && is_recent(shown.all_at);
-        (has_started || has_woken) && !shown.is_linked && shown.follows.as_ref() == Some(master)
+        .filter(|_| replica.connected && replica.has_current_snapshot);
+    snapshot.is_some_and(|snapshot| {
+        let has_started = snapshot.uptime_s == Some(0) && is_recent(snapshot.all_at);
+        (has_started || has_woken) && !snapshot.is_linked && snapshot.follows.as_ref() == Some(master)
     })
 }

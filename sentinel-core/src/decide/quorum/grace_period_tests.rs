@@ -50,11 +50,11 @@ impl World {
             config_file:/m\nexecutable:/redis\nmaster_replid:aaaa\nmaster_repl_offset:100\nslave_repl_offset:100\nkeys:5";
         let now = self.now;
         self.see(6381, |facts| {
-            let mut seen = crate::fixture::shown(text, Some(at(6379)));
+            let mut seen = crate::fixture::snapshot(text, Some(at(6379)));
             (seen.at, seen.all_at) = (now, now);
             facts.run_id = "new".into();
-            facts.shown = Some(Arc::new(seen));
-            facts.is_shown = true;
+            facts.snapshot = Some(Arc::new(seen));
+            facts.has_current_snapshot = true;
             facts.report.as_mut().unwrap().link_down_ms = None;
         });
     }

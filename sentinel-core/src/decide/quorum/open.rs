@@ -420,7 +420,7 @@ fn is_early(
     // It has lost the master, and what it said it holds is of before that.
     let has_old_place = |f: &&InstanceFacts| {
         let lost = f.report.as_ref().is_some_and(|r| r.link != ReplicationLink::Up);
-        f.connected && lost && f.shown.as_ref().is_some_and(|shown| shown.is_linked)
+        f.connected && lost && f.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_linked)
     };
     // Who has had to wait for its turn is judged by a node that is busy.
     let patience_ms = if observations.probing.turn() == Turn::AtOnce {
@@ -430,7 +430,10 @@ fn is_early(
     };
     // An order has closed the connection on which the master said that it is a replica: it may have been the order to serve again.
     let has_old_role = |f: &InstanceFacts| {
-        f.connected && f.shown.is_some() && !f.is_shown && f.role() == Some(ReportedRole::Replica)
+        f.connected
+            && f.snapshot.is_some()
+            && !f.has_current_snapshot
+            && f.role() == Some(ReportedRole::Replica)
     };
     is_stale && odown_ms < patience_ms
         || odown_ms < RECENT_REPORT_MS

@@ -48,7 +48,7 @@ fn wanted(
     wall: WallTime,
 ) -> Option<Option<SmolStr>> {
     let view = observations.view(group, now, wall);
-    let run_id = &view.shown(&group.address)?.run_id;
+    let run_id = &view.snapshot(&group.address)?.run_id;
     match verdict(&view) {
         Some(Verdict::Park) => Some(Some(run_id.clone())),
         // Writes that it took while its successor waits for others would be lost.

@@ -122,8 +122,11 @@ pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
 /// Notes since when each in-sync replica has been without a link to a master that `serves`.
 fn note_away(group: &Group, observations: &mut GroupObservations, serves: bool, now: MonoTime) {
     let is_linked = |facts: &InstanceFacts| {
-        let shown = facts.shown.as_ref().filter(|_| facts.connected && facts.is_shown);
-        shown.is_some_and(|s| s.is_linked && s.follows.as_ref().is_some_and(|f| group.has_server(f)))
+        let snapshot = facts
+            .snapshot
+            .as_ref()
+            .filter(|_| facts.connected && facts.has_current_snapshot);
+        snapshot.is_some_and(|s| s.is_linked && s.follows.as_ref().is_some_and(|f| group.has_server(f)))
     };
     let away = group.lineage.servers.iter().filter(|(server, record)| {
         serves

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::commit::Outcome;
-use crate::fixture::shown;
+use crate::fixture::snapshot;
 use crate::model::history::{Branch, Fork, Position, Record};
 use sentinel_proto::types::HostPort;
 
@@ -15,11 +15,11 @@ fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&m
             "master"
         };
         let text = format!("run_id:{run}\nrole:{role}\nconfig_file:/m\nexecutable:/redis\n{lines}");
-        let mut seen = shown(&text, follows.map(at));
+        let mut seen = snapshot(&text, follows.map(at));
         (seen.at, seen.all_at) = (facts.last_ok, facts.last_ok);
         facts.run_id = run.into();
-        facts.shown = Some(Arc::new(seen));
-        facts.is_shown = true;
+        facts.snapshot = Some(Arc::new(seen));
+        facts.has_current_snapshot = true;
         if let Some(report) = &mut facts.report {
             report.link = ReplicationLink::Up;
         }
@@ -220,7 +220,7 @@ fn a_foreign_server_in_the_masters_place_is_down_while_a_replica_holds_the_data(
         world.effects.clear();
         world.see(6379, |f| {
             showing("x", place("ffff", 900, 7), None)(f);
-            Arc::make_mut(f.shown.as_mut().unwrap()).loaded_snapshot = true;
+            Arc::make_mut(f.snapshot.as_mut().unwrap()).loaded_snapshot = true;
         });
         let told = world.effects.iter().find_map(|e| match e {
             GroupsEffect::Broadcast(all) => all.iter().find(|o| o.down).map(|o| (o.down, o.class)),

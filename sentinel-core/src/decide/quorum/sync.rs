@@ -37,7 +37,8 @@ pub(crate) fn cannot_confirm(
 
 /// Whether no server is left to bring back.
 pub(crate) fn all_answer(group: &Group, view: &GroupView<'_>, blocker: &Blocker) -> bool {
-    !matches!(blocker, Blocker::Unreachable(_)) && group.servers().all(|server| view.shown(server).is_some())
+    !matches!(blocker, Blocker::Unreachable(_))
+        && group.servers().all(|server| view.snapshot(server).is_some())
 }
 
 pub(crate) fn remedy_when_all_answer(master: &MasterName) -> String {
@@ -201,7 +202,7 @@ pub(crate) fn guarantee(
     let is_lost = |about: &str| {
         group
             .servers()
-            .any(|server| server.to_string() == about && view.shown(server).is_none())
+            .any(|server| server.to_string() == about && view.snapshot(server).is_none())
     };
     findings.retain(|found| found.what != NO_CONNECTION || !is_lost(&found.about));
     let is_down = observations.odown.since().is_some() && !group.is_replacing_master();

@@ -679,13 +679,13 @@ fn see_it_back(world: &mut World, since: MonoTime) {
         let lines = format!(
             "run_id:{role}\nrole:{role}\nmaster_replid:ffff\nmaster_repl_offset:5\nslave_repl_offset:5\nkeys:5"
         );
-        Some(Arc::new(crate::fixture::shown(&lines, follows.map(at))))
+        Some(Arc::new(crate::fixture::snapshot(&lines, follows.map(at))))
     };
     world.see(6380, |f| {
-        (f.shown, f.is_shown) = (seen("slave", Some(6379)), true)
+        (f.snapshot, f.has_current_snapshot) = (seen("slave", Some(6379)), true)
     });
     world.see(6379, |f| {
-        (f.shown, f.is_shown) = (seen("master", None), true);
+        (f.snapshot, f.has_current_snapshot) = (seen("master", None), true);
         f.class_since = since;
     });
     for from in [2, 3] {

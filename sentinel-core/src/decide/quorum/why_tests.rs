@@ -79,7 +79,7 @@ fn what_replicas_showed_while_the_master_was_well_is_no_obstacle() {
     world.see(6380, |f| {
         let lines =
             "run_id:b\nrole:slave\nmaster_link_status:up\nmaster_replid:aa\nmaster_repl_offset:5\nkeys:1";
-        f.shown = Some(Arc::new(crate::fixture::shown(lines, Some(at(6379)))));
+        f.snapshot = Some(Arc::new(crate::fixture::snapshot(lines, Some(at(6379)))));
     });
     assert_ne!(world.obstacle(), Some("reports"), "{:?}", world.explain());
 }
@@ -93,8 +93,8 @@ fn see_stream(world: &mut World, (port, priority): (u16, u32), offset: u64, ago_
         let lines = format!(
             "run_id:{port}\nrole:{role}\nmaster_link_status:up\nmaster_replid:aa\nmaster_repl_offset:1000\nkeys:9"
         );
-        f.shown = Some(Arc::new(crate::fixture::shown(&lines, follows)));
-        (f.priority, f.is_shown) = (priority, true);
+        f.snapshot = Some(Arc::new(crate::fixture::snapshot(&lines, follows)));
+        (f.priority, f.has_current_snapshot) = (priority, true);
         let report = f.report.as_mut().unwrap();
         (report.link, report.offset, report.offset_at) = (ReplicationLink::Up, offset, MonoTime(asked));
     });

@@ -127,9 +127,9 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
 fn what_is_shown_after_a_resting_tick_is_what_a_look_at_all_names_shows() {
     let mut node = crowded();
     node.meet(6, true, said(6, 50));
-    let before = node.core.shown(node.now);
+    let before = node.core.snapshot(node.now);
     node.now = node.now.plus(HELLO_SETTLED_MS);
     let again = node.core.shown_again(&before, node.now);
     assert_ne!(again, before, "the members' times go on");
-    assert_eq!(again, node.core.shown(node.now));
+    assert_eq!(again, node.core.snapshot(node.now));
 }

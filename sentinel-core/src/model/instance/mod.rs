@@ -13,7 +13,7 @@ use crate::time::MonoTime;
 
 mod snapshot;
 
-pub use snapshot::{ChangeMark, Memory, Shown, Start};
+pub use snapshot::{ChangeMark, Memory, ServerSnapshot, Start};
 
 /// State of a replica's link to its master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -125,9 +125,9 @@ pub struct InstanceFacts {
     /// It refused to kill its script, and has not answered properly since.
     pub is_unkillable: bool,
     /// What it last showed of its data, maybe as an earlier process.
-    pub shown: Option<Arc<Shown>>,
+    pub snapshot: Option<Arc<ServerSnapshot>>,
     /// ... and it did so on the present connection.
-    pub is_shown: bool,
+    pub has_current_snapshot: bool,
     /// The time that a probe takes; 0 on a local network.
     pub round_trip_ms: u64,
 }
@@ -138,9 +138,9 @@ impl InstanceFacts {
     pub fn was_promoted(&self, role: ReportedRole) -> bool {
         role == ReportedRole::Master
             && self
-                .shown
+                .snapshot
                 .as_ref()
-                .is_some_and(|shown| shown.memory.followed.is_some())
+                .is_some_and(|snapshot| snapshot.memory.followed.is_some())
     }
 
     /// An instance of which nothing is known.
@@ -162,8 +162,8 @@ impl InstanceFacts {
             rebooting_since: None,
             script_kill_sent: false,
             is_unkillable: false,
-            shown: None,
-            is_shown: false,
+            snapshot: None,
+            has_current_snapshot: false,
             round_trip_ms: 0,
         }
     }
@@ -171,7 +171,7 @@ impl InstanceFacts {
     /// The process on the present connection has loaded its data and reported it.
     #[must_use]
     pub fn is_identified(&self) -> bool {
-        self.is_shown && self.shown.as_ref().is_none_or(|shown| !shown.is_loading)
+        self.has_current_snapshot && self.snapshot.as_ref().is_none_or(|snapshot| !snapshot.is_loading)
     }
 
     /// There is evidence that its process has ended, and not only silence.
@@ -202,11 +202,11 @@ impl InstanceFacts {
         fn report(f: &InstanceFacts) -> impl PartialEq + '_ {
             let report = f.report.as_ref();
             let report = report.map(|r| (r.role, &r.follows, r.link, r.link_down_ms.is_some()));
-            (report, f.priority, f.is_shown)
+            (report, f.priority, f.has_current_snapshot)
         }
-        fn shown(f: &InstanceFacts) -> impl PartialEq + '_ {
-            let shown = f.shown.as_ref();
-            shown.map(|s| {
+        fn snapshot(f: &InstanceFacts) -> impl PartialEq + '_ {
+            let snapshot = f.snapshot.as_ref();
+            snapshot.map(|s| {
                 (
                     &s.run_id,
                     &s.id,
@@ -220,11 +220,11 @@ impl InstanceFacts {
             })
         }
         let same = evidence(self) == evidence(before) && report(self) == report(before);
-        let is_shared = match (&self.shown, &before.shown) {
+        let is_shared = match (&self.snapshot, &before.snapshot) {
             (Some(now), Some(before)) => Arc::ptr_eq(now, before),
             _ => false,
         };
-        same && (is_shared || shown(self) == shown(before))
+        same && (is_shared || snapshot(self) == snapshot(before))
     }
 
     /// Whether an instance that is well goes on as `before`: nobody has to hear of each answer to a probe.
@@ -368,15 +368,15 @@ impl FromIterator<InstanceFacts> for Instances {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{at, shown};
+    use crate::fixture::{at, snapshot};
 
     fn seen() -> InstanceFacts {
         let lines = "run_id:a\nrole:slave\nmaster_replid:aaaa\nslave_repl_offset:5\nkeys:5";
         InstanceFacts {
             connected: true,
             run_id: "a".into(),
-            shown: Some(Arc::new(shown(lines, Some(at(6379))))),
-            is_shown: true,
+            snapshot: Some(Arc::new(snapshot(lines, Some(at(6379))))),
+            has_current_snapshot: true,
             ..InstanceFacts::new(at(6380), MonoTime(1))
         }
     }
@@ -388,7 +388,7 @@ mod tests {
     }
 
     fn restarted(f: &mut InstanceFacts) {
-        Arc::make_mut(f.shown.as_mut().unwrap()).run_id = "b".into();
+        Arc::make_mut(f.snapshot.as_mut().unwrap()).run_id = "b".into();
     }
 
     #[test]
@@ -399,8 +399,8 @@ mod tests {
             |f| f.class = EvidenceClass::Refused,
             |f| f.run_id = "b".into(),
             |f| f.priority = 0,
-            |f| Arc::make_mut(f.shown.as_mut().unwrap()).is_empty = true,
-            |f| f.is_shown = false,
+            |f| Arc::make_mut(f.snapshot.as_mut().unwrap()).is_empty = true,
+            |f| f.has_current_snapshot = false,
             restarted,
         ];
         for (number, change) in news.into_iter().enumerate() {
@@ -410,7 +410,7 @@ mod tests {
         assert!(!changed(|f| f.sdown_since = at).repeats(&seen()));
         let later = changed(|f| {
             f.last_ok = MonoTime(9);
-            Arc::make_mut(f.shown.as_mut().unwrap()).offset = Some(99);
+            Arc::make_mut(f.snapshot.as_mut().unwrap()).offset = Some(99);
         });
         assert!(later.repeats(&seen()), "a PONG, and more of the same stream");
     }

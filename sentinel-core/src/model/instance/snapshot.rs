@@ -30,7 +30,7 @@ impl ChangeMark {
 
 /// The observed state of one process. `None` means that the server does not report the field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shown {
+pub struct ServerSnapshot {
     /// `run_id`.
     pub run_id: SmolStr,
     /// `role`.
@@ -123,7 +123,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    fn after(predecessor: &Shown, info: &InstanceReport, now: MonoTime) -> Self {
+    fn after(predecessor: &ServerSnapshot, info: &InstanceReport, now: MonoTime) -> Self {
         let seen = predecessor.at.max(predecessor.memory.answered_at);
         let uptime_ms = info.uptime_s.unwrap_or(0).saturating_mul(1_000);
         // An unrelated server must not become ours by restarting.
@@ -159,7 +159,7 @@ impl Start {
     }
 }
 
-impl Shown {
+impl ServerSnapshot {
     /// Reads a full `INFO`; `None` if it names no role. `before` is the last observation at this address.
     #[must_use]
     pub fn of(
@@ -171,7 +171,7 @@ impl Shown {
         let run_id = info.run_id.clone().unwrap_or_default();
         let same = before.filter(|before| before.run_id == run_id);
         let has_aof = info.aof_enabled == Some(true);
-        let mut shown = Self {
+        let mut snapshot = Self {
             run_id,
             role: info.role?,
             follows: None,
@@ -201,22 +201,22 @@ impl Shown {
                 (None, None) => Memory::default(),
             },
         };
-        let memory = &mut shown.memory;
+        let memory = &mut snapshot.memory;
         if memory.start.is_none() {
-            memory.start = (!shown.is_loading).then(|| Start::of(info));
+            memory.start = (!snapshot.is_loading).then(|| Start::of(info));
             memory.ready_at = now;
-            memory.was_loading |= shown.is_loading;
-            memory.has_saved = shown.loaded_snapshot && info.master_link_up != Some(true);
+            memory.was_loading |= snapshot.is_loading;
+            memory.has_saved = snapshot.loaded_snapshot && info.master_link_up != Some(true);
         }
-        memory.had_data |= !shown.is_empty;
-        let marks = same.and_then(|same| same.change).zip(shown.change);
+        memory.had_data |= !snapshot.is_empty;
+        let marks = same.and_then(|same| same.change).zip(snapshot.change);
         memory.has_saved |= marks.is_some_and(|(before, mark)| before.saved_at != mark.saved_at);
-        shown.update(info, follows, now);
-        shown.all_offset = shown.offset;
-        if shown.role == ReportedRole::Replica || shown.is_at_fork() {
-            shown.memory.unwritten = shown.change;
+        snapshot.update(info, follows, now);
+        snapshot.all_offset = snapshot.offset;
+        if snapshot.role == ReportedRole::Replica || snapshot.is_at_fork() {
+            snapshot.memory.unwritten = snapshot.change;
         }
-        Some(shown)
+        Some(snapshot)
     }
 
     /// Reads a later `INFO replication` of the same process.

@@ -233,7 +233,7 @@ impl MonitorCore {
         let (server, schedule) = (&mut self.server, &mut self.schedule);
         server.share_texts(info);
         self.reports.informed(server, schedule, info, now, effects);
-        self.reports.note_shown(server, schedule, info, is_full, now);
+        self.reports.update_snapshot(server, schedule, info, is_full, now);
     }
 
     /// Reconnects, probes and asks for `INFO`, as far as each is due.

@@ -12,7 +12,7 @@ use super::addresses::Addresses;
 use super::schedule::Schedule;
 use super::server::Server;
 use super::types::{MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
-use crate::model::instance::{ReplicationLink, Report, Shown};
+use crate::model::instance::{ReplicationLink, Report, ServerSnapshot};
 use crate::operation::{Operation, OperationResult};
 use crate::time::MonoTime;
 
@@ -338,7 +338,7 @@ impl Reports {
     }
 
     /// Takes the data fields of an `INFO`, after its role and master have been taken.
-    pub(super) fn note_shown(
+    pub(super) fn update_snapshot(
         &mut self,
         server: &mut Server,
         schedule: &mut Schedule,
@@ -350,14 +350,20 @@ impl Reports {
         self.no_hand_over_after = self.answered_probe.filter(|_| !info.is_handing_over());
         if full {
             self.announced = info.replica_announced.unwrap_or(true);
-            server.facts.shown = Shown::of(info, server.facts.shown.as_deref(), follows, now).map(Arc::new);
-            server.facts.is_shown = server.facts.shown.is_some();
-        } else if let Some(shown) = server.facts.shown.as_mut().filter(|_| server.facts.is_shown) {
+            server.facts.snapshot =
+                ServerSnapshot::of(info, server.facts.snapshot.as_deref(), follows, now).map(Arc::new);
+            server.facts.has_current_snapshot = server.facts.snapshot.is_some();
+        } else if let Some(snapshot) = server
+            .facts
+            .snapshot
+            .as_mut()
+            .filter(|_| server.facts.has_current_snapshot)
+        {
             // After a full sync, the key count is out of date.
-            if info.replid.as_ref().is_some_and(|id| *id != shown.id) {
+            if info.replid.as_ref().is_some_and(|id| *id != snapshot.id) {
                 schedule.want_full_info();
             }
-            Arc::make_mut(shown).update(info, follows, now);
+            Arc::make_mut(snapshot).update(info, follows, now);
         }
     }
 }

@@ -197,6 +197,6 @@ fn a_late_reply_from_the_previous_process_does_not_describe_the_new_one() {
         }
         let facts = world.core.facts();
         assert_eq!(facts.run_id, "new");
-        assert_eq!(facts.shown.as_ref().unwrap().role, ReportedRole::Replica);
+        assert_eq!(facts.snapshot.as_ref().unwrap().role, ReportedRole::Replica);
     }
 }

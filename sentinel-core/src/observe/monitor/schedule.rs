@@ -4,7 +4,7 @@ use sentinel_proto::info::ReportedRole;
 
 use super::server::Server;
 use super::types::{Attention, MonitorEffect, SUSPECT_PROBE_PERIOD_MS};
-use crate::model::instance::{ReplicationLink, Report, Shown};
+use crate::model::instance::{ReplicationLink, Report, ServerSnapshot};
 use crate::time::MonoTime;
 
 /// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
@@ -110,17 +110,17 @@ impl Schedule {
     pub(super) fn is_all_due(&self, server: &Server, now: MonoTime) -> bool {
         let usual_ms = server.assignment.conditions.periods.info_ms;
         // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
-        let is_filled = |shown: &Shown| !shown.is_loading && shown.keys != Some(0);
-        let can_wait =
-            server.assignment.conditions.is_sparing && server.facts.shown.as_deref().is_some_and(is_filled);
+        let is_filled = |snapshot: &ServerSnapshot| !snapshot.is_loading && snapshot.keys != Some(0);
+        let can_wait = server.assignment.conditions.is_sparing
+            && server.facts.snapshot.as_deref().is_some_and(is_filled);
         // Candidates may be compared by their keys.
         let uncounted = server
             .facts
-            .shown
+            .snapshot
             .as_deref()
-            .filter(|shown| server.assignment.is_attentive() && shown.has_grown());
+            .filter(|snapshot| server.assignment.is_attentive() && snapshot.has_grown());
         let period_ms = match (server.assignment.is_attentive() || self.role_refused, can_wait) {
-            _ if uncounted.is_some_and(|shown| !shown.is_linked) => return true,
+            _ if uncounted.is_some_and(|snapshot| !snapshot.is_linked) => return true,
             _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
             (true, _) => usual_ms,
             (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
@@ -150,10 +150,10 @@ impl Schedule {
                 .as_ref()
                 .is_none_or(|r| r.link != ReplicationLink::Up);
         // Where it stands does not change without a master, and ROLE tells when it has one again.
-        let has_said_where = server.facts.is_shown
+        let has_said_where = server.facts.has_current_snapshot
             && server
                 .facts
-                .shown
+                .snapshot
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
         let link_down = link_down && !(server.assignment.conditions.many_are_away && has_said_where);

@@ -6,7 +6,7 @@ use sentinel_proto::event::InstanceRef;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 
 use super::types::Assignment;
-use crate::model::instance::{InstanceFacts, Shown};
+use crate::model::instance::{InstanceFacts, ServerSnapshot};
 use crate::time::MonoTime;
 
 #[derive(Debug)]
@@ -49,8 +49,8 @@ impl Server {
     /// The first replica of a master without a backlog begins a new replication id, which the log has to know before the master is
     /// lost: else nobody can tell that it was of this group.
     pub(super) fn is_about_to_change_its_id(&self) -> bool {
-        let shown = self.facts.shown.as_ref();
-        let has_none = shown.is_some_and(|shown| shown.has_backlog == Some(false));
+        let snapshot = self.facts.snapshot.as_ref();
+        let has_none = snapshot.is_some_and(|snapshot| snapshot.has_backlog == Some(false));
         self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
     }
 
@@ -68,16 +68,24 @@ impl Server {
 
     /// Each new connection may lead to another process.
     pub(super) fn forget_process(&mut self) {
-        let shown = self.facts.shown.as_mut().filter(|_| self.facts.is_shown);
-        if let Some((shown, report)) = shown.zip(self.facts.report.as_ref()) {
-            Arc::make_mut(shown).memory.answered_at = report.at;
+        let snapshot = self
+            .facts
+            .snapshot
+            .as_mut()
+            .filter(|_| self.facts.has_current_snapshot);
+        if let Some((snapshot, report)) = snapshot.zip(self.facts.report.as_ref()) {
+            Arc::make_mut(snapshot).memory.answered_at = report.at;
         }
-        self.facts.is_shown = false;
+        self.facts.has_current_snapshot = false;
     }
 
     /// The address now leads to another server.
     pub(super) fn forget(&mut self) {
-        (self.facts.shown, self.facts.is_shown, self.facts.report) = (None, false, None);
+        (
+            self.facts.snapshot,
+            self.facts.has_current_snapshot,
+            self.facts.report,
+        ) = (None, false, None);
         self.facts.run_id = smol_str::SmolStr::default();
     }
 
@@ -87,25 +95,33 @@ impl Server {
         let offset = info
             .master_repl_offset
             .and_then(|offset| u64::try_from(offset).ok());
-        let shown = self.facts.shown.as_ref().filter(|_| self.facts.is_shown);
-        let was_further = |shown: &Arc<Shown>| {
-            shown.role == ReportedRole::Master
-                && offset < shown.offset
-                && info.replid.as_ref() != Some(&shown.id)
+        let snapshot = self
+            .facts
+            .snapshot
+            .as_ref()
+            .filter(|_| self.facts.has_current_snapshot);
+        let was_further = |snapshot: &Arc<ServerSnapshot>| {
+            snapshot.role == ReportedRole::Master
+                && offset < snapshot.offset
+                && info.replid.as_ref() != Some(&snapshot.id)
         };
-        let run_ids = info.run_id.as_ref().zip(shown);
-        run_ids.is_some_and(|(run_id, shown)| *run_id != shown.run_id)
-            || info.role == Some(ReportedRole::Master) && offset.is_some() && shown.is_some_and(was_further)
+        let run_ids = info.run_id.as_ref().zip(snapshot);
+        run_ids.is_some_and(|(run_id, snapshot)| *run_id != snapshot.run_id)
+            || info.role == Some(ReportedRole::Master)
+                && offset.is_some()
+                && snapshot.is_some_and(was_further)
     }
 
     /// Reuses the allocations of strings that have not changed.
     pub(super) fn share_texts(&self, info: &mut InstanceReport) {
-        let Some(shown) = &self.facts.shown else { return };
+        let Some(snapshot) = &self.facts.snapshot else {
+            return;
+        };
         for (said, known) in [
-            (&mut info.run_id, &shown.run_id),
-            (&mut info.replid, &shown.id),
-            (&mut info.config_file, &shown.config_file),
-            (&mut info.executable, &shown.executable),
+            (&mut info.run_id, &snapshot.run_id),
+            (&mut info.replid, &snapshot.id),
+            (&mut info.config_file, &snapshot.config_file),
+            (&mut info.executable, &snapshot.executable),
         ] {
             if let Some(said) = said.as_mut().filter(|said| *said == known) {
                 said.clone_from(known);

@@ -50,8 +50,8 @@ fn lost_bytes(cx: &Context<'_>, before: &InstanceReport) -> Option<u64> {
     };
     // While the new master shows the old ID, it has not been probed since its promotion.
     let view = cx.view();
-    view.shown(&cx.group.address)
-        .filter(|shown| shown.id != position.id)?;
+    view.snapshot(&cx.group.address)
+        .filter(|snapshot| snapshot.id != position.id)?;
     match view.lacks(&cx.group.address, &position) {
         Loss::None => Some(0),
         Loss::Bytes(bytes) => Some(bytes),
@@ -61,9 +61,10 @@ fn lost_bytes(cx: &Context<'_>, before: &InstanceReport) -> Option<u64> {
 
 /// Whether the old master had restarted as a master and may have taken writes, which the estimate does not cover.
 pub(crate) fn voids_estimate(cx: &Context<'_>, reply: &Reply<'_>) -> bool {
-    let shown = cx.facts(reply.server).and_then(|facts| facts.shown.as_ref());
-    let is_untouched = shown
-        .is_some_and(|shown| !shown.has_aof && shown.change.as_ref().is_some_and(|mark| mark.changes == 0));
+    let snapshot = cx.facts(reply.server).and_then(|facts| facts.snapshot.as_ref());
+    let is_untouched = snapshot.is_some_and(|snapshot| {
+        !snapshot.has_aof && snapshot.change.as_ref().is_some_and(|mark| mark.changes == 0)
+    });
     reply
         .report()
         .is_some_and(|before| before.role == Some(ReportedRole::Master))
@@ -89,7 +90,7 @@ pub(crate) fn at_close(cx: &Context<'_>, plan: &Plan, bound: &LossBound) -> Opti
         .as_ref()
         .zip(old)
         .is_some_and(|(run_id, facts)| {
-            (!facts.is_shown || facts.silent_since.is_some())
+            (!facts.has_current_snapshot || facts.silent_since.is_some())
                 && (facts.run_id != *run_id || recorded.is_some_and(|record| record.run_id != *run_id))
         });
     match cx.work.repairs.counted {

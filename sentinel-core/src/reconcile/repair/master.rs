@@ -30,7 +30,7 @@ fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
     let (address, fenced) = (&cx.group.address, cx.group.lineage.parked.as_ref());
     let facts = cx
         .facts(address)
-        .filter(|facts| facts.answers(cx.now, 1_000) && facts.is_shown)?;
+        .filter(|facts| facts.answers(cx.now, 1_000) && facts.has_current_snapshot)?;
     if let Some(run_id) = fenced {
         return (*run_id == facts.run_id && facts.role() == Some(ReportedRole::Master))
             .then_some(RoleChange::Park);
@@ -47,9 +47,9 @@ fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
     }
     // It is fenced and the log does not say why: a command arrived late, or all sentinels have restarted.
     facts
-        .shown
+        .snapshot
         .as_ref()
-        .filter(|shown| shown.follows.as_ref() == Some(address))?;
+        .filter(|snapshot| snapshot.follows.as_ref() == Some(address))?;
     let view = cx.view();
     (matches!(verdict(&view), None | Some(Verdict::Keep)) && view.is_fenced(address))
         .then_some(RoleChange::Unpark)
@@ -66,10 +66,10 @@ fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
                 .report
                 .as_ref()
                 .filter(|r| r.at >= since && r.offset_at >= since);
-            let shown = facts.shown.as_ref().filter(|_| facts.is_shown);
+            let snapshot = facts.snapshot.as_ref().filter(|_| facts.has_current_snapshot);
             report
-                .zip(shown)
-                .is_some_and(|(report, shown)| shown.role == report.role)
+                .zip(snapshot)
+                .is_some_and(|(report, snapshot)| snapshot.role == report.role)
         })
 }
 
@@ -80,7 +80,7 @@ fn exposed<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
         return Vec::new();
     }
     let (view, master) = (cx.view(), &cx.group.address);
-    let is_master_gone = view.shown(master).is_none() || is_unrelated(&view, master);
+    let is_master_gone = view.snapshot(master).is_none() || is_unrelated(&view, master);
     let seeks_master = |replica: &&HostPort| {
         let report = cx.facts(replica).and_then(|facts| facts.report.as_ref());
         is_master_gone

@@ -186,10 +186,10 @@ impl Promotion {
     fn is_impostor(&self, cx: &Context<'_>) -> bool {
         let (view, replica) = (cx.view(), &self.replica);
         let never_promoted = view
-            .shown(replica)
-            .filter(|shown| shown.former.is_none() && shown.memory.followed.is_none());
+            .snapshot(replica)
+            .filter(|snapshot| snapshot.former.is_none() && snapshot.memory.followed.is_none());
         let is_unknown = cx.work.candidates.run_id(replica).is_none() && view.has_restarted(replica);
-        never_promoted.is_some_and(|shown| is_unrelated(&view, replica) || is_unknown && shown.is_empty)
+        never_promoted.is_some_and(|snapshot| is_unrelated(&view, replica) || is_unknown && snapshot.is_empty)
     }
 
     /// Complete if the replica is still worth promoting, and may be sent a command. Otherwise replaces it, or aborts.
@@ -198,7 +198,9 @@ impl Promotion {
         let is_master = facts.and_then(InstanceFacts::role) == Some(ReportedRole::Master);
         if is_master
             && facts.is_some_and(|f| {
-                !f.is_shown && f.connected && cx.now.ms_since(f.class_since) < cx.allow(IDENTIFY_MS)
+                !f.has_current_snapshot
+                    && f.connected
+                    && cx.now.ms_since(f.class_since) < cx.allow(IDENTIFY_MS)
             })
         {
             return cx.wait(LOOK_AGAIN_MS);
@@ -247,7 +249,7 @@ impl Promotion {
             cx.reassign(plan, plan.executor);
             return WAIT;
         }
-        let chosen = cx.work.candidates.shown(&self.replica).cloned();
+        let chosen = cx.work.candidates.snapshot(&self.replica).cloned();
         let change = RoleChange::Promote {
             chosen: chosen.as_deref(),
             is_rehearsed: self.is_rehearsed && comparison.has_caught_up,

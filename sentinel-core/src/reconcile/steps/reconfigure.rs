@@ -116,7 +116,7 @@ impl Reconfiguration {
 /// Whether the old master of a planned failover is demoted without waiting for the monitors, because its clients are waiting.
 fn may_demote_at_once(cx: &Context<'_>, plan: &Plan) -> bool {
     let (view, old) = (cx.view(), &plan.old_address);
-    let may_have_restarted = view.shown(&cx.group.address).is_none()
+    let may_have_restarted = view.snapshot(&cx.group.address).is_none()
         && plan
             .at(Step::Promoted)
             .is_some_and(|at| cx.wall.0.abs_diff(at.0) > RESTART_MS);

@@ -16,7 +16,7 @@ use crate::decide::data::Loss;
 use crate::decide::data::selection::{Selection, is_late_and_ahead, trails};
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::candidates::{Candidate, FRESH_REPORT_MS};
-use crate::model::instance::{InstanceFacts, Shown};
+use crate::model::instance::{InstanceFacts, ServerSnapshot};
 use crate::operation::Operation;
 use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Stop, WAIT};
 use crate::time::MonoTime;
@@ -110,11 +110,11 @@ pub(crate) fn update_facts(
     if let Some(run_id) = &report.run_id {
         facts.run_id.clone_from(run_id);
     }
-    let same = |s: &Shown| report.run_id.as_ref() == Some(&s.run_id) && report.role == Some(s.role);
-    if let Some(shown) = facts.shown.as_mut().filter(|shown| same(shown))
-        && let Some(newer) = Shown::of(report, Some(shown), shown.follows.clone(), now)
+    let same = |s: &ServerSnapshot| report.run_id.as_ref() == Some(&s.run_id) && report.role == Some(s.role);
+    if let Some(snapshot) = facts.snapshot.as_mut().filter(|snapshot| same(snapshot))
+        && let Some(newer) = ServerSnapshot::of(report, Some(snapshot), snapshot.follows.clone(), now)
     {
-        *shown = Arc::new(newer);
+        *snapshot = Arc::new(newer);
     }
     if let (Some(known), Some(offset)) = (
         &mut facts.report,
@@ -190,7 +190,7 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
     }
     let replicas = || cx.group.replicas.keys();
     let is_untried = |f: &InstanceFacts| {
-        f.shown.is_none() && matches!(f.class, EvidenceClass::Unknown | EvidenceClass::Alive)
+        f.snapshot.is_none() && matches!(f.class, EvidenceClass::Unknown | EvidenceClass::Alive)
     };
     if cx.now.ms_since(cx.node.started) < cx.allow(FIRST_REPORT_MS)
         && replicas().any(|other| cx.facts(other).is_none_or(is_untried))
@@ -205,8 +205,10 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
     };
     let is_overtaken = !choice_stands(cx, plan)
         && cx.facts(replica).and_then(InstanceFacts::role) == Some(ReportedRole::Master)
-        && view.shown(&plan.old_address).is_none()
-        && view.shown(replica).is_some_and(|shown| !shown.is_written())
+        && view.snapshot(&plan.old_address).is_none()
+        && view
+            .snapshot(replica)
+            .is_some_and(|snapshot| !snapshot.is_written())
         && !view.is_classic()
         && replicas().any(is_ahead);
     if is_overtaken {
@@ -268,7 +270,9 @@ fn keep_or_replace(
     // A slow replica that has just reported the most data is still the best.
     let is_better = |other: &HostPort| {
         is_silent && !is_late_and_ahead(&view, replica, other)
-            || !view.is_classic() && view.shown(replica).is_some() && view.loss(replica, other) != Loss::None
+            || !view.is_classic()
+                && view.snapshot(replica).is_some()
+                && view.loss(replica, other) != Loss::None
     };
     let is_held_with_more = |r: &Refusal| r.reason == Awaiting && trails(&view, replica, &r.replica);
     // The promotion would be bound to no process, and nobody has seen this one's data.

@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 use super::promote::{Promotion, Status};
 use crate::commit::{Conclusion, Plan, Step};
 use crate::decide::data::recording::{adopt, record};
-use crate::model::instance::Shown;
+use crate::model::instance::ServerSnapshot;
 use crate::reconcile::context::{Context, Flow, WAIT};
 
 /// What the failover loses at most.
@@ -43,43 +43,46 @@ pub(crate) fn conclusion(
     let (address, facts, candidates) = (replica.clone(), cx.facts(replica), &cx.work.candidates);
     // The promotion closed the monitor's connection, so its last report may be from before. If another process answers by now,
     // the chosen one is recorded, and the other is judged as a restarted master.
-    let is_chosen = |shown: &Shown| match candidates.run_id(replica) {
-        Some(chosen) => *chosen == shown.run_id,
-        None => facts.is_some_and(|facts| facts.is_shown) && may_have_been_chosen(cx, replica, shown),
+    let is_chosen = |snapshot: &ServerSnapshot| match candidates.run_id(replica) {
+        Some(chosen) => *chosen == snapshot.run_id,
+        None => {
+            facts.is_some_and(|facts| facts.has_current_snapshot)
+                && may_have_been_chosen(cx, replica, snapshot)
+        }
     };
-    let shown = facts
-        .and_then(|facts| facts.shown.as_ref())
-        .filter(|shown| !shown.run_id.is_empty() && is_chosen(shown));
-    let Some(shown) = shown.or(candidates.shown(replica)) else {
+    let snapshot = facts
+        .and_then(|facts| facts.snapshot.as_ref())
+        .filter(|snapshot| !snapshot.run_id.is_empty() && is_chosen(snapshot));
+    let Some(snapshot) = snapshot.or(candidates.snapshot(replica)) else {
         return Conclusion::Switch { address, steps };
     };
     // The monitor may not have seen the new replication ID yet.
-    let mut shown = Shown::clone(shown);
-    if let Some(report) = report.filter(|_| shown.role != ReportedRole::Master) {
-        shown.update(report, None, cx.now);
+    let mut snapshot = ServerSnapshot::clone(snapshot);
+    if let Some(report) = report.filter(|_| snapshot.role != ReportedRole::Master) {
+        snapshot.update(report, None, cx.now);
     }
     let view = cx.view();
     Conclusion::SwitchTo {
         address,
         steps,
-        branches: adopt(&view, replica, &shown),
-        process: Box::new(record(&view, &shown, true)),
+        branches: adopt(&view, replica, &snapshot),
+        process: Box::new(record(&view, &snapshot, true)),
     }
 }
 
 /// For a leader that has not seen the choice. A process that was started as a master has no former replication ID.
-fn may_have_been_chosen(cx: &Context<'_>, replica: &HostPort, shown: &Shown) -> bool {
+fn may_have_been_chosen(cx: &Context<'_>, replica: &HostPort, snapshot: &ServerSnapshot) -> bool {
     let is_recorded = cx
         .group
         .lineage
         .servers
         .get(replica)
-        .is_none_or(|record| record.run_id == shown.run_id);
+        .is_none_or(|record| record.run_id == snapshot.run_id);
     let age_s = cx
         .group
         .plan
         .as_deref()
         .map_or(0, |plan| plan.age_ms(cx.wall) / 1_000);
-    let is_older = shown.uptime_s.is_none_or(|uptime_s| uptime_s >= age_s);
-    is_recorded || shown.memory.followed.is_some() || shown.former.is_some() && is_older
+    let is_older = snapshot.uptime_s.is_none_or(|uptime_s| uptime_s >= age_s);
+    is_recorded || snapshot.memory.followed.is_some() || snapshot.former.is_some() && is_older
 }

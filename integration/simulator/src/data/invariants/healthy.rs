@@ -8,7 +8,7 @@
 use sentinel_core::commit::{Command, PlanCause};
 use sentinel_proto::evidence::EvidenceClass;
 
-use super::super::redis::{Process, shown};
+use super::super::redis::{Process, snapshot};
 use super::super::world::World;
 use super::Kind;
 
@@ -75,7 +75,7 @@ impl World {
     pub(super) fn is_recorded(&self, master: usize, process: &Process) -> bool {
         let group = self.log.last().groups.get(&self.master);
         let record = group.and_then(|g| g.lineage.servers.get(&self.servers.list[master].address));
-        record.is_none_or(|record| record.run_id == shown(process.run))
+        record.is_none_or(|record| record.run_id == snapshot(process.run))
     }
 
     /// An entry was committed just now: perhaps it opens a plan.
