@@ -17,7 +17,7 @@ const FUSE: u64 = 0x6573_5546;
 
 /// What makes a directory this one and not a copy of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct DirFingerprint {
     /// 0 = unknown: inodes of this file system do not outlive a mount.
     dir_inode: u64,
     lock_inode: u64,
@@ -26,10 +26,10 @@ pub(crate) struct Place {
 }
 
 /// Where `path` and its open lock file are.
-pub(crate) fn of(path: &Path, lock_path: &Path, lock: &File) -> Result<Place, OpenError> {
+pub(crate) fn of(path: &Path, lock_path: &Path, lock: &File) -> Result<DirFingerprint, OpenError> {
     let kind = rustix::fs::fstatfs(lock).map_err(|e| OpenError::from_io(lock_path, e.into()))?;
     if u64::try_from(kind.f_type) == Ok(FUSE) {
-        return Ok(Place {
+        return Ok(DirFingerprint {
             dir_inode: 0,
             lock_inode: 0,
             lock_birth_ns: None,
@@ -40,7 +40,7 @@ pub(crate) fn of(path: &Path, lock_path: &Path, lock: &File) -> Result<Place, Op
         .metadata()
         .map_err(|e| OpenError::from_io(lock_path, e))?
         .ino();
-    Ok(Place {
+    Ok(DirFingerprint {
         dir_inode,
         lock_inode,
         lock_birth_ns: birth_ns(lock),
@@ -57,7 +57,7 @@ fn birth_ns(file: &File) -> Option<u128> {
 }
 
 /// Says how `here` differs from where the identity was made.
-pub(crate) fn moved(made: &Place, here: &Place) -> Option<String> {
+pub(crate) fn moved(made: &DirFingerprint, here: &DirFingerprint) -> Option<String> {
     if made.dir_inode == 0 || here.dir_inode == 0 {
         return None;
     }

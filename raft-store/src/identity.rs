@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::OpenError;
 use crate::facts::LocalFacts;
-use crate::fingerprint::{self, Place};
+use crate::fingerprint::{self, DirFingerprint};
 use crate::generation::{self, Generation};
 use crate::legacy;
 use crate::log;
@@ -72,15 +72,15 @@ pub(crate) struct Identity {
     pub(crate) myid: SentinelId,
     /// Seed of the Ed25519 key pair.
     pub(crate) secret_key: [u8; 32],
-    pub(crate) place: Place,
+    pub(crate) fingerprint: DirFingerprint,
 }
 
 impl Identity {
-    pub(crate) fn new(myid: SentinelId, place: Place) -> Self {
+    pub(crate) fn new(myid: SentinelId, fingerprint: DirFingerprint) -> Self {
         Self {
             myid,
             secret_key: rand::random(),
-            place,
+            fingerprint,
         }
     }
 }
@@ -90,7 +90,7 @@ impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity")
             .field("myid", &self.myid)
-            .field("place", &self.place)
+            .field("place", &self.fingerprint)
             .finish_non_exhaustive()
     }
 }
@@ -129,16 +129,16 @@ impl DataDir {
         sealed::create_dir(path)?;
         let lock = take_lock(path)?;
         remove_leftovers(&[path.to_path_buf(), path.join(FACTS)])?;
-        let place = fingerprint::of(path, &path.join(LOCK), &lock)?;
+        let fingerprint = fingerprint::of(path, &path.join(LOCK), &lock)?;
         let identity_file = path.join(IDENTITY);
         if sealed::is_of_kind(&identity_file, Kind::OldIdentity)? {
-            legacy::take_over(path, &place, options)?;
+            legacy::take_over(path, &fingerprint, options)?;
         }
         let stored = sealed::read_value::<Identity>(&identity_file, Kind::Identity)?;
         let first_start = stored.is_none();
         let identity = match stored {
-            Some(identity) => check_identity(path, identity, place, options)?,
-            None => new_identity(path, place, options)?,
+            Some(identity) => check_identity(path, identity, fingerprint, options)?,
+            None => new_identity(path, fingerprint, options)?,
         };
         legacy::set_aside(path)?;
         let generation = open_generation(path)?;
@@ -381,11 +381,11 @@ fn remove_leftovers(dirs: &[PathBuf]) -> Result<(), OpenError> {
 }
 
 /// Compares an identity with the configuration and the place; whether the directory was moved, and that is accepted.
-pub(crate) fn check_place(
+pub(crate) fn check_fingerprint(
     path: &Path,
     myid: &SentinelId,
-    made: &Place,
-    here: &Place,
+    made: &DirFingerprint,
+    here: &DirFingerprint,
     options: &DirOptions,
 ) -> Result<bool, OpenError> {
     if let Some(configured) = options.myid.as_ref().filter(|configured| *configured != myid) {
@@ -408,21 +408,25 @@ pub(crate) fn check_place(
 fn check_identity(
     path: &Path,
     stored: Identity,
-    here: Place,
+    here: DirFingerprint,
     options: &DirOptions,
 ) -> Result<Identity, OpenError> {
-    if !check_place(path, &stored.myid, &stored.place, &here, options)? {
+    if !check_fingerprint(path, &stored.myid, &stored.fingerprint, &here, options)? {
         return Ok(stored);
     }
     let identity = Identity {
-        place: here,
+        fingerprint: here,
         ..stored
     };
     sealed::write_value(&path.join(IDENTITY), Kind::Identity, &identity)?;
     Ok(identity)
 }
 
-pub(crate) fn new_identity(path: &Path, place: Place, options: &DirOptions) -> Result<Identity, OpenError> {
+pub(crate) fn new_identity(
+    path: &Path,
+    fingerprint: DirFingerprint,
+    options: &DirOptions,
+) -> Result<Identity, OpenError> {
     let identity_file = path.join(IDENTITY);
     let found = [LOG, legacy::GROUP, SNAPSHOT]
         .iter()
@@ -439,7 +443,7 @@ pub(crate) fn new_identity(path: &Path, place: Place, options: &DirOptions) -> R
         .myid
         .clone()
         .unwrap_or_else(|| SentinelId::from_bytes(rand::random()));
-    let identity = Identity::new(myid, place);
+    let identity = Identity::new(myid, fingerprint);
     sealed::write_value(&identity_file, Kind::Identity, &identity)?;
     Ok(identity)
 }

@@ -26,9 +26,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, CodecError, OLD_VERSION};
 use crate::error::OpenError;
-use crate::fingerprint::Place;
+use crate::fingerprint::DirFingerprint;
 use crate::generation::{self, Generation};
-use crate::identity::{COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_place, lone_file};
+use crate::identity::{
+    COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_fingerprint, lone_file,
+};
 use crate::log::{self, StoredLog};
 use crate::sealed::{self, Kind};
 use crate::snapshot;
@@ -50,7 +52,7 @@ const OLD_GENERATION: u64 = 0;
 struct OldIdentity {
     node: NodeId,
     myid: SentinelId,
-    place: Place,
+    fingerprint: DirFingerprint,
 }
 
 /// The counter of starts, if an earlier build wrote it.
@@ -66,12 +68,12 @@ pub(crate) fn boot(file: &Path) -> Result<Option<u64>, OpenError> {
 }
 
 /// Makes a lone node of the directory of an earlier build. After an error everything is as it was.
-pub(crate) fn take_over(dir: &Path, here: &Place, options: &DirOptions) -> Result<(), OpenError> {
+pub(crate) fn take_over(dir: &Path, here: &DirFingerprint, options: &DirOptions) -> Result<(), OpenError> {
     let file = dir.join(IDENTITY);
     let Some(old) = read_old_value::<OldIdentity>(&file, Kind::OldIdentity)? else {
         return Ok(());
     };
-    check_place(dir, &old.myid, &old.place, here, options)?;
+    check_fingerprint(dir, &old.myid, &old.fingerprint, here, options)?;
     let group = read_old_value::<u64>(&dir.join(GROUP), Kind::OldGroup)?;
     let state = state(dir, old.node, group)?;
     let left = left(&old, group, state.as_ref());

@@ -120,7 +120,7 @@ impl World {
                 // The states of this world record no offsets. So nobody knows of writes to an unreachable server that both knew as a master.
                 let is_known = |rival: &_| {
                     self.replication.was_promoted_by(rival, other)
-                        || self.replication.roles(&self.net, node.place).contains_key(rival)
+                        || self.replication.roles(&self.net, node.slot).contains_key(rival)
                 };
                 let rival =
                     master(&before).filter(|rival| Some(rival) != master(state).as_ref() && is_known(rival));
@@ -142,7 +142,7 @@ impl World {
             let Some(group) = state.groups.get(&self.directory.names[0]) else {
                 continue;
             };
-            for server in self.replication.serve(&self.net, node.place, cluster_id, group) {
+            for server in self.replication.serve(&self.net, node.slot, cluster_id, group) {
                 if let Some(writer) = server.written.filter(|writer| *writer != cluster_id) {
                     self.coverage.note("another cluster's master overwritten");
                     self.invariants
@@ -164,7 +164,7 @@ impl World {
             let reached = self
                 .nodes
                 .iter()
-                .filter(|other| self.net.both_ways(node.place, other.place));
+                .filter(|other| self.net.both_ways(node.slot, other.slot));
             for (cluster_id, state) in reached.filter_map(Node::held) {
                 let group = state
                     .groups

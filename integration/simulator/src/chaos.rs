@@ -11,18 +11,18 @@ use sentinel_proto::types::{HostPort, KeyHash, NodeId, PublicKey, WallTime};
 use super::disk::{Disk, Storage};
 use super::node::{Node, Note};
 use super::raft_log::Payload;
-use super::schedule::{Chaos, File, NodePlan, PLACES};
+use super::schedule::{Chaos, File, NodePlan, SLOTS};
 use super::servers::{Directory, myid};
 use super::world::{Event, World};
 
 impl World {
-    pub(crate) fn add_node(&mut self, place: usize, file: File, rate: u64, id: u64) {
+    pub(crate) fn add_node(&mut self, slot: usize, file: File, rate: u64, id: u64) {
         let number = self.nodes.len();
-        let disk = self.new_disk(number, place, &file, id);
+        let disk = self.new_disk(number, slot, &file, id);
         let rng = self.rng.fork();
         self.nodes.push(Node {
             number,
-            place,
+            slot,
             dead: false,
             boot: 0,
             rate,
@@ -35,7 +35,7 @@ impl World {
             raft_muted_until: 0,
             rng,
         });
-        self.at[place] = Some(number);
+        self.at[slot] = Some(number);
         for node in &mut self.nodes {
             if let Some(memory) = &mut node.memory {
                 memory.links.resize(number + 1, None);
@@ -43,8 +43,8 @@ impl World {
         }
     }
 
-    fn new_disk(&mut self, number: usize, place: usize, file: &File, id: u64) -> Disk {
-        let settings = self.directory.settings(file, place, self.schedule.odown_quorum);
+    fn new_disk(&mut self, number: usize, slot: usize, file: &File, id: u64) -> Disk {
+        let settings = self.directory.settings(file, slot, self.schedule.odown_quorum);
         let again = self.mutant.and_then(super::mutants::AnyMutant::world)
             == Some(super::mutants::WorldMutant::RaftIdAgain);
         let raft_id = if again {
@@ -129,7 +129,7 @@ impl World {
             Chaos::Die { .. } if self.nodes.iter().filter(|n| !n.dead).count() > 1 => {
                 self.kill(i);
                 self.nodes[i].dead = true;
-                self.at[self.nodes[i].place] = None;
+                self.at[self.nodes[i].slot] = None;
                 self.coverage.note("death for ever");
             }
             Chaos::Wipe { same_id, down_ms, .. } => self.wipe(i, same_id, down_ms),
@@ -150,10 +150,10 @@ impl World {
     fn wipe(&mut self, i: usize, same_id: bool, down_ms: u64) {
         self.kill(i);
         self.invariants.wiped(self.nodes[i].storage.disk.raft_id);
-        let place = self.nodes[i].place;
+        let slot = self.nodes[i].slot;
         let file = self.nodes[i].file.clone();
         let id = self.rng.next() >> 20;
-        let mut disk = self.new_disk(i, place, &file, id);
+        let mut disk = self.new_disk(i, slot, &file, id);
         if same_id {
             disk.myid = self.nodes[i].storage.disk.myid.clone();
         }
@@ -163,11 +163,11 @@ impl World {
     }
 
     fn move_away(&mut self, i: usize, newcomer: bool, down_ms: u64) {
-        let free = |place: &usize| !self.nodes.iter().any(|node| node.place == *place);
-        let Some(to) = (0..PLACES).find(free) else { return };
+        let free = |slot: &usize| !self.nodes.iter().any(|node| node.slot == *slot);
+        let Some(to) = (0..SLOTS).find(free) else { return };
         self.kill(i);
-        let from = self.nodes[i].place;
-        self.nodes[i].place = to;
+        let from = self.nodes[i].slot;
+        self.nodes[i].slot = to;
         self.at[to] = Some(i);
         self.at[from] = None;
         self.coverage.note("move");
@@ -259,14 +259,14 @@ impl World {
             let of = self.rng.index(self.nodes.len());
             self.nodes[of].storage.disk.key.fingerprint()
         };
-        let place = self.rng.index(PLACES);
+        let slot = self.rng.index(SLOTS);
         let cluster_id = if self.rng.chance(5_000) {
             0
         } else {
             self.rng.next() | 1
         };
         let hello = GroupHello {
-            address: self.directory.places[place].clone(),
+            address: self.directory.slots[slot].clone(),
             id: myid(7),
             key,
             cluster_id,
@@ -297,7 +297,7 @@ impl Node {
         let Some(group) = group.filter(|group| group.plan.is_none()) else {
             return;
         };
-        let roles = cx.replication.map(|servers| servers.roles(cx.net, self.place));
+        let roles = cx.replication.map(|servers| servers.roles(cx.net, self.slot));
         let is_fit = |replica: &&HostPort| {
             roles
                 .as_ref()

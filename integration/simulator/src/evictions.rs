@@ -216,7 +216,7 @@ impl World {
     pub(crate) fn isolate(&mut self, nodes: Bits, split: bool) {
         let chosen = self.nodes.iter().filter(|node| nodes >> node.number & 1 == 1);
         self.net
-            .partition(chosen.fold(0, |places, node| places | 1 << node.place), split);
+            .partition(chosen.fold(0, |slots, node| slots | 1 << node.slot), split);
         self.net.cut_off = [0; NAMES];
         self.net.split_servers = self.rng.pick(&[0b001, 0b010, 0b100, 0b011, 0b101, 0b110]);
     }

@@ -72,12 +72,12 @@ impl World {
         let direct = |a: &Actor, i: usize, j: usize| {
             let (x, y) = (&nodes[i], &nodes[j]);
             let same = x.file.domain == y.file.domain;
-            let reach = |node: &Node| net.reaches_servers(node.place, a.name) && node.watches(a.name);
+            let reach = |node: &Node| net.reaches_servers(node.slot, a.name) && node.watches(a.name);
             let runs = |node: &Node| node.paused_until <= now;
             let heard = refused & (1 << a.name) == 0;
             same && heard
-                && net.same_servers(x.place, y.place)
-                && net.both_ways(x.place, y.place)
+                && net.same_servers(x.slot, y.slot)
+                && net.both_ways(x.slot, y.slot)
                 && reach(x)
                 && reach(y)
                 && runs(x)
@@ -396,8 +396,8 @@ impl World {
         let mut states = nodes.filter_map(|node| node.memory.as_ref().map(|m| &m.raft.state));
         let member = states.find_map(|state| state.members.get(&raft_id));
         member.is_some_and(|member| {
-            let place = self.directory.place_of(&member.address);
-            let answers = place.is_some_and(|place| self.at[place].is_some_and(|i| self.nodes[i].is_up()));
+            let slot = self.directory.slot_of(&member.address);
+            let answers = slot.is_some_and(|slot| self.at[slot].is_some_and(|i| self.nodes[i].is_up()));
             answers || self.up().any(|node| node.storage.disk.key == member.key)
         })
     }
@@ -406,7 +406,7 @@ impl World {
     fn is_at_anothers(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
         self.is_left_of(cluster_id, voters, other, |node, state| {
             let member = state.members.get(&other);
-            member.is_some_and(|member| self.directory.place_of(&member.address) == Some(node.place))
+            member.is_some_and(|member| self.directory.slot_of(&member.address) == Some(node.slot))
         })
     }
 
@@ -501,7 +501,7 @@ impl World {
             text += &format!(
                 "\n    n{} place {} up {} dead {} raft {:?} gid {:x} log {} committed {} left {:?}",
                 node.number,
-                node.place,
+                node.slot,
                 node.is_up(),
                 node.dead,
                 disk.raft_id,

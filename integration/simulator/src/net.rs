@@ -1,7 +1,7 @@
 //! The network between hosts: who reaches whom in which direction, how late, and who reaches the servers.
 
 use super::rng::Rng;
-use super::schedule::{Bits, NAMES, PLACES, Schedule};
+use super::schedule::{Bits, NAMES, SLOTS, Schedule};
 
 /// A TCP segment that did not arrive is sent again after this.
 pub(crate) const RESEND_MS: u64 = 300;
@@ -12,7 +12,7 @@ pub(crate) const BREAKS_MS: u64 = 2_000;
 pub(crate) struct Net {
     pub(crate) steady: crate::steady::Steady,
     /// By sender: receivers that are not reached.
-    cut: [Bits; PLACES],
+    cut: [Bits; SLOTS],
     /// By name: places that do not reach its servers.
     pub(crate) cut_off: [Bits; NAMES],
     /// Places on different sides are not on the same servers.
@@ -27,7 +27,7 @@ pub(crate) struct Net {
 impl Net {
     pub(crate) fn new(schedule: &Schedule) -> Self {
         Self {
-            cut: [0; PLACES],
+            cut: [0; SLOTS],
             cut_off: [0; NAMES],
             split: None,
             split_servers: 0,
@@ -46,14 +46,14 @@ impl Net {
         self.reaches(a, b) && self.reaches(b, a)
     }
 
-    pub(crate) fn reaches_servers(&self, place: usize, name: usize) -> bool {
-        self.cut_off[name] & (1 << place) == 0
+    pub(crate) fn reaches_servers(&self, slot: usize, name: usize) -> bool {
+        self.cut_off[name] & (1 << slot) == 0
     }
 
     /// Whether a place reaches one server of the first master.
-    pub(crate) fn reaches_server(&self, place: usize, server: u8) -> bool {
-        let is_near = |sides: Bits| sides >> place & 1 == Bits::from(self.split_servers >> server & 1);
-        self.reaches_servers(place, 0) && self.split.is_none_or(is_near)
+    pub(crate) fn reaches_server(&self, slot: usize, server: u8) -> bool {
+        let is_near = |sides: Bits| sides >> slot & 1 == Bits::from(self.split_servers >> server & 1);
+        self.reaches_servers(slot, 0) && self.split.is_none_or(is_near)
     }
 
     /// Both are on the same servers, where they reach any.
@@ -68,9 +68,9 @@ impl Net {
 
     pub(crate) fn partition(&mut self, sides: Bits, split: bool) {
         self.split = split.then_some(sides);
-        for from in 0..PLACES {
+        for from in 0..SLOTS {
             let side = sides >> from & 1;
-            let same = (0..PLACES).filter(|to| sides >> to & 1 == side);
+            let same = (0..SLOTS).filter(|to| sides >> to & 1 == side);
             let same = same.fold(0, |bits: Bits, to| bits | 1 << to);
             self.cut[from] = !same;
         }
@@ -82,13 +82,13 @@ impl Net {
 
     pub(crate) fn connect_all(&mut self) {
         self.split = None;
-        self.cut = [0; PLACES];
+        self.cut = [0; SLOTS];
     }
 
     pub(crate) fn heal(&mut self) {
         *self = Self {
             steady: self.steady,
-            cut: [0; PLACES],
+            cut: [0; SLOTS],
             cut_off: [0; NAMES],
             split: None,
             split_servers: 0,

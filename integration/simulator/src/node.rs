@@ -20,7 +20,7 @@ use super::raft_log::{Envelope, Payload};
 use super::raft_model::{Applied, Raft};
 use super::replication::Replication;
 use super::rng::Rng;
-use super::schedule::{File, PLACES};
+use super::schedule::{File, SLOTS};
 use super::servers::Directory;
 
 /// This node's end of a connection.
@@ -63,8 +63,8 @@ pub(crate) struct Memory {
     /// By number of the node at the other end.
     pub(crate) links: Vec<Option<Link>>,
     pub(crate) targets: Vec<usize>,
-    pub(crate) next_dial: [u64; PLACES],
-    pub(crate) lines: [Option<Dialled>; PLACES],
+    pub(crate) next_dial: [u64; SLOTS],
+    pub(crate) lines: [Option<Dialled>; SLOTS],
     /// What this node says of itself, and the number of that.
     pub(crate) said: (u64, Arc<Statement>),
     pub(crate) proposals: Vec<Pending>,
@@ -80,7 +80,7 @@ pub(crate) struct Memory {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) number: usize,
-    pub(crate) place: usize,
+    pub(crate) slot: usize,
     /// Nobody starts it again.
     pub(crate) dead: bool,
     pub(crate) boot: u64,
@@ -227,7 +227,7 @@ impl Node {
             .map(|group| (group.name.clone(), [(group.address.clone(), None)].into()));
         let modelled = cx
             .replication
-            .map(|servers| (cx.directory.names[0].clone(), servers.roles(cx.net, self.place)));
+            .map(|servers| (cx.directory.names[0].clone(), servers.roles(cx.net, self.slot)));
         confirmed.chain(modelled).collect()
     }
 
@@ -238,7 +238,7 @@ impl Node {
         };
         let mut masters = cx.directory.masters(cx.rivals);
         if let Some(servers) = cx.replication {
-            let roles = servers.roles(cx.net, self.place).into_iter();
+            let roles = servers.roles(cx.net, self.slot).into_iter();
             let running = roles.filter_map(|(server, source)| source.is_none().then_some(server));
             masters.insert(cx.directory.names[0].clone(), running.collect());
         }
@@ -261,7 +261,7 @@ impl Node {
         cx.notes.extend(raft.news.drain(..).map(Note::Applied));
         let facts = raft.facts(&self.storage, now.0);
         let disk = &self.storage.disk;
-        let address = cx.directory.places[self.place].clone();
+        let address = cx.directory.slots[self.slot].clone();
         let own = Local {
             file_options: Arc::new(
                 disk.settings
@@ -279,7 +279,7 @@ impl Node {
                 .file
                 .peers
                 .iter()
-                .map(|place| cx.directory.places[*place].clone())
+                .map(|slot| cx.directory.slots[*slot].clone())
                 .collect(),
             alone: self.file.alone,
             auto_recover: cx.auto_recover,
@@ -297,8 +297,8 @@ impl Node {
             raft,
             links: vec![None; nodes],
             targets: Vec::new(),
-            next_dial: [0; PLACES],
-            lines: [const { None }; PLACES],
+            next_dial: [0; SLOTS],
+            lines: [const { None }; SLOTS],
             said,
             proposals: Vec::new(),
             change: None,

@@ -52,11 +52,11 @@ impl Replication {
     }
 
     /// What a sentinel at `place` sees.
-    pub(crate) fn roles(&self, net: &Net, place: usize) -> Roles {
+    pub(crate) fn roles(&self, net: &Net, slot: usize) -> Roles {
         let reached = self
             .servers
             .iter()
-            .filter(|server| net.reaches_server(place, server.number));
+            .filter(|server| net.reaches_server(slot, server.number));
         reached
             .map(|server| (server.address.clone(), server.source.clone()))
             .collect()
@@ -72,7 +72,7 @@ impl Replication {
     pub(crate) fn promote(
         &mut self,
         net: &Net,
-        (place, cluster_id): (usize, u64),
+        (slot, cluster_id): (usize, u64),
         (old, chosen): &(HostPort, HostPort),
     ) {
         for server in self.servers.iter_mut().filter(|server| server.address == *old) {
@@ -82,7 +82,7 @@ impl Replication {
         for server in self
             .servers
             .iter_mut()
-            .filter(|server| net.reaches_server(place, server.number))
+            .filter(|server| net.reaches_server(slot, server.number))
         {
             if server.address == *chosen {
                 (server.source, server.promoted_by) = (None, Some(cluster_id));
@@ -94,11 +94,11 @@ impl Replication {
     }
 
     /// One check interval of a cluster that acts from `place`. Returns the masters that it has overwritten.
-    pub(crate) fn serve(&mut self, net: &Net, place: usize, writer: u64, group: &Group) -> Vec<Server> {
-        let has_master = self.roles(net, place).get(&group.address) == Some(&None);
+    pub(crate) fn serve(&mut self, net: &Net, slot: usize, writer: u64, group: &Group) -> Vec<Server> {
+        let has_master = self.roles(net, slot).get(&group.address) == Some(&None);
         let mut overwritten = Vec::new();
         for server in &mut self.servers {
-            let is_served = has_master && net.reaches_server(place, server.number);
+            let is_served = has_master && net.reaches_server(slot, server.number);
             if is_served && server.address == group.address && !server.deposed_by.contains(&writer) {
                 server.written = Some(writer);
             }

@@ -3,7 +3,7 @@
 use super::rng::Rng;
 
 /// Hosts that a sentinel can be on.
-pub(crate) const PLACES: usize = 12;
+pub(crate) const SLOTS: usize = 12;
 /// Names of masters.
 pub(crate) const NAMES: usize = 2;
 
@@ -341,7 +341,7 @@ impl Schedule {
                     }
                     for ghost in 0..rng.index(3) {
                         file.known
-                            .push((n, rng.next() | 1 << 60, (count + ghost).min(PLACES - 1)));
+                            .push((n, rng.next() | 1 << 60, (count + ghost).min(SLOTS - 1)));
                     }
                 }
             }
@@ -424,7 +424,7 @@ impl Schedule {
     fn draw_event(&self, left: &mut Left, rng: &mut Rng) -> Option<Chaos> {
         let hearing = self.kind == Kind::Hearing;
         let node = u8::try_from(rng.range(0, 200)).unwrap_or(0);
-        let places = self.nodes.len() + 2;
+        let slots = self.nodes.len() + 2;
         let draw = if hearing {
             rng.pick(&[0, 0, 0, 20, 30])
         } else {
@@ -440,8 +440,8 @@ impl Schedule {
                 },
             },
             18..25 => Chaos::Cut {
-                from: rng.index(places),
-                to: rng.index(places),
+                from: rng.index(slots),
+                to: rng.index(slots),
                 both: rng.chance(5_000),
             },
             25..35 => Chaos::NetOk,
@@ -508,9 +508,9 @@ fn draw_quorum(count: usize, rng: &mut Rng) -> u32 {
 }
 
 fn bits(rng: &mut Rng, each: u32) -> Bits {
-    (0..PLACES)
+    (0..SLOTS)
         .filter(|_| rng.chance(each))
-        .fold(0, |bits, place| bits | 1 << place)
+        .fold(0, |bits, slot| bits | 1 << slot)
 }
 
 /// With two names: the first two thirds watch the first, the last two thirds the second.

@@ -14,7 +14,7 @@ use std::str::FromStr;
 
 use crate::data::parse_ms;
 use crate::mutants::AnyMutant;
-use crate::schedule::{Bits, Chaos, File, Files, NAMES, NodePlan, PLACES, Schedule};
+use crate::schedule::{Bits, Chaos, File, Files, NAMES, NodePlan, SLOTS, Schedule};
 use crate::search::first;
 use crate::upkeep::{self, Step};
 use crate::world::World;
@@ -105,7 +105,7 @@ fn number<T: FromStr>(word: &str) -> Result<T, String> {
 /// `s1` is 0.
 fn index(word: &str) -> Result<u8, String> {
     let nth: u8 = number(word.trim_start_matches('s'))?;
-    let index = nth.checked_sub(1).filter(|index| usize::from(*index) < PLACES);
+    let index = nth.checked_sub(1).filter(|index| usize::from(*index) < SLOTS);
     index.ok_or(format!("{word:?} is not a sentinel"))
 }
 

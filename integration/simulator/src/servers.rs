@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sentinel_core::commit::{Command, Expected, GroupOptions, State, apply};
 use sentinel_proto::types::{HostPort, MasterName, SentinelId, WallTime};
 
-use super::schedule::{File, NAMES, PLACES};
+use super::schedule::{File, NAMES, SLOTS};
 
 /// Servers of each name.
 const SERVERS: u8 = 3;
@@ -15,21 +15,21 @@ const SERVERS: u8 = 3;
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) names: Vec<MasterName>,
-    pub(crate) places: Vec<HostPort>,
+    pub(crate) slots: Vec<HostPort>,
 }
 
 impl Directory {
     pub(crate) fn new() -> Self {
         let names = (0..NAMES).filter_map(|n| MasterName::new(format!("name{n}")).ok());
-        let places = (0..PLACES).map(|place| HostPort::new(format!("10.0.0.{}", place + 1), 26379));
+        let slots = (0..SLOTS).map(|slot| HostPort::new(format!("10.0.0.{}", slot + 1), 26379));
         Self {
             names: names.collect(),
-            places: places.collect(),
+            slots: slots.collect(),
         }
     }
 
-    pub(crate) fn place_of(&self, address: &HostPort) -> Option<usize> {
-        self.places.iter().position(|place| place == address)
+    pub(crate) fn slot_of(&self, address: &HostPort) -> Option<usize> {
+        self.slots.iter().position(|slot| slot == address)
     }
 
     pub(crate) fn name_index(&self, name: &MasterName) -> Option<usize> {
@@ -69,17 +69,17 @@ impl Directory {
         }
         let membership = Arc::make_mut(&mut state.membership);
         for n in watched {
-            let peers = file.peers.iter().filter(|place| **place != own_place);
-            Arc::make_mut(&mut membership.expected).extend(peers.map(|place| Expected {
+            let peers = file.peers.iter().filter(|slot| **slot != own_place);
+            Arc::make_mut(&mut membership.expected).extend(peers.map(|slot| Expected {
                 master: self.names[n].clone(),
                 myid: None,
-                address: self.places[*place].clone(),
+                address: self.slots[*slot].clone(),
             }));
         }
-        Arc::make_mut(&mut membership.expected).extend(file.known.iter().map(|(n, id, place)| Expected {
+        Arc::make_mut(&mut membership.expected).extend(file.known.iter().map(|(n, id, slot)| Expected {
             master: self.names[*n].clone(),
             myid: Some(myid(*id)),
-            address: self.places[*place].clone(),
+            address: self.slots[*slot].clone(),
         }));
         state
     }

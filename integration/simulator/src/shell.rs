@@ -54,10 +54,8 @@ impl Node {
                 }
             }
             Effect::Dial(targets) => {
-                let places = targets
-                    .iter()
-                    .filter_map(|address| cx.directory.place_of(address));
-                memory.targets = places.collect();
+                let slots = targets.iter().filter_map(|address| cx.directory.slot_of(address));
+                memory.targets = slots.collect();
             }
             Effect::Close(key, _) => {
                 let ends =
@@ -140,7 +138,7 @@ impl Node {
         let Some(n) = cx.directory.name_index(&hello.master_name) else {
             return;
         };
-        if memory.servers_at > cx.now || !cx.net.reaches_servers(self.place, n) {
+        if memory.servers_at > cx.now || !cx.net.reaches_servers(self.slot, n) {
             return;
         }
         let name = hello.master_name.clone();

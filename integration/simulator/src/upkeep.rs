@@ -9,7 +9,7 @@ use sentinel_proto::peer::LeftBecause;
 use super::branches::Order;
 use super::node::Node;
 use super::rng::Rng;
-use super::schedule::{Chaos, File, Files, Kind, NAMES, NodePlan, PLACES, Schedule};
+use super::schedule::{Chaos, File, Files, Kind, NAMES, NodePlan, SLOTS, Schedule};
 use super::world::{Event, World};
 
 /// One step of an operation. Nodes are numbered among those that are alive.
@@ -89,7 +89,7 @@ pub fn run(seed: u64) -> Option<String> {
             events.push((at, event));
             at += pause;
         }
-        events.push((at + 20_000, Chaos::Upkeep(Step::Verify(PLACES))));
+        events.push((at + 20_000, Chaos::Upkeep(Step::Verify(SLOTS))));
         at += 21_000;
     }
     let mut world = World::new(plain(seed, 3, events, at), None, false);
@@ -143,7 +143,7 @@ impl World {
         let Some(i) = self.alive(number) else { return };
         match step {
             Step::Add => {
-                let free = (0..PLACES).find(|place| self.nodes.iter().all(|node| node.place != *place));
+                let free = (0..SLOTS).find(|slot| self.nodes.iter().all(|node| node.slot != *slot));
                 let (number, id) = (self.nodes.len(), self.rng.next() >> 20);
                 self.add_node(free.unwrap_or_default(), self.nodes[i].file.clone(), 1_000, id);
                 self.start(number);

@@ -22,7 +22,7 @@ use super::net::{BREAKS_MS, Net, RESEND_MS};
 use super::node::{Context, Digest, Item, Link, Node, Note, Out};
 use super::replication::Replication;
 use super::rng::Rng;
-use super::schedule::{PLACES, Schedule};
+use super::schedule::{SLOTS, Schedule};
 use super::servers::Directory;
 
 /// Between two looks at who acts.
@@ -41,7 +41,7 @@ pub(crate) enum Event {
     Dialled {
         node: usize,
         boot: u64,
-        place: usize,
+        slot: usize,
     },
     Wire {
         from: usize,
@@ -77,7 +77,7 @@ pub(crate) struct World {
     pub(crate) schedule: Schedule,
     pub(crate) nodes: Vec<Node>,
     /// By place: who is there.
-    pub(crate) at: [Option<usize>; PLACES],
+    pub(crate) at: [Option<usize>; SLOTS],
     pub(crate) net: Net,
     pub(crate) directory: Directory,
     pub(crate) replication: Replication,
@@ -108,7 +108,7 @@ impl World {
             free: Vec::new(),
             made: 0,
             nodes: Vec::new(),
-            at: [None; PLACES],
+            at: [None; SLOTS],
             net: Net::new(&schedule),
             directory: Directory::new(),
             replication: Replication::new(),
@@ -205,7 +205,7 @@ impl World {
                     self.with(i, Node::propose_waiting);
                 }
             }
-            Event::Dialled { node, boot, place } => self.dialled(node, boot, place),
+            Event::Dialled { node, boot, slot } => self.dialled(node, boot, slot),
             Event::Wire {
                 from,
                 to,
@@ -294,7 +294,7 @@ impl World {
                 }
             }
             if let Note::Promotes(server) = &note {
-                let by = (self.nodes[i].place, self.nodes[i].storage.disk.cluster_id);
+                let by = (self.nodes[i].slot, self.nodes[i].storage.disk.cluster_id);
                 self.replication.promote(&self.net, by, server);
             }
             self.invariants.note(i, note, &self.schedule, &mut self.coverage);
@@ -362,8 +362,8 @@ impl World {
     }
 
     pub(crate) fn start(&mut self, i: usize) {
-        let place = self.nodes[i].place;
-        if self.nodes[i].is_up() || self.nodes[i].dead || self.at[place] != Some(i) {
+        let slot = self.nodes[i].slot;
+        if self.nodes[i].is_up() || self.nodes[i].dead || self.at[slot] != Some(i) {
             return;
         }
         self.boots += 1;
@@ -382,7 +382,7 @@ impl World {
         self.nodes[i].boot = boot;
         self.nodes[i].offset = self.rng.range(0, 1_000_000);
         if self.trace {
-            println!("{:8} n{i} starts at place {place}", self.now);
+            println!("{:8} n{i} starts at place {slot}", self.now);
         }
         self.with(i, |node, cx| node.start(servers_at, count, cx));
         self.push(self.now + 1, Event::Tick(i, boot));
@@ -475,16 +475,16 @@ impl World {
         let Some(name) = self.directory.name_index(&hello.master_name) else {
             return;
         };
-        let place = self.nodes[from].place;
-        if self.net.reaches_servers(place, name) {
-            self.broadcast(Some(place), name, Rc::new(hello));
+        let slot = self.nodes[from].slot;
+        if self.net.reaches_servers(slot, name) {
+            self.broadcast(Some(slot), name, Rc::new(hello));
         }
     }
 
     /// To everybody who listens on a server of the name that the place is on.
     pub(crate) fn broadcast(&mut self, from: Option<usize>, name: usize, hello: Rc<GroupHello>) {
         let mut listeners = self.listeners(name);
-        listeners.retain(|to| from.is_none_or(|from| self.net.same_servers(from, self.nodes[*to].place)));
+        listeners.retain(|to| from.is_none_or(|from| self.net.same_servers(from, self.nodes[*to].slot)));
         for node in listeners {
             if !self.net.is_hello_lost(&mut self.rng) {
                 let (at, boot) = (self.now + self.rng.range(1, 20), self.nodes[node].boot);
@@ -499,7 +499,7 @@ impl World {
             let named = &self.directory.names[name];
             let on =
                 |memory: &super::node::Memory| memory.servers_at <= self.now && memory.core.watches(named);
-            node.memory.as_deref().is_some_and(on) && self.net.reaches_servers(node.place, name)
+            node.memory.as_deref().is_some_and(on) && self.net.reaches_servers(node.slot, name)
         };
         self.nodes
             .iter()
@@ -516,7 +516,7 @@ impl World {
         if !self.nodes[to].memory.as_ref().is_some_and(|m| on(&m.links)) {
             return;
         }
-        if !self.net.reaches(self.nodes[from].place, self.nodes[to].place) {
+        if !self.net.reaches(self.nodes[from].slot, self.nodes[to].slot) {
             if matches!(item, Item::Statement(..)) {
                 self.push(
                     self.now + RESEND_MS,
@@ -578,7 +578,7 @@ impl World {
     fn stated(&mut self, from: usize, to: usize, number: u64, said: Arc<Statement>) {
         let same_domain = self.nodes[from].file.domain == self.nodes[to].file.domain;
         let secret = self.schedule.secret && same_domain;
-        let address = self.directory.places[self.nodes[from].place].clone();
+        let address = self.directory.slots[self.nodes[from].slot].clone();
         let links = self.nodes[to].memory.as_mut().map(|memory| &mut memory.links);
         let Some(link) = links.and_then(|links| links[from].as_mut()) else {
             return;
@@ -609,7 +609,7 @@ impl World {
         for j in 0..self.nodes.len() {
             let Some(link) = self.link(i, j) else { continue };
             let (connection, boot, heard_at) = (link.connection, link.boot, link.heard_at);
-            let reached = self.net.both_ways(self.nodes[i].place, self.nodes[j].place);
+            let reached = self.net.both_ways(self.nodes[i].slot, self.nodes[j].slot);
             let runs = self.nodes[j].boot == boot;
             let open = runs
                 && self
@@ -637,51 +637,51 @@ impl World {
 
     fn dial(&mut self, i: usize, inputs: &mut Vec<Input>) {
         let targets = self.nodes[i].memory.as_ref().map(|memory| memory.targets.clone());
-        for place in targets.unwrap_or_default() {
-            let there = self.at[place].filter(|j| self.nodes[*j].is_up());
+        for slot in targets.unwrap_or_default() {
+            let there = self.at[slot].filter(|j| self.nodes[*j].is_up());
             let link = there.and_then(|j| self.link(i, j));
             if let Some(link) = link {
                 if link.said.is_some() {
                     let found = Dialled::Key(link.key);
-                    self.found_there(i, place, found, inputs);
+                    self.found_there(i, slot, found, inputs);
                 }
                 continue;
             }
-            let reached = self.net.both_ways(self.nodes[i].place, place);
+            let reached = self.net.both_ways(self.nodes[i].slot, slot);
             let (now, boot) = (self.now, self.nodes[i].boot);
             let Some(memory) = &mut self.nodes[i].memory else {
                 return;
             };
-            if memory.next_dial[place] <= now {
-                memory.next_dial[place] = now + DIAL_MS;
+            if memory.next_dial[slot] <= now {
+                memory.next_dial[slot] = now + DIAL_MS;
                 let delay = if reached {
                     2 * self.net.delay(&mut self.rng) + self.net.steady.connecting()
                 } else {
                     DIAL_MS
                 };
-                self.push(now + delay, Event::Dialled { node: i, boot, place });
+                self.push(now + delay, Event::Dialled { node: i, boot, slot });
             }
         }
     }
 
-    fn found_there(&mut self, i: usize, place: usize, found: Dialled, inputs: &mut Vec<Input>) {
-        let address = self.directory.places[place].clone();
+    fn found_there(&mut self, i: usize, slot: usize, found: Dialled, inputs: &mut Vec<Input>) {
+        let address = self.directory.slots[slot].clone();
         let Some(memory) = &mut self.nodes[i].memory else {
             return;
         };
-        if memory.lines[place].as_ref() != Some(&found) {
-            memory.lines[place] = Some(found.clone());
+        if memory.lines[slot].as_ref() != Some(&found) {
+            memory.lines[slot] = Some(found.clone());
             inputs.push(Input::Dialled(address, found));
         }
     }
 
-    fn dialled(&mut self, i: usize, boot: u64, place: usize) {
+    fn dialled(&mut self, i: usize, boot: u64, slot: usize) {
         if self.nodes[i].boot != boot {
             return;
         }
-        let reached = self.net.both_ways(self.nodes[i].place, place);
+        let reached = self.net.both_ways(self.nodes[i].slot, slot);
         let runs = |j: &usize| self.nodes[*j].is_up() && self.nodes[*j].paused_until <= self.now;
-        let there = self.at[place].filter(runs).filter(|_| reached);
+        let there = self.at[slot].filter(runs).filter(|_| reached);
         let Some(j) = there.filter(|j| *j != i) else {
             let why = if reached {
                 "connection refused"
@@ -689,7 +689,7 @@ impl World {
                 "timed out"
             };
             let mut inputs = Vec::new();
-            self.found_there(i, place, Dialled::Nobody(why.to_owned()), &mut inputs);
+            self.found_there(i, slot, Dialled::Nobody(why.to_owned()), &mut inputs);
             if !inputs.is_empty() {
                 self.with(i, |node, cx| node.step(inputs, cx));
             }

@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use crate::located::{LocatedGroup, PATIENCE, Place};
+use crate::located::{LocatedGroup, Locations, PATIENCE};
 use anyhow::{Context, Result, ensure};
 use integration::harness::Daemon;
 use integration::harness::names::PrivateNames;
@@ -62,7 +62,7 @@ impl Deployment {
             0 if !private => "127.0.0.1".to_owned(),
             _ => ip(index),
         };
-        let place = Place {
+        let place = Locations {
             servers: (0..3).map(|index| (server_ip(index), port)).collect(),
             nodes: own.iter().map(|port| ("127.0.0.1".to_owned(), *port)).collect(),
         };

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::located::{LocatedGroup, PATIENCE, Place};
+use crate::located::{LocatedGroup, Locations, PATIENCE};
 use anyhow::{Context, Result, ensure};
 use integration::harness::wait::wait_for;
 
@@ -14,7 +14,7 @@ fn start() -> Result<LocatedGroup> {
     let ports = deployment.free_ports(6)?;
     let mut servers: Vec<_> = ports.iter().map(|port| (HOST.to_owned(), *port)).collect();
     let nodes = servers.split_off(3);
-    let place = Place { servers, nodes };
+    let place = Locations { servers, nodes };
     let master = place.servers[0].1;
     let server = |index: usize| match index {
         0 => String::new(),

@@ -15,7 +15,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Where its processes are.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct Locations {
     /// IP and port of each data server; the first one is the master at the start.
     pub(crate) servers: Vec<(String, u16)>,
     /// The same of each sentinel.
@@ -44,7 +44,7 @@ impl LocatedGroup {
     /// `server` and `node` give the lines of the file of the process with that index.
     pub(crate) fn start(
         name: &'static str,
-        place: &Place,
+        place: &Locations,
         mut deployment: Deployment,
         names: Option<&PrivateNames>,
         (server, node): (&dyn Fn(usize) -> String, &dyn Fn(usize) -> String),

@@ -134,7 +134,7 @@ fn old(grouped: bool) -> Old {
     let identity = OldIdentity {
         node: NodeId(NODE),
         myid: myid(1),
-        place: fingerprint::of(&path, &lock_path, &lock).unwrap(),
+        fingerprint: fingerprint::of(&path, &lock_path, &lock).unwrap(),
     };
     sealed::write(&path.join(IDENTITY), Kind::OldIdentity, &old_bytes(&identity)).unwrap();
     sealed::write(&path.join("boot"), Kind::Boot, &old_bytes(&41u64)).unwrap();

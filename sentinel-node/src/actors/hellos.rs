@@ -6,7 +6,7 @@ use crate::redis::hello::Hearing;
 
 /// A server of the group, as its link and its monitor see it.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct HelloServer {
     pub(super) address: HostPort,
     /// Of the group, whatever it says.
     pub(super) is_master: bool,
@@ -22,7 +22,10 @@ pub(super) struct Place {
 
 /// Where one more connection listens, as long as no link hears anything: on a replica if one can be reached, and on the
 /// one of `present` as long as that is as good as any.
-pub(super) fn listens_on<'p>(places: &'p [Place], present: Option<&HostPort>) -> Option<&'p Place> {
+pub(super) fn listens_on<'p>(
+    places: &'p [HelloServer],
+    present: Option<&HostPort>,
+) -> Option<&'p HelloServer> {
     if places.iter().any(|place| place.hearing == Hearing::Pushed) {
         return None;
     }
@@ -35,8 +38,8 @@ pub(super) fn listens_on<'p>(places: &'p [Place], present: Option<&HostPort>) ->
 
 /// Where a hello is published: on all replicas that are there. A PUBLISH on a master moves its offset, so there only when
 /// it is known that no replica can be reached.
-pub(super) fn publishes_on(places: &[Place], allow_master: bool) -> impl Iterator<Item = &Place> {
-    let is_replica = |place: &Place| place.connected && place.says_replica && !place.is_master;
+pub(super) fn publishes_on(places: &[HelloServer], allow_master: bool) -> impl Iterator<Item = &HelloServer> {
+    let is_replica = |place: &HelloServer| place.connected && place.says_replica && !place.is_master;
     let to_master = allow_master && !places.iter().any(is_replica);
     places.iter().filter(move |place| {
         let known = place.is_known || place.says_replica;
@@ -53,8 +56,8 @@ mod tests {
     }
 
     /// A master and two replicas that are all well.
-    fn places(hearing: [Hearing; 3]) -> Vec<Place> {
-        let place = |(port, hearing)| Place {
+    fn places(hearing: [Hearing; 3]) -> Vec<HelloServer> {
+        let place = |(port, hearing)| HelloServer {
             address: at(port),
             is_master: port == 1,
             connected: true,
@@ -71,7 +74,7 @@ mod tests {
         listens_on(&places, present.map(at).as_ref()).map(|place| place.address.port)
     }
 
-    fn publishes(places: &[Place], allow_master: bool) -> Vec<u16> {
+    fn publishes(places: &[HelloServer], allow_master: bool) -> Vec<u16> {
         let chosen = publishes_on(places, allow_master);
         chosen.map(|place| place.address.port).collect()
     }

@@ -25,7 +25,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 use tokio::runtime::Handle;
 
-use super::hellos::{Place, listens_on, publishes_on};
+use super::hellos::{HelloServer, listens_on, publishes_on};
 use super::messages::{
     Assign, Hush, LinkChanged, Observed, SayHello, ShowFlag, StateApplied, Stop, ToQuorum, ToSupervisor,
 };
@@ -283,8 +283,8 @@ impl Supervisor {
         let mut places = self.places(group);
         // The sentinels of another deployment would take the hello for a claim to their servers.
         places.retain(|place| !self.parts.view.is_foreign(&group.name, &place.address));
-        let is_added = |place: &&Place| place.is_isolated || on_master && place.is_master;
-        let mut all: Vec<&Place> = publishes_on(&places, allow_master).collect();
+        let is_added = |place: &&HelloServer| place.is_isolated || on_master && place.is_master;
+        let mut all: Vec<&HelloServer> = publishes_on(&places, allow_master).collect();
         for place in places
             .iter()
             .filter(|place| everywhere && allow_master && place.connected)
@@ -313,7 +313,7 @@ impl Supervisor {
     }
 
     /// The servers of a group, the master first.
-    fn places(&self, group: &Group) -> Vec<Place> {
+    fn places(&self, group: &Group) -> Vec<HelloServer> {
         let addresses = group.servers();
         let now = self.parts.clock.mono();
         let was_tried = |replica: &HostPort| {
@@ -329,7 +329,7 @@ impl Supervisor {
             let key = (group.name.clone(), address.clone());
             let child = self.children.get(&key)?;
             let view = child.cell.load();
-            Some(Place {
+            Some(HelloServer {
                 address: address.clone(),
                 is_master: *address == group.address,
                 // A master that is suspect gets none: its answer would be waited for.

@@ -130,7 +130,7 @@ async fn accept(listener: &TcpListener, tls: Option<&Rules>, app: &Router, guest
 }
 
 /// The right to be connected, given back when dropped.
-struct Place {
+struct Permit {
     /// Cancelled when somebody else needs it.
     leave: Arc<CancellationToken>,
     _permit: OwnedSemaphorePermit,
@@ -151,7 +151,7 @@ impl Guests {
     }
 
     /// A place, at the expense of whoever has been there for longest.
-    async fn place(&mut self) -> Place {
+    async fn place(&mut self) -> Permit {
         self.present.retain(|guest| guest.strong_count() > 0);
         let permit = loop {
             if let Ok(permit) = Arc::clone(&self.places).try_acquire_owned() {
@@ -167,7 +167,7 @@ impl Guests {
         };
         let leave = Arc::new(CancellationToken::new());
         self.present.push_back(Arc::downgrade(&leave));
-        Place {
+        Permit {
             leave,
             _permit: permit,
         }
@@ -180,7 +180,7 @@ impl Guests {
 }
 
 /// Who does not finish the handshake in time, or is asked to go meanwhile, gets no answer.
-async fn secured(stream: TcpStream, acceptor: TlsAcceptor, from: SocketAddr, app: Router, place: Place) {
+async fn secured(stream: TcpStream, acceptor: TlsAcceptor, from: SocketAddr, app: Router, place: Permit) {
     let handshake = tokio::time::timeout(HEADER_DEADLINE, acceptor.accept(stream));
     let accepted = tokio::select! {
         accepted = handshake => accepted,
@@ -191,7 +191,7 @@ async fn secured(stream: TcpStream, acceptor: TlsAcceptor, from: SocketAddr, app
     }
 }
 
-async fn connection<S>(stream: S, from: SocketAddr, app: Router, place: Place)
+async fn connection<S>(stream: S, from: SocketAddr, app: Router, place: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

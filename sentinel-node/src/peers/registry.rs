@@ -99,7 +99,7 @@ struct Connection {
 }
 
 /// Where a key is reached, as far as known.
-struct Place {
+struct Location {
     address: HostPort,
     boot: u64,
 }
@@ -110,7 +110,7 @@ pub(super) struct Roster {
     told: Arc<Live>,
     connections: BTreeMap<u64, Connection>,
     /// Of keys that are connected or on the roll.
-    places: BTreeMap<PublicKey, Place>,
+    locations: BTreeMap<PublicKey, Location>,
     dialers: BTreeMap<HostPort, Dialer>,
     /// What was last reported of dialed addresses.
     lines: BTreeMap<HostPort, LineIs>,
@@ -128,7 +128,7 @@ impl Roster {
         Self {
             told: shared.live.load_full(),
             connections: BTreeMap::new(),
-            places: BTreeMap::new(),
+            locations: BTreeMap::new(),
             dialers: BTreeMap::new(),
             lines: BTreeMap::new(),
             own: BTreeMap::new(),
@@ -233,14 +233,14 @@ impl Roster {
 
     fn judge(&mut self, link: &Link, hello: &PeerHello) -> Verdict {
         let address = link.via.address(hello);
-        if let Some(place) = self.places.get(&link.key) {
-            let is_other = place.boot != link.boot && place.address != address;
+        if let Some(location) = self.locations.get(&link.key) {
+            let is_other = location.boot != link.boot && location.address != address;
             if is_other && self.of_key(&link.key).any(|c| c.link.answers()) {
                 return Verdict::Refuse(format!(
                     "the key {} is in use at {} and at {address}: one data directory is a copy of the other. Stop one of the \
                      two and remove its data directory",
                     link.key.fingerprint(),
-                    place.address
+                    location.address
                 ));
             }
         }
@@ -264,13 +264,16 @@ impl Roster {
             old.link.close("the peer restarted and reconnected");
         }
         // A dialed address is proven to accept connections; one guessed from an incoming connection does not replace it.
-        let is_known = self.places.get(&key).is_some_and(|place| place.boot == link.boot);
+        let is_known = self
+            .locations
+            .get(&key)
+            .is_some_and(|location| location.boot == link.boot);
         if is_first || !is_known || link.via.dialed().is_some() {
-            let place = Place {
+            let location = Location {
                 address: address.clone(),
                 boot: link.boot,
             };
-            self.places.insert(key, place);
+            self.locations.insert(key, location);
         }
         match link.via.dialed() {
             Some(dialed) => {
@@ -347,11 +350,11 @@ impl Roster {
         known.hello = hello;
         let link = &known.link;
         if known.hello.announce_host.is_some() || link.via.dialed().is_some() {
-            let place = Place {
+            let location = Location {
                 address: link.via.address(&known.hello),
                 boot: link.boot,
             };
-            self.places.insert(link.key, place);
+            self.locations.insert(link.key, location);
         }
         self.report(connection);
     }
@@ -376,8 +379,8 @@ impl Roster {
             return;
         };
         if self.of_key(&link.key).next().is_none() {
-            let address = match self.places.get(&link.key) {
-                Some(place) => place.address.clone(),
+            let address = match self.locations.get(&link.key) {
+                Some(location) => location.address.clone(),
                 None => link.via.address(&hello),
             };
             tracing::info!(target: "sentinel::peers", "connection to the sentinel at {address} lost: {reason}");
@@ -424,7 +427,7 @@ impl Roster {
         let book = self.shared.book.load();
         let connections = &self.connections;
         let is_connected = |key: &PublicKey| connections.values().any(|c| c.link.key == *key);
-        self.places.retain(|key, _| book.has(key) || is_connected(key));
+        self.locations.retain(|key, _| book.has(key) || is_connected(key));
         drop(book);
         self.publish_routes();
         self.publish_peers();
@@ -551,13 +554,13 @@ impl Roster {
         for (node, member) in book.fellows() {
             let links = links(&member.key);
             let life = self.liveness.get(node);
-            let place = self.places.get(&member.key).map(|place| &place.address);
+            let location = self.locations.get(&member.key).map(|location| &location.address);
             let last_opinions = links.iter().map(|l| l.last_opinions()).max();
             let known_opinions = old.get(&node).map(|view| view.last_opinions);
             let view = PeerView {
                 node,
                 myid: member.myid.clone(),
-                address: place.unwrap_or(&member.address).clone(),
+                address: location.unwrap_or(&member.address).clone(),
                 connected: links.iter().any(|link| link.answers()),
                 ping_pending_since: links.first().and_then(|l| l.ping_pending_since()),
                 last_ok: life.map_or(now, |l| l.last_ok),

@@ -33,9 +33,9 @@ impl OrderOfGroups {
             Command::Dissolve { into } => (*into, settled.contains_key(into)),
             _ => return Ok(()),
         };
-        let place = |cluster_id: u64| self.ranks.get(&cluster_id).map(|rank| (*rank, cluster_id));
+        let slot = |cluster_id: u64| self.ranks.get(&cluster_id).map(|rank| (*rank, cluster_id));
         let applies = applied.outcome == Some(Outcome::Done);
-        let yields_wrongly = match (place(other), place(applied.cluster_id)) {
+        let yields_wrongly = match (slot(other), slot(applied.cluster_id)) {
             (Some(other), Some(own)) => other >= own,
             _ => false,
         };

@@ -26,7 +26,7 @@ const DISKS: usize = 20;
 
 /// A server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct Host {
     pub(super) host: usize,
     pub(super) name: String,
 }
@@ -55,8 +55,8 @@ pub(super) struct Site {
     pub(super) deployment: Deployment,
     pub(super) setup: Setup,
     pub(super) team: Team,
-    pub(super) servers: Vec<Place>,
-    pub(super) sentinels: Vec<Place>,
+    pub(super) servers: Vec<Host>,
+    pub(super) sentinels: Vec<Host>,
     /// The hosts on which no name resolves.
     pub(super) without_dns: Vec<usize>,
     pub(super) read_only: Vec<usize>,
@@ -117,7 +117,7 @@ impl Site {
         let name = format!("redis-{}", self.servers.len());
         let daemon = self.daemon(&name, &redis::program()?, host, SERVER_PORT)?;
         self.deployment.servers.push(daemon);
-        self.servers.push(Place { host, name });
+        self.servers.push(Host { host, name });
         self.publish_names()?;
         Ok(self.servers.len() - 1)
     }
@@ -127,7 +127,7 @@ impl Site {
         let name = format!("sentinel-{}", self.sentinels.len());
         let daemon = self.daemon(&name, &self.program.path()?, host, SENTINEL_PORT)?;
         self.deployment.nodes.push(daemon);
-        self.sentinels.push(Place { host, name });
+        self.sentinels.push(Host { host, name });
         self.publish_names()?;
         Ok(self.sentinels.len() - 1)
     }
@@ -146,7 +146,7 @@ impl Site {
 
     /// Tells all hosts and the client about the present servers and sentinels.
     pub(super) fn publish_names(&self) -> Result<()> {
-        let entry = |place: &Place| (format!("{}.test", place.name), Hosts::ip(place.host));
+        let entry = |place: &Host| (format!("{}.test", place.name), Hosts::ip(place.host));
         let all = self.servers.iter().chain(&self.sentinels).map(entry);
         let text: String = all.map(|(name, ip)| format!("{ip} {name}\n")).collect();
         for host in 0..self.hosts.count() {
@@ -162,7 +162,7 @@ impl Site {
     }
 
     /// The host name or IP under which files name a process.
-    pub(super) fn spelling(&self, place: &Place) -> String {
+    pub(super) fn spelling(&self, place: &Host) -> String {
         match self.setup.has_names {
             true => format!("{}.test", place.name),
             false => Hosts::ip(place.host),
@@ -342,7 +342,7 @@ impl Site {
     /// The server that a sentinel names.
     pub(super) fn named_by(&self, sentinel: usize) -> Result<usize> {
         let named = named_by(&mut self.deployment.nodes[sentinel].client()?)?;
-        let is_named = |place: &Place| self.spelling(place) == named || Hosts::ip(place.host) == named;
+        let is_named = |place: &Host| self.spelling(place) == named || Hosts::ip(place.host) == named;
         self.servers.iter().rposition(is_named).context(named)
     }
 

@@ -144,10 +144,10 @@ impl Line {
 
     /// The last position that both have; `None` if they share no history.
     pub(crate) fn common(&self, one: &Position, other: &Position) -> Option<Position> {
-        self.ancestry(one).find_map(|place| {
-            let offset = self.reach(other, place.id)?.min(place.offset);
+        self.ancestry(one).find_map(|ancestor| {
+            let offset = self.reach(other, ancestor.id)?.min(ancestor.offset);
             Some(Position {
-                id: place.id.into(),
+                id: ancestor.id.into(),
                 offset,
             })
         })
@@ -201,30 +201,30 @@ impl Line {
         found.or_else(|| self.branches.iter().rposition(is_it))
     }
 
-    fn fork_of(&self, place: &Place<'_>) -> Option<&Fork> {
-        self.branches.get(place.index?)?.fork.as_ref()
+    fn fork_of(&self, ancestor: &Ancestor<'_>) -> Option<&Fork> {
+        self.branches.get(ancestor.index?)?.fork.as_ref()
     }
 
     /// The places on the way from a position to where its line begins: the position, then each fork in turn.
-    fn ancestry<'a>(&'a self, from: &'a Position) -> impl Iterator<Item = Place<'a>> {
-        let first = Place {
+    fn ancestry<'a>(&'a self, from: &'a Position) -> impl Iterator<Item = Ancestor<'a>> {
+        let first = Ancestor {
             id: &from.id,
             index: self.index_of(&from.id, self.branches.len()),
             offset: from.offset,
             beyond: 0,
             is_exact: true,
         };
-        let before = move |place: &Place<'a>| {
-            let fork = self.fork_of(place)?;
+        let before = move |ancestor: &Ancestor<'a>| {
+            let fork = self.fork_of(ancestor)?;
             // One that did not get as far as the fork is an older place of the parent, if that is where it forked off.
-            let short = fork.start.saturating_sub(place.offset);
-            let beyond = place.offset.saturating_sub(fork.start);
-            Some(Place {
+            let short = fork.start.saturating_sub(ancestor.offset);
+            let beyond = ancestor.offset.saturating_sub(fork.start);
+            Some(Ancestor {
                 id: &fork.parent.id,
-                index: self.index_of(&fork.parent.id, place.index?),
+                index: self.index_of(&fork.parent.id, ancestor.index?),
                 offset: fork.parent.offset.saturating_sub(short),
-                beyond: place.beyond.saturating_add(beyond),
-                is_exact: place.is_exact && !fork.is_fuzzy,
+                beyond: ancestor.beyond.saturating_add(beyond),
+                is_exact: ancestor.is_exact && !fork.is_fuzzy,
             })
         };
         // A line has no circles; should one say that it has, its length is the bound.
@@ -235,21 +235,24 @@ impl Line {
     /// How far `position` goes on this id; `None` = it has nothing of it.
     pub(crate) fn reach(&self, position: &Position, id: &str) -> Option<u64> {
         let mut way = self.ancestry(position);
-        way.find(|place| place.id == id).map(|place| place.offset)
+        way.find(|ancestor| ancestor.id == id)
+            .map(|ancestor| ancestor.offset)
     }
 
     /// What `of` has beyond `over`; `None` = they have no ancestor in common. `owns`: `over` is of the process that writes that
     /// id, so all that anybody has of it is there, however old its last report is.
     #[must_use]
     pub fn excess(&self, of: &Position, over: &Position, owns: bool) -> Option<Excess> {
-        self.ancestry(of).find_map(|place| {
-            let reach = match owns && place.id == over.id {
+        self.ancestry(of).find_map(|ancestor| {
+            let reach = match owns && ancestor.id == over.id {
                 true => u64::MAX,
-                false => self.reach(over, place.id)?,
+                false => self.reach(over, ancestor.id)?,
             };
             Some(Excess {
-                bytes: place.beyond.saturating_add(place.offset.saturating_sub(reach)),
-                is_exact: place.is_exact,
+                bytes: ancestor
+                    .beyond
+                    .saturating_add(ancestor.offset.saturating_sub(reach)),
+                is_exact: ancestor.is_exact,
             })
         })
     }
@@ -257,7 +260,7 @@ impl Line {
 
 /// A place on the way back.
 #[derive(Debug, Clone, Copy)]
-struct Place<'a> {
+struct Ancestor<'a> {
     id: &'a str,
     /// Of that id in the line; `None` = it is not remembered.
     index: Option<usize>,
