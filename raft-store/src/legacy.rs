@@ -193,11 +193,11 @@ fn apply_old(state: &mut State, entry: Entry) {
     // Only while a failover is opened: an import would no longer move an address.
     if let Command::OpenFailover { master, .. } = &logged.0 {
         let membership = Arc::make_mut(&mut state.membership);
-        membership.settled.insert(master.clone());
+        membership.enabled.insert(master.clone());
     }
     apply(state, index, &logged.0);
-    if !state.membership.settled.is_empty() {
-        Arc::make_mut(&mut state.membership).settled = Default::default();
+    if !state.membership.enabled.is_empty() {
+        Arc::make_mut(&mut state.membership).enabled = Default::default();
     }
 }
 

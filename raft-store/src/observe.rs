@@ -109,8 +109,8 @@ impl Observer {
             } else {
                 self.heard_age_ms()
             },
-            settle_in_log: (ours && !membership.settled.is_empty())
-                || tail.after(applied).any(|n| *n == Notable::Settle),
+            enable_in_log: (ours && !membership.enabled.is_empty())
+                || tail.after(applied).any(|n| *n == Notable::EnableFailover),
             dissolve_in_log: (ours && membership.dissolved.is_some())
                 || tail.after(applied).any(|n| *n == Notable::Dissolve),
             has_unapplied_sync: tail.after(applied).any(|n| *n == Notable::Sync),

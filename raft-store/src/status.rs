@@ -113,8 +113,8 @@ pub struct RaftStatus {
     pub quorum_ack_age_ms: Option<u64>,
     /// Milliseconds since the last sign of a Raft leader; 0 on one with a lease. `None` = never since the engine started.
     pub leader_heard_ms: Option<u64>,
-    /// A name is settled here, or a `Settle` is in the log behind what is applied, committed or not.
-    pub settle_in_log: bool,
+    /// A name is settled here, or a `EnableFailover` is in the log behind what is applied, committed or not.
+    pub enable_in_log: bool,
     /// An entry that is not applied yet asks for `durability sync`.
     pub has_unapplied_sync: bool,
     /// The same for `Dissolve`.
@@ -177,7 +177,7 @@ impl RaftStatus {
             matched: BTreeMap::new(),
             quorum_ack_age_ms: None,
             leader_heard_ms: None,
-            settle_in_log: false,
+            enable_in_log: false,
             has_unapplied_sync: false,
             dissolve_in_log: false,
             unapplied_voters: Vec::new(),

@@ -13,8 +13,8 @@ use crate::types::{Entry, LogId, nodes};
 /// An entry that is more than a command like others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notable {
-    /// `Settle`.
-    Settle,
+    /// `EnableFailover`.
+    EnableFailover,
     /// `Dissolve`.
     Dissolve,
     /// A command that asks for `durability sync`.
@@ -28,7 +28,7 @@ impl Notable {
     pub(crate) fn voters(&self) -> Option<BTreeSet<NodeId>> {
         match self {
             Self::Voters(voters) => Some(voters.clone()),
-            Self::Settle | Self::Dissolve | Self::Sync => None,
+            Self::EnableFailover | Self::Dissolve | Self::Sync => None,
         }
     }
 }
@@ -54,7 +54,7 @@ impl Tail {
         self.last = Some(entry.log_id);
         let notable = match &entry.payload {
             EntryPayload::Normal(logged) => match &logged.0 {
-                Command::Settle { .. } => Notable::Settle,
+                Command::EnableFailover { .. } => Notable::EnableFailover,
                 Command::Dissolve { .. } => Notable::Dissolve,
                 command if command.enables_sync() => Notable::Sync,
                 _ => return,

@@ -55,15 +55,15 @@ pub(crate) fn three_nodes(options: GroupOptions) -> State {
     for (index, command) in (1..).zip(members.chain([monitor, replicas])) {
         assert_eq!(apply(&mut state, index, &command).0, Outcome::Done, "{command:?}");
     }
-    state.membership = settled();
+    state.membership = enabled();
     state
 }
 
 /// A group of sentinels that may act.
-pub(crate) fn settled() -> Arc<Membership> {
+pub(crate) fn enabled() -> Arc<Membership> {
     Arc::new(Membership {
         cluster_id: 1,
-        settled: std::iter::once(name()).collect(),
+        enabled: std::iter::once(name()).collect(),
         ..Membership::default()
     })
 }
@@ -90,7 +90,7 @@ pub(crate) fn every_membership() -> impl Iterator<Item = Membership> {
             ..Membership::default()
         };
         if has(1) {
-            membership.settled.insert(name());
+            membership.enabled.insert(name());
         }
         if has(2) {
             membership.suspended.insert(name(), 9);

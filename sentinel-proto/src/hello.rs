@@ -107,7 +107,7 @@ pub struct GroupHello {
     /// The master spoken about.
     pub master_name: MasterName,
     /// The group may act on that master.
-    pub settled: bool,
+    pub enabled: bool,
     /// `quorum` argument.
     pub odown_quorum: u32,
 }
@@ -127,7 +127,7 @@ impl fmt::Display for GroupHello {
             self.cluster_id,
             self.rank,
             self.master_name,
-            u8::from(self.settled),
+            u8::from(self.enabled),
             self.odown_quorum,
         )
     }
@@ -139,7 +139,7 @@ impl FromStr for GroupHello {
     fn from_str(text: &str) -> Result<Self, HelloError> {
         // A name may hold commas; it stands before the last two fields.
         let (rest, odown_quorum) = text.rsplit_once(',').ok_or(HelloError)?;
-        let (rest, settled) = rest.rsplit_once(',').ok_or(HelloError)?;
+        let (rest, enabled) = rest.rsplit_once(',').ok_or(HelloError)?;
         let fields: Vec<&str> = rest.splitn(8, ',').collect();
         let [GROUP_HELLO, host, port, id, key, cluster_id, rank, name] = fields.as_slice() else {
             return Err(HelloError);
@@ -152,7 +152,7 @@ impl FromStr for GroupHello {
             cluster_id: hex(cluster_id)?,
             rank: hex(rank)?,
             master_name: MasterName::new(*name).map_err(|_| HelloError)?,
-            settled: match settled {
+            enabled: match enabled {
                 "0" => false,
                 "1" => true,
                 _ => return Err(HelloError),
@@ -190,7 +190,7 @@ mod tests {
         for name in ["mymaster", "a,b"] {
             let text = format!("2,::1,26379,{id},{key},00000000000000ff,0000000000000001,{name},1,2");
             let hello: GroupHello = text.parse().unwrap();
-            assert_eq!((hello.cluster_id, hello.rank, hello.settled), (255, 1, true));
+            assert_eq!((hello.cluster_id, hello.rank, hello.enabled), (255, 1, true));
             assert_eq!(hello.master_name.as_str(), name);
             assert_eq!(hello.to_string(), text);
             assert!(text.parse::<Hello>().is_err());

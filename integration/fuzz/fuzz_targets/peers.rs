@@ -96,7 +96,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
     let key = PublicKey([7; 32]).fingerprint();
     let name = NameStatement {
         watched: true,
-        settled: true,
+        enabled: true,
         address: address.clone(),
         config_epoch: 3,
         replicas: [HostPort::new("10.0.0.2", 6379)].into(),
@@ -115,7 +115,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         leads: true,
         raft_leader: Some(address.clone()),
         raft_leader_key: Some(key),
-        settle_in_log: true,
+        enable_in_log: true,
         dissolved: false,
         predecessors: vec![6],
         met: vec![MetGroup {

@@ -97,7 +97,7 @@ impl World {
         for node in &self.nodes {
             let disk = &node.storage.disk;
             let is_member = |state: &State| {
-                state.members.contains_key(&disk.raft_id) && !state.membership.settled.is_empty()
+                state.members.contains_key(&disk.raft_id) && !state.membership.enabled.is_empty()
             };
             let Some((cluster_id, state)) = node
                 .held()

@@ -272,7 +272,7 @@ impl World {
             cluster_id,
             rank: cluster_id,
             master_name: self.directory.names[name].clone(),
-            settled: self.rng.chance(5_000),
+            enabled: self.rng.chance(5_000),
             odown_quorum: 2,
         };
         self.coverage.note("forged hello");

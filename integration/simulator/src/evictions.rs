@@ -234,11 +234,11 @@ impl World {
         let has_sync = self.nodes.iter().any(Node::has_sync);
         if acting > 1 {
             self.fail(format!("{acting} clusters act{}", self.describe()));
-        } else if origins.len() > 1 && acting == 0 && !has_sync && self.nodes.iter().any(Node::has_settled) {
+        } else if origins.len() > 1 && acting == 0 && !has_sync && self.nodes.iter().any(Node::has_enabled) {
             self.fail(format!("none of several clusters acts{}", self.describe()));
         } else if origins.len() > 1 {
             self.coverage.note("end: unrelated clusters");
-        } else if !self.nodes.iter().any(Node::has_settled) {
+        } else if !self.nodes.iter().any(Node::has_enabled) {
             self.coverage.note("end: evicted while forming");
         } else if has_sync && acting == 0 {
             self.coverage.note("end: sync forbids a recovery");

@@ -41,7 +41,7 @@ impl World {
     fn actors(&self) -> Vec<Actor> {
         let mut actors = Vec::new();
         let anything = self.mutant.and_then(super::mutants::AnyMutant::world)
-            == Some(super::mutants::WorldMutant::ActUnsettled);
+            == Some(super::mutants::WorldMutant::ActWhileDisabled);
         for node in &self.nodes {
             let Some(memory) = &node.memory else { continue };
             let t = node.mono(self.now).0;
@@ -306,10 +306,10 @@ impl World {
     fn excuse(&self, name: usize) -> Option<&'static str> {
         let named = &self.directory.names[name];
         let live = self.live_groups();
-        let settled_live: Vec<u64> = live
+        let enabled_live: Vec<u64> = live
             .keys()
             .copied()
-            .filter(|cluster_id| self.invariants.has_settled(*cluster_id))
+            .filter(|cluster_id| self.invariants.has_enabled(*cluster_id))
             .collect();
         if self.schedule.domains {
             return Some("end: different secrets");
@@ -326,7 +326,7 @@ impl World {
         {
             return Some("end: a majority is lost (recover)");
         }
-        if settled_live.len() >= 2 {
+        if enabled_live.len() >= 2 {
             return Some("end: two settled groups");
         }
         let suspended = |node: &Node| {
@@ -366,16 +366,16 @@ impl World {
         if votes.is_majority(|node| there.contains(&node)) {
             return false;
         }
-        let settled = nodes().any(Node::has_settled);
+        let enabled = nodes().any(Node::has_enabled);
         let voters = votes.voters();
         let gone = |node: &NodeId| there.contains(node) || self.is_accounted_for(cluster_id, *node);
         let survives = voters.iter().any(|voter| there.contains(voter));
         match voters.len() {
             // R7.
-            0..=1 => settled,
+            0..=1 => enabled,
             // R10 by a voter, and not where the voter itself is at the other's address, or would not hear it; a learner of a
             // half-made group cannot know where a voter is that nobody answers for.
-            2 if settled
+            2 if enabled
                 && voters.iter().any(|other| {
                     self.is_at_anothers(cluster_id, &voters, *other)
                         || self.is_unheard(cluster_id, &voters, *other)
@@ -383,8 +383,8 @@ impl World {
             {
                 true
             }
-            2 => !voters.iter().all(gone) && (settled || !survives) || settled && !survives,
-            _ => settled || !voters.iter().all(gone),
+            2 => !voters.iter().all(gone) && (enabled || !survives) || enabled && !survives,
+            _ => enabled || !voters.iter().all(gone),
         }
     }
 
@@ -462,10 +462,10 @@ impl World {
             return Some(format!("n{} is outside and says no reason", node.number));
         }
         let live = self.live_groups();
-        let settled: Vec<u64> = live
+        let enabled: Vec<u64> = live
             .keys()
             .copied()
-            .filter(|cluster_id| self.invariants.has_settled(*cluster_id))
+            .filter(|cluster_id| self.invariants.has_enabled(*cluster_id))
             .collect();
         let lost = live
             .iter()
@@ -475,7 +475,7 @@ impl World {
             .iter()
             .any(|node| node.file.master.iter().any(|m| m.0 == 9));
         let files = matches!(self.schedule.files, Files::Stale | Files::Mixed | Files::Partial);
-        let excused = settled.len() >= 2
+        let excused = enabled.len() >= 2
             || lost
             || other_data
             || !overlap
@@ -488,7 +488,7 @@ impl World {
         };
         let outside = self
             .up()
-            .filter(|node| !settled.contains(&node.storage.disk.cluster_id));
+            .filter(|node| !enabled.contains(&node.storage.disk.cluster_id));
         let outside = outside.filter(near).count();
         (outside > 0 && !excused).then(|| format!("{outside} nodes are outside of the group"))
     }
@@ -519,7 +519,7 @@ impl World {
                 "\n        {:?} votes {:?} settled {:?} suspended {:?} dissolved {:?} expected {:?}\n        reasons {:?}",
                 memory.raft.role,
                 memory.raft.votes_in_use(&node.storage),
-                membership.settled,
+                membership.enabled,
                 membership.suspended,
                 membership.dissolved,
                 membership

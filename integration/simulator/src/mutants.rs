@@ -17,7 +17,7 @@ pub(crate) enum WorldMutant {
     /// A group that is made anew begins with what was known to be committed.
     RefoundDropsTail,
     /// The raft_leader acts without Settle.
-    ActUnsettled,
+    ActWhileDisabled,
     /// Dissolve is applied after Settle.
     DissolveApplied,
     /// Ranks are drawn from two numbers, and the gid does not decide.
@@ -45,10 +45,10 @@ const CORE: [(&str, Mutant); 16] = [
     ("leave-any", Mutant::LeaveAny),
     ("lines-once", Mutant::LinesOnce),
     ("no-order", Mutant::NoOrder),
-    ("dissolve-settled", Mutant::DissolveSettled),
-    ("settle-deaf", Mutant::SettleDeaf),
-    ("settle-unheard", Mutant::SettleUnheard),
-    ("settle-unread", Mutant::SettleUnread),
+    ("dissolve-settled", Mutant::DissolveEnabled),
+    ("settle-deaf", Mutant::EnableDeaf),
+    ("settle-unheard", Mutant::EnableUnheard),
+    ("settle-unread", Mutant::EnableUnread),
     ("found-beside-group", Mutant::FoundBesideGroup),
     ("left-unread", Mutant::LeftUnread),
     ("gone-by-silence", Mutant::GoneBySilence),
@@ -64,7 +64,7 @@ const WORLD: [(&str, WorldMutant); 8] = [
     ("raft-id-again", WorldMutant::RaftIdAgain),
     ("import-moves", WorldMutant::ImportMoves),
     ("refound-drops-tail", WorldMutant::RefoundDropsTail),
-    ("act-unsettled", WorldMutant::ActUnsettled),
+    ("act-unsettled", WorldMutant::ActWhileDisabled),
     ("dissolve-applied", WorldMutant::DissolveApplied),
     ("ranks-tie", WorldMutant::RanksTie),
     ("rank-by-time", WorldMutant::RankByTime),
@@ -160,8 +160,8 @@ pub(crate) fn apply(
     if !blinded {
         return apply_entry(state, index, payload);
     }
-    let settled = std::mem::take(&mut Arc::make_mut(&mut state.membership).settled);
+    let enabled = std::mem::take(&mut Arc::make_mut(&mut state.membership).enabled);
     let outcome = apply_entry(state, index, payload);
-    Arc::make_mut(&mut state.membership).settled = settled;
+    Arc::make_mut(&mut state.membership).enabled = enabled;
     outcome
 }

@@ -13,7 +13,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
 use super::coverage::Coverage;
 use super::disk::Storage;
-use super::invariants::files_read::Settles;
+use super::invariants::files_read::Enables;
 use super::mutants::{AnyMutant, WorldMutant};
 use super::net::Net;
 use super::raft_log::{Envelope, Payload};
@@ -148,7 +148,7 @@ pub(crate) enum Note {
     /// A member of this cluster leaves for a successor, although the cluster has a Raft leader and is not suspended.
     Deserts(u64),
     /// Files were waited for.
-    Settles(Settles),
+    Enables(Enables),
     /// A failover replaces the first server with the second.
     Promotes((HostPort, HostPort)),
     Broken(String),
@@ -202,10 +202,10 @@ impl Node {
     }
 
     /// A name is settled in its log, perhaps not committed.
-    pub(crate) fn has_settled(&self) -> bool {
+    pub(crate) fn has_enabled(&self) -> bool {
         self.storage.disk.log.iter().any(|entry| match &entry.payload {
-            Payload::Command(Command::Settle { .. }) => true,
-            Payload::Base(state) => !state.membership.settled.is_empty(),
+            Payload::Command(Command::EnableFailover { .. }) => true,
+            Payload::Base(state) => !state.membership.enabled.is_empty(),
             _ => false,
         })
     }

@@ -532,7 +532,7 @@ impl Raft {
         };
         let based = tail
             .iter()
-            .any(|e| matches!(&e.payload, Payload::Base(s) if !s.membership.settled.is_empty()));
+            .any(|e| matches!(&e.payload, Payload::Base(s) if !s.membership.enabled.is_empty()));
         let membership = &self.state.membership;
         let used = self.votes_in_use(storage);
         RaftFacts {
@@ -549,9 +549,9 @@ impl Raft {
                 .map(|(index, votes)| votes.config(index, index <= disk.committed))
                 .unwrap_or_default(),
             unapplied_voters: unapplied_voters.collect(),
-            settle_in_log: !membership.settled.is_empty()
+            enable_in_log: !membership.enabled.is_empty()
                 || based
-                || in_tail(|c| matches!(c, Command::Settle { .. })),
+                || in_tail(|c| matches!(c, Command::EnableFailover { .. })),
             dissolve_in_log: membership.dissolved.is_some()
                 || in_tail(|c| matches!(c, Command::Dissolve { .. })),
             has_unapplied_sync: in_tail(Command::enables_sync),

@@ -12,7 +12,7 @@ use sentinel_proto::peer::{Left, LeftBecause};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey};
 
 use super::disk::Write;
-use super::invariants::files_read::Settles;
+use super::invariants::files_read::Enables;
 use super::mutants::{self, WorldMutant};
 use super::node::{Changing, Context, Item, Memory, Node, Note, Out, Pending};
 use super::raft_log::{Entry, Envelope, Payload, Votes};
@@ -94,11 +94,11 @@ impl Node {
     }
 
     fn propose(&mut self, topic: Topic, commands: Vec<Command>, memory: &mut Memory, cx: &mut Context<'_>) {
-        if let Topic::Settle(master) = &topic {
+        if let Topic::EnableFailover(master) = &topic {
             let said = memory.links.iter().flatten();
             let said = said.filter_map(|link| Some(&*link.said.as_ref()?.1));
-            let settles = Settles::new(memory.core.raft(), master.clone(), said);
-            cx.notes.extend(settles.map(Note::Settles));
+            let enables = Enables::new(memory.core.raft(), master.clone(), said);
+            cx.notes.extend(enables.map(Note::Enables));
         }
         let pending = Pending {
             topic,

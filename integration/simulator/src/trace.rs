@@ -18,7 +18,7 @@ pub(crate) fn input(input: &Input) -> String {
             facts.config,
             facts.leads,
             facts.raft_leader,
-            facts.state.membership.settled,
+            facts.state.membership.enabled,
             facts.state.membership.dissolved,
         ),
         Input::Met(met) => format!(

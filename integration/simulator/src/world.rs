@@ -15,7 +15,7 @@ use sentinel_proto::peer::Statement;
 use super::coverage::Coverage;
 use super::disk::Disk;
 use super::invariants::Invariants;
-use super::invariants::files_read::Settles;
+use super::invariants::files_read::Enables;
 use super::liveness::Watch;
 use super::mutants::AnyMutant;
 use super::net::{BREAKS_MS, Net, RESEND_MS};
@@ -288,8 +288,8 @@ impl World {
             self.crash_in_step(i, before, &mut out, &mut notes);
         }
         for note in notes {
-            if let Note::Settles(settles) = &note {
-                if let Err(broken) = self.check_files(settles) {
+            if let Note::Enables(enables) = &note {
+                if let Err(broken) = self.check_files(enables) {
                     self.fail(broken);
                 }
             }
@@ -307,12 +307,12 @@ impl World {
         }
     }
 
-    fn check_files(&self, settles: &Settles) -> Result<(), String> {
-        let Some(n) = self.directory.name_index(&settles.master) else {
+    fn check_files(&self, enables: &Enables) -> Result<(), String> {
+        let Some(n) = self.directory.name_index(&enables.master) else {
             return Ok(());
         };
         let watching = self.nodes.iter().filter(|node| node.is_up() && node.watches(n));
-        settles.check(watching.map(|node| (node.storage.disk.raft_id, node.file.master[n].1)))
+        enables.check(watching.map(|node| (node.storage.disk.raft_id, node.file.master[n].1)))
     }
 
     /// Only some of the writes of the step are durable, and only what was sent before the crash is sent.
@@ -344,7 +344,7 @@ impl World {
             }
             Note::Leaves { raft_id, .. } => disk.left.iter().any(|left| left.raft_id == *raft_id),
             Note::Succeeds(event) => event.new == disk.cluster_id,
-            Note::Settles(_) | Note::Deserts(_) | Note::Promotes(_) | Note::Broken(_) => true,
+            Note::Enables(_) | Note::Deserts(_) | Note::Promotes(_) | Note::Broken(_) => true,
         });
         self.kill(i);
         let at = self.now + self.rng.range(200, 15_000);

@@ -25,7 +25,7 @@ pub struct Members {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NameSeen {
     /// The group may act on it.
-    pub settled: bool,
+    pub enabled: bool,
     /// The group in favour of which this one does not act; empty = none.
     pub suspended_for: String,
     /// Classic sentinels that were heard.
@@ -67,7 +67,7 @@ impl Members {
         for name in fields.get("names")?.array()? {
             let name = Fields::of(name)?;
             let seen = NameSeen {
-                settled: name.yes("settled")?,
+                enabled: name.yes("settled")?,
                 suspended_for: name.text("suspended-for")?,
                 classic: name.number("classic-sentinels")?,
                 reason: name.text("reason")?,
@@ -96,11 +96,11 @@ impl Members {
             .members
             .iter()
             .all(|member| !member.is_self || member.healthy);
-        let acts = seen.settled && seen.suspended_for.is_empty() && seen.reason.is_empty();
+        let acts = seen.enabled && seen.suspended_for.is_empty() && seen.reason.is_empty();
         ensure!(
             acts && led && able,
             "settled: {}, led: {led}, able: {able}, and: {}",
-            seen.settled,
+            seen.enabled,
             self.why(name)
         );
         Ok(())
@@ -224,10 +224,10 @@ mod tests {
         Value::Array(flat.collect())
     }
 
-    fn reply(settled: &str, reason: &str) -> Value {
+    fn reply(enabled: &str, reason: &str) -> Value {
         let name = map(&[
             ("name", bulk("m")),
-            ("settled", bulk(settled)),
+            ("settled", bulk(enabled)),
             ("suspended-for", bulk("")),
             ("classic-sentinels", Value::Int(1)),
             ("reason", bulk(reason)),

@@ -31,7 +31,7 @@ pub(super) fn deployed(setup: Setup, steps: impl FnOnce(&mut Topology) -> Result
 }
 
 fn recovers(d: &mut Topology) -> Result<()> {
-    d.settle();
+    d.await_stable();
     ensure!(
         !d.is_stuck && d.writable_masters() == 1,
         "the group did not recover"

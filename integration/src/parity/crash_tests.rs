@@ -34,7 +34,7 @@ fn detecting(setup: Setup, steps: impl FnOnce(&mut Topology, &Firewall) -> Resul
         )?;
         ALL.into_iter()
             .try_for_each(|server| d.tell(server, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]))?;
-        d.settle();
+        d.await_stable();
         steps(d, &firewall)
     })
 }
@@ -112,7 +112,7 @@ fn is_no_crash(
         let master = d.master()?;
         for round in 0..runs(2, 20) {
             fault(d, firewall, master)?;
-            d.settle();
+            d.await_stable();
             ensure!(
                 !d.is_stuck && d.master()? == master && failovers(d) == 0,
                 "a failover in round {round}"
@@ -142,7 +142,7 @@ fn kill_clients(d: &Topology, server: usize, then: &[&str]) -> Result<crate::har
 fn a_stall_is_no_crash() -> Result<()> {
     is_no_crash("tls", |d, _, master| {
         stall(&d.network, master, 3_000)?;
-        d.settle();
+        d.await_stable();
         kill_clients(d, master, &["DEBUG", "SLEEP", "3"]).map(drop)
     })
 }
@@ -185,7 +185,7 @@ fn a_firewall_between_the_sentinels_and_the_master_is_no_crash() -> Result<()> {
             ))?;
             stays(d, 3)?;
             firewall.set(&[])?;
-            d.settle();
+            d.await_stable();
         }
         Ok(())
     })
@@ -213,7 +213,7 @@ fn a_thousand_tls_clients_at_a_new_master_are_no_crash() -> Result<()> {
             std::io::Read::read_exact(clients.stdout.as_mut().context("no output")?, &mut [0])?;
             d.order(0, "FAILOVER", &["TO", &d.network.ip(new), &d.network.port()])?;
             ensure!(clients.wait()?.success() && d.await_failover(old));
-            d.settle();
+            d.await_stable();
             ensure!(
                 d.master()? == new && failovers(d) == round,
                 "a second failover in round {round}"
@@ -241,14 +241,14 @@ fn restarts(is_empty: bool) -> Result<()> {
             }
             pause_ms(ms);
             d.start_server(old)?;
-            d.settle();
+            d.await_stable();
             let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
             ensure!(
                 !d.is_stuck && d.writable_masters() == 1 && lost <= IN_FLIGHT,
                 "{lost} writes are lost after {ms} ms"
             );
             d.start_client();
-            d.settle();
+            d.await_stable();
         }
         Ok(())
     })

@@ -257,7 +257,7 @@ pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Resu
     let errors = errors_during(&mut d, |d| {
         (0..scenario.failovers).try_for_each(|_| {
             (scenario.operation)(d)?;
-            d.settle();
+            d.await_stable();
             ensure!(!d.is_stuck, "the group did not recover\n{}", d.logs());
             frameworks.iter_mut().try_for_each(Framework::works)
         })

@@ -156,7 +156,7 @@ pub fn run_random(setup: Setup, program: &Program, seed: u64, count: usize) -> R
             let (name, operation) = choices.choose(&mut rng).context("no operations")?;
             eprintln!("seed {seed}, step {step}: {name}");
             operation(deployment).context(*name)?;
-            deployment.settle();
+            deployment.await_stable();
             deployment.steps.push(crate::harness::time::now());
             if deployment.is_stuck {
                 break;
@@ -173,7 +173,7 @@ fn measure(
 ) -> Result<Outcome> {
     let mut deployment = Topology::start(setup, program)?;
     operation(&mut deployment).with_context(|| deployment.logs())?;
-    deployment.settle();
+    deployment.await_stable();
     let needs_operator = deployment.is_stuck;
     let ledger = deployment.client.finish()?;
     // Sentinels that still disagree are a result, which `needs_operator` records.

@@ -64,7 +64,7 @@ pub(super) fn run_endless_script(d: &mut Topology) -> Result<()> {
 pub(super) fn restart_master_stale(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["SAVE"])?;
-    d.settle();
+    d.await_stable();
     d.kill(master)?;
     d.start_server(master)
 }
@@ -115,7 +115,7 @@ pub(super) fn rolling_restart(d: &mut Topology) -> Result<()> {
         }
         d.stop(server)?;
         d.start_from_template(server, Some(d.master()?))?;
-        d.settle();
+        d.await_stable();
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ pub(super) fn rolling_upgrade(d: &mut Topology) -> Result<()> {
 pub(super) fn rerun_playbook(d: &mut Topology) -> Result<()> {
     crash_master(d)?;
     for server in ALL {
-        d.settle();
+        d.await_stable();
         d.stop(server)?;
         d.start_from_template(server, (server > 0).then_some(0))?;
     }
@@ -285,7 +285,7 @@ pub(super) fn swap_ips_under_sentinels(d: &mut Topology) -> Result<()> {
 /// After a failover, everything is redeployed with a third server as the master.
 pub(super) fn redeploy_with_another_master(d: &mut Topology) -> Result<()> {
     crash_master(d)?;
-    d.settle();
+    d.await_stable();
     let old = d.master()?;
     let servers = [ALL.len() - old, 0, old];
     d.kill_all_sentinels();
@@ -301,7 +301,7 @@ pub(super) fn redeploy_with_another_master(d: &mut Topology) -> Result<()> {
 pub(super) fn power_loss(d: &mut Topology) -> Result<()> {
     let [master, stale, other] = d.roles()?;
     d.tell(stale, &["SAVE"])?;
-    d.settle();
+    d.await_stable();
     d.tell(master, &["SAVE"])?;
     [master, stale, other]
         .into_iter()
@@ -342,7 +342,7 @@ pub(super) fn restore_everywhere(d: &mut Topology) -> Result<()> {
     servers
         .into_iter()
         .try_for_each(|server| d.start_server(server))?;
-    d.settle();
+    d.await_stable();
     d.is_stuck |= d.master()? != servers[0];
     Ok(())
 }
@@ -393,7 +393,7 @@ pub(super) fn hang_full_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["CONFIG", "SET", "maxmemory", "1"])?;
     hang_master(d)?;
-    d.settle();
+    d.await_stable();
     d.tell(master, &["CONFIG", "SET", "maxmemory", "0"])
 }
 
@@ -445,7 +445,7 @@ pub(super) fn restore_on_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.tell(master, &["SAVE"])?;
     d.tell(master, &["SET", "mistake", "1"])?;
-    d.settle();
+    d.await_stable();
     d.network
         .ask(0, "SET", &["data-grace", "0", "auto-failover", "no"])?;
     d.kill(master)?;
@@ -458,7 +458,7 @@ pub(super) fn restore_on_master(d: &mut Topology) -> Result<()> {
     })?;
     d.network
         .ask(0, "SET", &["data-grace", "30000", "auto-failover", "yes"])?;
-    d.settle();
+    d.await_stable();
     d.is_stuck |=
         d.master()? != master || d.connect(master)?.command(&["TYPE", "mistake"])?.text()? != "none";
     Ok(())

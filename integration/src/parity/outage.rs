@@ -115,7 +115,7 @@ impl Contender {
         let mut d = self.start()?;
         let old = d.master()?;
         super::stalls::stall(&d.network, old, 3_000)?;
-        d.settle();
+        d.await_stable();
         Ok(d.master()? == old)
     }
 }

@@ -68,7 +68,7 @@ fn a_rolling_update_replaces_the_image_of_redis_sentinel() -> Result<()> {
     d.program = Program::from_environment()?;
     super::sidecars::rolling_update::<15>(&mut d)?;
     d.await_voters()?;
-    d.settle();
+    d.await_stable();
     super::conditions_tests::loses_nothing(&mut d, op::sentinel_failover).with_context(|| d.logs())
 }
 
@@ -92,7 +92,7 @@ fn an_automatic_recovery_keeps_the_settings_and_is_reported() -> Result<()> {
                 .1
                 .contains("\nsentinel_auto_recovered_timestamp_seconds 1")
         );
-        d.settle();
+        d.await_stable();
         op::crash_master(d)
     })
 }
@@ -201,7 +201,7 @@ fn a_recovery_adopts_the_master_of_a_failover_that_the_survivor_missed() -> Resu
     deployed(quick()?, |d| {
         d.stop_sentinel(0)?;
         op::sentinel_failover(d)?;
-        d.settle();
+        d.await_stable();
         let master = d.master()?;
         lose_two_directories_before(d, 0, master)?;
         d.await_voters()?;
@@ -302,7 +302,7 @@ fn the_last_redis_sentinel_follows_a_switch_as_redis_sentinel_lets_it() -> Resul
     d.start_sentinel(1)?;
     d.wait("the cluster takes over", || d.cli(1, &["why"], 0).map(drop))?;
     op::crash_master(&mut d)?;
-    d.settle();
+    d.await_stable();
     ensure!(!d.is_stuck && d.network.master_at(2)? != 0, "{}", d.logs());
     let log = std::fs::read_to_string(d.file("sentinel", 0, "log"))?;
     let own = d.network.sentinel(1)?.command(&["SENTINEL", "MYID"])?.text()?;
@@ -351,7 +351,7 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     )?;
     d.stop(0)?;
     d.await_failover(0);
-    d.settle();
+    d.await_stable();
     let ledger = d.client.finish()?;
     d.wait("both have every write", || {
         ensure!(ledger.lost(&mut d.connect(1)?)?.len() + ledger.lost(&mut d.connect(2)?)?.len() == 0);
@@ -385,7 +385,7 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     // Server 2 restarted with a new replication ID, so nothing shows that the chosen copy includes its data.
     d.wait("the other copy is given up", || d.order(0, "ACCEPT-LOSS", &[]))?;
     d.start_client();
-    d.settle();
+    d.await_stable();
     ensure!(
         !d.is_stuck && ledger.lost(&mut d.connect(0)?)?.is_empty(),
         "{}",
@@ -456,7 +456,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
         d.start_sentinel(sentinel)?;
     }
     d.start_client();
-    d.settle();
+    d.await_stable();
     d.order(0, "SET", &["quorum", "1"])?;
     let check = d.cli(1, &["check"], 2)?;
     ensure!(check.contains("sentinel-node token admin NAME"), "{check}");
@@ -527,7 +527,7 @@ fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
     ALL.into_iter()
         .try_for_each(|sentinel| d.start_fresh(sentinel, 0))?;
     d.start_client();
-    d.settle();
+    d.await_stable();
     d.await_voters()?;
     std::fs::remove_dir_all(d.volume(3))?;
     [3, 4]

@@ -219,7 +219,7 @@ pub(super) fn crash_with_stale_reads(d: &mut Topology) -> Result<()> {
         d.lines += "sentinel stale-reads yes\n";
     }
     d.replace_pods(&[2], true)?;
-    d.settle();
+    d.await_stable();
     d.await_voters()?;
     crash_master_and_replica(d)
 }
@@ -240,14 +240,14 @@ pub(super) fn rolling_update<const SECONDS_PER_POD: u64>(d: &mut Topology) -> Re
 /// All pods crash after a failover, so each takes its role from its own file.
 pub(super) fn restart_all_after_failover(d: &mut Topology) -> Result<()> {
     sentinel_failover(d)?;
-    d.settle();
+    d.await_stable();
     d.replace_pods(&ALL, false)
 }
 
 /// After a failover all pods stop at once, so pod 0 starts alone while the log names another master.
 pub(super) fn stop_all_after_failover(d: &mut Topology) -> Result<()> {
     sentinel_failover(d)?;
-    d.settle();
+    d.await_stable();
     d.replace_pods(&ALL, true)
 }
 

@@ -250,7 +250,7 @@ fn edit_and_restart_at_once(conditions: &str) -> Result<()> {
         d.start_sentinel(sentinel)?;
         d.wait("it answers", || d.order(sentinel, "MASTER", &[]))?;
     }
-    d.settle();
+    d.await_stable();
     d.await_voters()?;
     keeps_the_edit(&d).with_context(|| d.logs())
 }

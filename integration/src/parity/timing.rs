@@ -39,7 +39,7 @@ fn measure(d: &mut Topology) -> Result<Timing> {
     let (old, asked) = (d.master()?, now());
     operations::request_failover(d)?;
     let planned = ms_between(asked, switched(d, old)?);
-    d.settle();
+    d.await_stable();
     let planned_lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
     d.start_client();
 
@@ -53,7 +53,7 @@ fn measure(d: &mut Topology) -> Result<Timing> {
     let odown = events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
     let (odown, crash) = (ms_between(odown.at, at), ms_between(killed, at));
     d.start_server(old)?;
-    d.settle();
+    d.await_stable();
 
     let old = d.master()?;
     let killed = operations::kill_master_and_raft_leader(d)?.1;

@@ -275,7 +275,7 @@ impl Topology {
             self.start_sentinel(sentinel)?;
         }
         self.start_client();
-        self.settle();
+        self.await_stable();
         ensure!(!self.is_stuck, "the deployment did not form\n{}", self.logs());
         let conditions = self.setup.conditions;
         if conditions.stall_ms > 0 {
@@ -630,9 +630,9 @@ impl Topology {
     }
 
     /// Waits until the group has been healthy for two seconds of writes.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn await_stable(&mut self) {
         let mut since = self.client.acknowledged();
-        let settled = self.wait("the group is healthy", || {
+        let enabled = self.wait("the group is healthy", || {
             self.is_healthy()
                 .inspect_err(|_| since = self.client.acknowledged())?;
             ensure!(
@@ -641,7 +641,7 @@ impl Topology {
             );
             Ok(())
         });
-        self.note(settled);
+        self.note(enabled);
     }
 
     /// Waits until the sentinels name another master, and it accepts writes.

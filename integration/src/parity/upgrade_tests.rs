@@ -103,18 +103,18 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             restart_as(d, sentinel, program)?;
             programs[sentinel] = program;
             make_leader(d, leading, &programs)?;
-            d.settle();
+            d.await_stable();
             let master = d.master()?;
             d.kill(master)?;
             d.await_failover(master);
             let own = format!("replicaof {} {}\n", d.network.host(master), d.network.port());
             d.start_with_line(master, if is_sync { &own } else { "" })?;
-            d.settle();
+            d.await_stable();
             if is_sync {
                 await_sync(d)?;
             }
             sentinel_failover(d)?;
-            d.settle();
+            d.await_stable();
             d.order(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
             has_syncs(d, &format!("{stage}"))?;
             let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
@@ -199,7 +199,7 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
         );
         d.program = old;
         d.start_sentinel(0)?;
-        d.settle();
+        d.await_stable();
         d.order(1, "SET", &["parallel-syncs", "7"])?;
         has_syncs(d, "7")?;
         let master = d.master()?;

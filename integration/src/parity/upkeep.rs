@@ -204,7 +204,7 @@ pub(super) fn scale_down(d: &mut Topology) -> Result<()> {
     d.stop_sentinel(1)?;
     d.reset_all()?;
     d.await_voters()?;
-    d.settle();
+    d.await_stable();
     d.kill_sentinels(&[2]);
     Ok(())
 }
@@ -231,9 +231,9 @@ pub(super) fn restore_snapshot(d: &mut Topology) -> Result<()> {
         .iter()
         .try_for_each(|path| copy_over(path, &path.with_extension("saved")))?;
     d.start_sentinel(sentinel)?;
-    d.settle();
+    d.await_stable();
     crash_master(d)?;
-    d.settle();
+    d.await_stable();
     d.stop_sentinel(sentinel)?;
     paths
         .iter()

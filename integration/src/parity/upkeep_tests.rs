@@ -55,12 +55,12 @@ fn running_master(d: &Topology) -> Result<usize> {
 }
 
 pub(super) fn fail_over(d: &mut Topology) -> Result<()> {
-    d.settle();
+    d.await_stable();
     let old = d.master()?;
     d.stop(old)?;
     d.await_failover(old);
     d.start_server(old)?;
-    d.settle();
+    d.await_stable();
     ensure!(
         !d.is_stuck && d.writable_masters() == 1,
         "the failover did not end with one master"
@@ -122,7 +122,7 @@ fn all_sentinels_may_change_their_ips() -> Result<()> {
             ensure!(d.await_failover(old));
             println!("failed over {:.0} ms after the restart", ms_since(began));
             d.start_server(old)?;
-            d.settle();
+            d.await_stable();
         }
         Ok(())
     })
@@ -277,7 +277,7 @@ fn recover(d: &mut Topology, master: usize, last_epoch: u64) -> Result<()> {
     d.start_sentinel(1)?;
     d.start_sentinel(2)?;
     d.await_voters()?;
-    d.settle();
+    d.await_stable();
     ensure!(d.master()? == master && epoch(d, 1)? > last_epoch);
     ensure!(d.connect(master)?.observe(&["GET", "kept"])?.text()? == "1");
     Ok(())
@@ -303,7 +303,7 @@ fn a_survivor_that_missed_a_failover_finds_the_real_master() -> Result<()> {
         d.stop_sentinel(0)?;
         d.stop(0)?;
         d.await_failover(0);
-        d.settle();
+        d.await_stable();
         let (master, last_epoch) = (d.master()?, epoch(d, 1)?);
         d.kill_all_sentinels();
         // The old master returns as a master, which is what the survivor expects.
@@ -332,7 +332,7 @@ fn a_recovery_between_two_masters_pauses_until_the_operator_chooses() -> Result<
         d.replicate(0, 1)?;
         d.replicate(2, 1)?;
         d.cli(0, &["resume", GROUP], 0)?;
-        d.settle();
+        d.await_stable();
         ensure!(d.master()? == 1);
         Ok(())
     })

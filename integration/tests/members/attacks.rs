@@ -168,7 +168,7 @@ fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static st
 fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Statement> {
     let name = NameStatement {
         watched: true,
-        settled: true,
+        enabled: true,
         address: HostPort::new("127.0.0.1", target.replicas[0]),
         config_epoch: 1 << 40,
         replicas: [HostPort::new("127.0.0.1", target.master)].into(),
@@ -197,7 +197,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
             leads: true,
             raft_leader: Some(HostPort::new("127.0.0.1", 1)),
             raft_leader_key: Some(KeyHash::default()),
-            settle_in_log: true,
+            enable_in_log: true,
             dissolved: true,
             predecessors: vec![cluster_id],
             met: Vec::new(),
@@ -380,7 +380,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             cluster_id: 1,
             rank: 1,
             master_name: MasterName::new(NAME)?,
-            settled: true,
+            enabled: true,
             odown_quorum: 1,
         };
         let classic = Hello {

@@ -21,7 +21,7 @@ fn step(seen: &Members) -> &'static str {
         (None, ..) => "both lone",
         (Some(_), 0 | 1, 0) => "founded",
         (Some(_), _, 1..) => "learner",
-        (Some(_), ..) if seen.names.get(NAME).is_some_and(|name| name.settled) => "settled",
+        (Some(_), ..) if seen.names.get(NAME).is_some_and(|name| name.enabled) => "settled",
         (Some(_), ..) => "voter",
     }
 }
@@ -52,8 +52,8 @@ fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> 
     let lost = now();
     let what = step(&before);
     // It may have settled in the moment of the kill: what the survivor has logged by now decides, before what it shows does.
-    let settled = world.nodes[first].logged("+settled") > 0;
-    if settled {
+    let enabled = world.nodes[first].logged("+settled") > 0;
+    if enabled {
         // It was asked to act by both: it says what is missing, and a new node at the lost one's address mends it.
         wait_for("it says what is missing", PATIENCE, || {
             let seen = world.nodes[first].members()?;
@@ -77,7 +77,7 @@ fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> 
         lost.elapsed().as_secs_f64()
     );
     let nodes: Vec<usize> = (0..world.nodes.len())
-        .filter(|node| *node != second || settled)
+        .filter(|node| *node != second || enabled)
         .collect();
     world.fail_over(&nodes, NAME, PATIENCE)?;
     Ok(what)

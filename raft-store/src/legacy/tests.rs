@@ -223,7 +223,7 @@ fn check_taken_over(old: &Old) {
     assert!(!state.groups.contains_key(&name("late")));
     assert!(state.groups.values().all(|g| g.plan.is_none()));
     assert_eq!(state.current_epoch, 9);
-    assert!(state.members.is_empty() && state.is_lone() && state.membership.settled.is_empty());
+    assert!(state.members.is_empty() && state.is_lone() && state.membership.enabled.is_empty());
     let aside = generation::path(&old.path, OLD_GENERATION);
     for name in [IDENTITY, GROUP, LOG, COMMITTED] {
         assert!(aside.join(name).exists(), "{name} is gone");

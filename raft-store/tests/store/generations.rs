@@ -82,12 +82,12 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
         node.handle.propose(refused(), SECOND).await,
         Proposal::No(Rejection::NoSuchMaster)
     );
-    let settle = Command::Settle { master: master("m") };
+    let enable_failover = Command::EnableFailover { master: master("m") };
     let admit_other = Command::Admit {
         node: NodeId(7),
         member: Box::new(first_state(NodeId(7), State::default()).members[&NodeId(7)].clone()),
     };
-    for command in [settle, admit_other, Command::Dissolve { into: 9 }] {
+    for command in [enable_failover, admit_other, Command::Dissolve { into: 9 }] {
         let answer = node.handle.propose(command, SECOND).await;
         let Proposal::NoMajority(why) = answer else {
             panic!("{answer:?}")
@@ -264,11 +264,11 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     found(&a).await;
     join(&a, &b).await;
     a.must_set("committed").await;
-    let settle = Command::Settle {
+    let enable_failover = Command::EnableFailover {
         master: master("committed"),
     };
     assert!(matches!(
-        a.handle.propose(settle, SECOND).await,
+        a.handle.propose(enable_failover, SECOND).await,
         Proposal::Yes { .. }
     ));
     wait("applied", SECOND, || async { b.has("committed") }).await;
@@ -301,12 +301,12 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     let state = a.handle.state();
     assert!(a.has("committed") && a.has("tail"));
     let Membership {
-        settled,
+        enabled,
         predecessors,
         voters,
         ..
     } = &*state.membership;
-    assert!(settled.contains(&master("committed")));
+    assert!(enabled.contains(&master("committed")));
     assert_eq!(predecessors, &[CLUSTER]);
     let expected = [
         BTreeSet::from([a.id]),
@@ -315,7 +315,7 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     ];
     assert_eq!(voters, &expected, "the history stays");
     let status = a.handle.status();
-    assert!(status.settle_in_log && !status.dissolve_in_log);
+    assert!(status.enable_in_log && !status.dissolve_in_log);
     a.must_set("acts-alone").await;
     let applied = published(&a, "news", |a| a.iter().any(|a| a.generation == 2)).await;
     let first = applied.iter().find(|a| a.generation == 2).unwrap();

@@ -84,7 +84,7 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
         Change::MemberAdded(..)
         | Change::MemberMoved(..)
         | Change::MemberGone(..)
-        | Change::Settled(_)
+        | Change::FailoverEnabled(_)
         | Change::Suspended(..)
         | Change::Resumed(_)
         | Change::Dissolved(_) => of_sentinels(change, Seen { state: before, me }, seen),
@@ -125,8 +125,8 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
         Change::MemberAdded(node, member) => about_sentinel(EventName::Sentinel, *node, member, seen),
         Change::MemberMoved(node, member, _) => member_moved(*node, member, seen),
         Change::MemberGone(node, member) => about_sentinel(EventName::SentinelEnd, *node, member, before),
-        Change::Settled(master) => about_watched(seen, master, |_| {
-            vec![Event::settled(master, seen.state.membership.cluster_id)]
+        Change::FailoverEnabled(master) => about_watched(seen, master, |_| {
+            vec![Event::enabled(master, seen.state.membership.cluster_id)]
         }),
         Change::Suspended(master, BY_OPERATOR) => {
             about_watched(seen, master, |_| vec![Event::paused(master, true)])

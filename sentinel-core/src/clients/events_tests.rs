@@ -34,7 +34,7 @@ impl Transcript {
     fn new() -> Self {
         let membership = Membership {
             cluster_id: 0xabc,
-            settled: std::iter::once(name()).collect(),
+            enabled: std::iter::once(name()).collect(),
             ..Membership::default()
         };
         Self {

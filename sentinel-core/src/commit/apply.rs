@@ -48,7 +48,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         | Command::Admit { .. }
         | Command::Expect { .. }
         | Command::Met { .. }
-        | Command::Settle { .. }
+        | Command::EnableFailover { .. }
         | Command::Suspend { .. }
         | Command::Resume { .. }
         | Command::Dissolve { .. }
@@ -158,7 +158,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
         return Err(Rejection::WrongPhase);
     };
     if !state.may_act(master) {
-        return Err(Rejection::NotSettled);
+        return Err(Rejection::NotEnabled);
     }
     if !state.watches(*executor, master) {
         return Err(Rejection::NotAMember(*executor));

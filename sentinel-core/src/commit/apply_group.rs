@@ -202,8 +202,8 @@ fn claim(
     config_epoch: u64,
 ) -> Result<Vec<Change>, Rejection> {
     let known = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
-    if state.membership.settled.contains(master) {
-        return Err(Rejection::Settled);
+    if state.membership.enabled.contains(master) {
+        return Err(Rejection::FailoverEnabled);
     }
     if known.config_epoch != config_epoch {
         return Err(Rejection::Stale(format!(

@@ -39,8 +39,8 @@ pub enum ImportEffect {
 #[must_use]
 pub fn effect_of(state: &State, group: &Group, address: &HostPort, config_epoch: u64) -> ImportEffect {
     let untouched = group.plan.is_none() && group.history.is_empty();
-    let settled = state.membership.settled.contains(&group.name);
-    if untouched && !settled && config_epoch > group.config_epoch {
+    let enabled = state.membership.enabled.contains(&group.name);
+    if untouched && !enabled && config_epoch > group.config_epoch {
         ImportEffect::Moves
     } else if untouched && config_epoch == group.config_epoch && *address == group.address {
         ImportEffect::Completes

@@ -107,7 +107,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
         address: at(26379),
     };
     run(&mut state, &member);
-    state.membership = crate::fixture::settled();
+    state.membership = crate::fixture::enabled();
     let open = |config_epoch, failover_epoch| Command::OpenFailover {
         master: name(),
         config_epoch,

@@ -23,7 +23,7 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
             stop_expecting(state, |e| met.contains(e));
             Ok(Vec::new())
         }
-        Command::Settle { master } => settle(state, master),
+        Command::EnableFailover { master } => enable_failover(state, master),
         Command::Suspend { master, other } => suspend(state, master, *other),
         Command::Resume { master } => resume(state, master),
         Command::Dissolve { into } => dissolve(state, *into),
@@ -81,20 +81,20 @@ fn expect(state: &mut State, sentinels: &[Expected]) -> Vec<Change> {
     Vec::new()
 }
 
-fn settle(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejection> {
+fn enable_failover(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejection> {
     if !state.groups.contains_key(master) {
         return Err(Rejection::NoSuchMaster);
     }
-    if state.membership.settled.contains(master) {
+    if state.membership.enabled.contains(master) {
         return Ok(Vec::new());
     }
-    of(state).settled.insert(master.clone());
-    Ok(vec![Change::Settled(master.clone())])
+    of(state).enabled.insert(master.clone());
+    Ok(vec![Change::FailoverEnabled(master.clone())])
 }
 
 pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Change>, Rejection> {
-    if !state.membership.settled.contains(master) {
-        return Err(Rejection::NotSettled);
+    if !state.membership.enabled.contains(master) {
+        return Err(Rejection::NotEnabled);
     }
     // Only an automatic recovery can leave a predecessor running.
     let is_ended = state.understood < sentinel_proto::peer::RECOVERY_SINCE
@@ -126,8 +126,8 @@ pub(super) fn resume(state: &mut State, master: &MasterName) -> Result<Vec<Chang
 }
 
 fn dissolve(state: &mut State, into: u64) -> Result<Vec<Change>, Rejection> {
-    if !state.membership.settled.is_empty() {
-        return Err(Rejection::Settled);
+    if !state.membership.enabled.is_empty() {
+        return Err(Rejection::FailoverEnabled);
     }
     of(state).dissolved = Some(into);
     Ok(vec![Change::Dissolved(into)])

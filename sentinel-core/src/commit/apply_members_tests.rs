@@ -36,10 +36,14 @@ fn settle_is_never_taken_back_and_excludes_dissolve() {
             master: name(),
             other: 9,
         },
-        Rejection::NotSettled,
+        Rejection::NotEnabled,
     );
-    done(&mut state, &Command::Settle { master: name() });
-    refused(&mut state, &Command::Dissolve { into: 9 }, Rejection::Settled);
+    done(&mut state, &Command::EnableFailover { master: name() });
+    refused(
+        &mut state,
+        &Command::Dissolve { into: 9 },
+        Rejection::FailoverEnabled,
+    );
     assert!(!state.may_act(&name()), "a lone node never acts");
     of(&mut state).cluster_id = 7;
     assert!(state.may_act(&name()));
@@ -73,7 +77,7 @@ fn nothing_is_applied_after_dissolve() {
     done(&mut state, &Command::Dissolve { into: 9 });
     refused(
         &mut state,
-        &Command::Settle { master: name() },
+        &Command::EnableFailover { master: name() },
         Rejection::Dissolved,
     );
     refused(
@@ -165,8 +169,8 @@ fn a_newcomers_word_moves_an_address_only_before_settle() {
         config_epoch,
     };
     let mut state = three_nodes(options());
-    refused(&mut state, &claim(6379, 0), Rejection::Settled);
-    of(&mut state).settled = Default::default();
+    refused(&mut state, &claim(6379, 0), Rejection::FailoverEnabled);
+    of(&mut state).enabled = Default::default();
     refused(
         &mut state,
         &claim(6379, 1),

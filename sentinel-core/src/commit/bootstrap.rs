@@ -109,7 +109,7 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
     // The cluster may not have imported this sentinel's file yet.
     let is_own = |own: &&Arc<super::Group>| {
         let is_newer = |group: &Arc<super::Group>| {
-            own.config_epoch > group.config_epoch && !membership.settled.contains(&own.name)
+            own.config_epoch > group.config_epoch && !membership.enabled.contains(&own.name)
         };
         left.groups.get(&own.name).is_none_or(is_newer)
     };

@@ -19,7 +19,7 @@ pub enum Change {
     /// A sentinel is none of this group any more.
     MemberGone(NodeId, Member),
     /// The group may act on this name from now on.
-    Settled(MasterName),
+    FailoverEnabled(MasterName),
     /// Another settled group acts on this name; its gid.
     Suspended(MasterName, u64),
     /// An operator lifted that.

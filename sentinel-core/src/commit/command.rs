@@ -195,7 +195,7 @@ pub enum Command {
         sentinels: Vec<Expected>,
     },
     /// From now on this group may act on a name.
-    Settle {
+    EnableFailover {
         /// Name.
         master: MasterName,
     },
@@ -460,10 +460,10 @@ pub enum Rejection {
     NotAMember(NodeId),
     /// The group of sentinels may not act on this name (yet).
     #[error("failover is not enabled for this master yet")]
-    NotSettled,
+    NotEnabled,
     /// Something is settled: the group cannot be dissolved any more.
     #[error("the cluster has already enabled failover")]
-    Settled,
+    FailoverEnabled,
     /// The group was dissolved: nothing is applied any more.
     #[error("the cluster was dissolved")]
     Dissolved,

@@ -23,7 +23,7 @@ pub enum Standstill {
     /// Its group was dissolved for that one.
     Dissolved(u64),
     /// Its group has not settled this name (yet).
-    NotSettled,
+    NotEnabled,
     /// Its group is suspended for this name, because that one acts.
     Suspended(u64),
     /// An operator paused this name.
@@ -46,7 +46,7 @@ pub fn standstill(state: &State, master: &MasterName) -> Option<Standstill> {
         (None, Some(&BY_OPERATOR)) => Standstill::Paused,
         (None, Some(&FOR_MERGE)) => Standstill::Merging,
         (None, Some(other)) => Standstill::Suspended(*other),
-        (None, None) => Standstill::NotSettled,
+        (None, None) => Standstill::NotEnabled,
     })
 }
 
@@ -60,7 +60,7 @@ impl fmt::Display for Standstill {
                 f,
                 "this cluster was dissolved: its members are joining cluster {into:016x}"
             ),
-            Self::NotSettled => f.write_str(
+            Self::NotEnabled => f.write_str(
                 "failover is not enabled yet: SENTINEL RAFT MEMBERS shows what the sentinels are waiting for",
             ),
             Self::Paused => f.write_str(
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_pause_is_no_other_group() {
-        let mut membership = (*crate::fixture::settled()).clone();
+        let mut membership = (*crate::fixture::enabled()).clone();
         membership.suspended.insert(name(), BY_OPERATOR);
         let state = State {
             membership: Arc::new(membership),

@@ -12,7 +12,7 @@
 //! * at most one open plan per group; `failover_epoch` never repeats; epochs never fall;
 //! * one address per `config_epoch`;
 //! * `apply` is synchronous, total and deterministic: time and choices are in the command;
-//! * nothing is opened for a name that is not settled or is suspended; `Settle` is never taken back; nothing is applied after
+//! * nothing is opened for a name that is not settled or is suspended; `EnableFailover` is never taken back; nothing is applied after
 //!   `Dissolve`, which is refused once anything is settled;
 //! * nothing grows beyond [`limits`];
 //! * a stale or contradicting command is `Outcome::Rejected`, never an error, and changes nothing.

@@ -67,7 +67,7 @@ pub struct Membership {
     /// Sentinels that a member's file names and that did not come yet. Shared: each Settle copies the rest.
     pub expected: Arc<BTreeSet<Expected>>,
     /// Names that this group may act on. Never taken back.
-    pub settled: NameSet,
+    pub enabled: NameSet,
     /// Names on which another settled group acts, with its gid.
     pub suspended: BTreeMap<MasterName, u64>,
     /// The group that this one was dissolved for; nothing is applied any more.
@@ -179,7 +179,7 @@ impl State {
         let membership = &self.membership;
         membership.cluster_id != 0
             && membership.dissolved.is_none()
-            && membership.settled.contains(master)
+            && membership.enabled.contains(master)
             && !membership.suspended.contains_key(master)
     }
 

@@ -103,12 +103,12 @@ impl Engine {
     /// How this node is, for its monitors. `is_overloaded`: see [`crate::observe::overload`].
     #[must_use]
     pub fn conditions(&self, periods: Periods, is_overloaded: bool) -> Conditions {
-        let (all, settled) = (
+        let (all, enabled) = (
             self.core.state.groups.len(),
-            self.core.state.membership.settled.len(),
+            self.core.state.membership.enabled.len(),
         );
         // Of hundreds of masters more than a tenth wait to be settled: the group needs the CPU to get there.
-        let is_starting = all > MANY && all.saturating_sub(settled) > all / 10;
+        let is_starting = all > MANY && all.saturating_sub(enabled) > all / 10;
         Conditions {
             periods,
             in_tilt: self.core.tilt.is_on(),

@@ -156,11 +156,11 @@ fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled(
         };
         let _ = apply(&mut state, n, &monitor);
     }
-    for (settled, is_sparing) in [(440, true), (460, false)] {
-        Arc::make_mut(&mut state.membership).settled = (10..10 + settled).map(name).collect();
+    for (enabled, is_sparing) in [(440, true), (460, false)] {
+        Arc::make_mut(&mut state.membership).enabled = (10..10 + enabled).map(name).collect();
         let conditions = conditions(&state, false);
         assert!(conditions.is_crowded);
-        assert_eq!(conditions.is_sparing, is_sparing, "{settled}");
+        assert_eq!(conditions.is_sparing, is_sparing, "{enabled}");
         assert_eq!(conditions.says_hellos_everywhere(), !is_sparing);
     }
 }

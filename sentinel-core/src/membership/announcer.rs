@@ -7,7 +7,7 @@ use sentinel_proto::types::MasterName;
 
 use super::knowledge::Knowledge;
 use super::types::Effect;
-use super::{HELLO_MS, HELLO_SETTLED_MS, NO_LEADER_MS, TICK_MS};
+use super::{HELLO_MS, HELLO_WHEN_ENABLED_MS, NO_LEADER_MS, TICK_MS};
 use crate::time::MonoTime;
 
 /// A starting node may have no connection to publish on, so it retries this often ...
@@ -88,11 +88,11 @@ impl Announcer {
         if is_stranger {
             return self.publish(known, name, true, now);
         }
-        // `Settle` needs several members to hear themselves at the same time, so in long rounds they all follow the first.
+        // `EnableFailover` needs several members to hear themselves at the same time, so in long rounds they all follow the first.
         let round_ms = round_ms(known);
         let is_old = |at: &MonoTime| now.ms_since(*at) >= round_ms / 2;
         if hello.cluster_id != 0
-            && !hello.settled
+            && !hello.enabled
             && round_ms > HELLO_MS
             && self.sent_at.get(name).is_none_or(is_old)
         {
@@ -114,8 +114,8 @@ impl Announcer {
         let passed_ms = turn.as_ref().map_or(TICK_MS, |(_, at)| now.ms_since(*at));
         let names = u64::try_from(watched.len()).unwrap_or(u64::MAX);
         // Ticks are further apart once failover is enabled for all masters.
-        let longest_ms = match known.raft.state.membership.settled.len() >= watched.len() {
-            true => HELLO_SETTLED_MS / 2,
+        let longest_ms = match known.raft.state.membership.enabled.len() >= watched.len() {
+            true => HELLO_WHEN_ENABLED_MS / 2,
             false => HELLO_MS,
         };
         let share = names
@@ -184,12 +184,12 @@ pub(super) fn round_ms(known: &Knowledge) -> u64 {
 
 /// Whether this node may still have to find other sentinels of a master.
 fn is_discovering(known: &Knowledge, name: &MasterName, now: MonoTime) -> bool {
-    known.raft.cluster_id == 0 || !known.is_settled(name) || known.leaderless_ms(now) >= NO_LEADER_MS
+    known.raft.cluster_id == 0 || !known.is_enabled(name) || known.leaderless_ms(now) >= NO_LEADER_MS
 }
 
 fn interval_ms(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<u64> {
     if !is_discovering(known, name, now) {
-        return known.raft.leads.then_some(HELLO_SETTLED_MS);
+        return known.raft.leads.then_some(HELLO_WHEN_ENABLED_MS);
     }
     if now.ms_since(known.started) >= STARTUP_MS || known.hellos.echoed_at(name).is_some() {
         return Some(round_ms(known));
@@ -211,7 +211,7 @@ fn hello(known: &Knowledge, name: &MasterName) -> GroupHello {
         cluster_id: known.raft.cluster_id,
         rank: known.raft.rank,
         master_name: name.clone(),
-        settled: known.is_settled(name),
+        enabled: known.is_enabled(name),
         odown_quorum: group.map_or(0, |group| group.options.odown_quorum),
     }
 }

@@ -240,13 +240,13 @@ impl MembershipCore {
         if let (Phase::Joined(joined), Topic::File, true) = (&mut self.phase, topic, is_applied) {
             joined.import.applied();
         }
-        // An unanswered `Settle` is usually only late. Repeating hundreds of them at once would delay them all further.
-        let is_settle = matches!(topic, Topic::Settle(_));
-        if is_applied || !is_settle {
+        // An unanswered `EnableFailover` is usually only late. Repeating hundreds of them at once would delay them all further.
+        let is_enable = matches!(topic, Topic::EnableFailover(_));
+        if is_applied || !is_enable {
             self.pending.proposals.remove(topic);
         }
         // A rejected merge counts as applied, and must not be repeated before the next tick.
-        is_applied && !is_settle && *topic != Topic::Merge
+        is_applied && !is_enable && *topic != Topic::Merge
     }
 
     fn record_hello(&mut self, hello: &GroupHello, is_shared: bool, now: MonoTime) -> Option<Effect> {
@@ -259,7 +259,7 @@ impl MembershipCore {
         let sender = Sender {
             address: hello.address.clone(),
             cluster_id: hello.cluster_id,
-            is_settled: hello.settled,
+            is_enabled: hello.enabled,
             is_shared,
             was_shared: false,
             at: now,

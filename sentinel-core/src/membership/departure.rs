@@ -100,8 +100,8 @@ pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Tra
     let is_certain =
         |gone: &Gone| *gone != Gone::Replaced || (!known.is_own(address) && known.would_hear(partner, now));
     let gone = known.gone(partner, now).filter(is_certain)?;
-    let never_acted = raft.dissolve_in_log && !raft.settle_in_log
-        || gone == Gone::Left(LeftBecause::HalfMade) && raft.state.membership.settled.is_empty();
+    let never_acted = raft.dissolve_in_log && !raft.enable_in_log
+        || gone == Gone::Left(LeftBecause::HalfMade) && raft.state.membership.enabled.is_empty();
     Some(match never_acted {
         true => Transition::Leave(LeftBecause::HalfMade),
         false => Transition::Rebuild(address.clone()),
@@ -126,19 +126,19 @@ pub(super) fn if_half_formed(
             .statements()
             .filter(|statement| statement.cluster_id == raft.cluster_id)
     };
-    let has_settled = |statement: &Statement| statement.names.values().any(|about| about.settled);
-    let has_settle_in_log = |statement: &Statement| {
+    let has_enabled = |statement: &Statement| statement.names.values().any(|about| about.enabled);
+    let has_enable_in_log = |statement: &Statement| {
         statement
             .group
             .as_ref()
-            .is_some_and(|cluster| cluster.settle_in_log)
+            .is_some_and(|cluster| cluster.enable_in_log)
     };
-    let is_settled = !raft.state.membership.settled.is_empty() || fellows().any(has_settled);
-    let may_be_settled = raft.settle_in_log
-        || fellows().any(|statement| has_settle_in_log(statement) || has_settled(statement));
-    let leaves = !may_be_settled
+    let is_enabled = !raft.state.membership.enabled.is_empty() || fellows().any(has_enabled);
+    let may_be_enabled = raft.enable_in_log
+        || fellows().any(|statement| has_enable_in_log(statement) || has_enabled(statement));
+    let leaves = !may_be_enabled
         && (is_stalemate || never_had_three(known) || survivors_are_no_majority(known, now))
-        || !is_settled && is_abandoned(known, now)
+        || !is_enabled && is_abandoned(known, now)
         || known.mutants.has(Mutant::LeaveAny);
     leaves.then_some(Transition::Leave(LeftBecause::HalfMade))
 }
@@ -151,7 +151,7 @@ fn never_had_three(known: &Knowledge) -> bool {
     })
 }
 
-/// Whether so many voters have left under R7 that no majority remains. None of them had a `Settle`, so none was committed.
+/// Whether so many voters have left under R7 that no majority remains. None of them had a `EnableFailover`, so none was committed.
 fn is_abandoned(known: &Knowledge, now: MonoTime) -> bool {
     let voters = known.raft.config.voters();
     let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeftBecause::HalfMade));

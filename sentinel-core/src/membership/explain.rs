@@ -50,7 +50,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
         out.reasons
             .insert(Some(name.clone()), Reason::Suspended { other: *other });
     }
-    for name in state.groups.keys().filter(|name| !known.is_settled(name)) {
+    for name in state.groups.keys().filter(|name| !known.is_enabled(name)) {
         let key = Some(name.clone());
         let refused = known
             .refusals

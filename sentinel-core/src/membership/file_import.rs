@@ -21,7 +21,7 @@ pub(super) struct FileImport {
 }
 
 impl FileImport {
-    /// The proposal was applied. `Settle` waits for the result, so the next step is due at once.
+    /// The proposal was applied. `EnableFailover` waits for the result, so the next step is due at once.
     pub(super) fn applied(&mut self) {
         (self.is_applied, self.checked_at) = (true, None);
     }
@@ -161,7 +161,7 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
 /// If two files name different masters in the same config epoch, the one whose server reports the master role wins.
 fn claim(known: &Knowledge, group: &Group, own: &Group) -> Option<Command> {
     let masters = known.masters.get(&group.name)?;
-    let wins = !known.is_settled(&group.name)
+    let wins = !known.is_enabled(&group.name)
         && group.config_epoch == own.config_epoch
         && known.names.same(&group.address, &own.address) == Some(false)
         && masters.contains(&own.address)
@@ -209,7 +209,7 @@ fn is_lower_quorum(known: &Knowledge, own: &Group, group: &Group, option: &Optio
         .entries()
         .filter(|entry| entry.master.as_ref() == Some(&group.name));
     matches!(option, OptionChange::OdownQuorum(_))
-        && !known.is_settled(&group.name)
+        && !known.is_enabled(&group.name)
         && own.options.odown_quorum < group.options.odown_quorum
         && !altered.any(|entry| {
             entry

@@ -20,7 +20,7 @@ pub(super) fn replica(
 ) {
     let raft = &known.raft;
     let decides = (raft.cluster_id == 0 || raft.leads)
-        && !known.is_settled(&master)
+        && !known.is_enabled(&master)
         && known.hellos.classics(&master).is_empty();
     let Some(group) = raft
         .state

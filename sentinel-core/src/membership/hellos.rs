@@ -21,7 +21,7 @@ pub(super) struct Sender {
     pub(super) address: HostPort,
     pub(super) cluster_id: u64,
     /// Its cluster has enabled failover for the master.
-    pub(super) is_settled: bool,
+    pub(super) is_enabled: bool,
     /// It was heard on a server of this group, and not on a foreign one.
     pub(super) is_shared: bool,
     /// So was the hello before it.

@@ -162,12 +162,12 @@ pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKe
     });
     let members = members.map(|(key, peer)| (key, &*peer.statement));
     members.min_by_key(|(_, statement)| {
-        let is_settled = statement.names.values().any(|about| about.settled);
+        let is_enabled = statement.names.values().any(|about| about.enabled);
         let is_vain =
             known.refusals.is_refused_by(statement.cluster_id, now) && !manages_our_servers(known, statement);
         (
             is_vain,
-            !is_settled,
+            !is_enabled,
             statement.rank,
             statement.cluster_id,
             !leads(statement),
@@ -178,7 +178,7 @@ pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKe
 /// Whether a peer's cluster has enabled failover for servers that this node monitors.
 pub(super) fn manages_our_servers(known: &Knowledge, statement: &Statement) -> bool {
     let mut names = statement.names.iter();
-    names.any(|(name, about)| about.settled && known.watches(name) && known.shares_servers(name, statement))
+    names.any(|(name, about)| about.enabled && known.watches(name) && known.shares_servers(name, statement))
 }
 
 fn leads(statement: &Statement) -> bool {

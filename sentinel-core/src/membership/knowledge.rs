@@ -175,8 +175,8 @@ impl Knowledge {
         known.chain(&*self.local.watches).cloned().collect()
     }
 
-    pub(super) fn is_settled(&self, name: &MasterName) -> bool {
-        self.raft.state.membership.settled.contains(name)
+    pub(super) fn is_enabled(&self, name: &MasterName) -> bool {
+        self.raft.state.membership.enabled.contains(name)
     }
 
     pub(super) fn is_file_imported(&self) -> bool {

@@ -70,7 +70,7 @@ pub const TICK_MS: u64 = 200;
 /// The hello interval until failover is enabled, and while there is no Raft leader.
 pub const HELLO_MS: u64 = 1_000;
 /// The Raft leader's hello interval once failover is enabled.
-pub const HELLO_SETTLED_MS: u64 = 5_000;
+pub const HELLO_WHEN_ENABLED_MS: u64 = 5_000;
 /// A hello keeps its sender known, trusted and dialled for this long.
 pub const HEARD_MS: u64 = 10_000;
 /// A hello this recent shows that its sender is active now.
@@ -79,7 +79,7 @@ const RECENT_MS: u64 = 1_500;
 const ECHO_GAP_MS: u64 = 2_500;
 /// The silence after which a member counts as gone, and the leaderless time after which a half-formed cluster is left.
 pub const GONE_MS: u64 = 30_000;
-/// A sentinel that cannot take part delays the bootstrap, and the first `Settle`, for about this long.
+/// A sentinel that cannot take part delays the bootstrap, and the first `EnableFailover`, for about this long.
 const PATIENCE_MS: u64 = 8_000;
 /// The longest that either side waits for a merge.
 const MERGE_MS: u64 = 30_000;

@@ -12,13 +12,13 @@ pub enum Mutant {
     /// The cluster ID does not break a tie in rank.
     RankAlone,
     /// A settled cluster dissolves too.
-    DissolveSettled,
-    /// `Settle` ignores other clusters and unjoined nodes.
-    SettleDeaf,
-    /// `Settle` does not wait for the members' files.
-    SettleUnread,
+    DissolveEnabled,
+    /// `EnableFailover` ignores other clusters and unjoined nodes.
+    EnableDeaf,
+    /// `EnableFailover` does not wait for the members' files.
+    EnableUnread,
     /// A member counts for a master without receiving its own hellos.
-    SettleUnheard,
+    EnableUnheard,
     /// A node bootstraps although it hears of a cluster.
     FoundBesideGroup,
     /// Statements that a member has left are ignored.

@@ -14,7 +14,7 @@ pub(super) fn findings(known: &Knowledge, now: MonoTime) -> Vec<Finding> {
         .state
         .groups
         .keys()
-        .filter(|_| known.raft.settle_in_log);
+        .filter(|_| known.raft.enable_in_log);
     names
         .filter_map(|name| divided(known, name, now).or_else(|| dependent(known, name)))
         .collect()
@@ -31,12 +31,12 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
         peer.statement
             .names
             .get(name)
-            .is_some_and(|about| about.watched && about.settled != known.is_settled(name))
+            .is_some_and(|about| about.watched && about.enabled != known.is_enabled(name))
             && peer
                 .statement
                 .group
                 .as_ref()
-                .is_some_and(|cluster| cluster.settle_in_log)
+                .is_some_and(|cluster| cluster.enable_in_log)
             && known.is_trusted(*key, peer, now)
     })?;
     Some(Finding::new(
@@ -55,7 +55,7 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
 fn dependent(known: &Knowledge, name: &MasterName) -> Option<Finding> {
     let (state, voters) = (&known.raft.state, &known.raft.config.new);
     let own = voters.iter().filter(|node| state.watches(**node, name)).count();
-    (known.is_settled(name) && own > 0 && own / 2 < voters.len() / 2).then(|| {
+    (known.is_enabled(name) && own > 0 && own / 2 < voters.len() / 2).then(|| {
         Finding::new(
             "dependent-sentinels",
             name,

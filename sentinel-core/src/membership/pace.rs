@@ -4,7 +4,7 @@ use sentinel_proto::peer::Statement;
 
 use super::knowledge::Knowledge;
 use super::types::{Input, Published, RaftFacts};
-use super::{HELLO_SETTLED_MS, LOOKS_MS, TICK_MS};
+use super::{HELLO_WHEN_ENABLED_MS, LOOKS_MS, TICK_MS};
 use crate::commit::{Group, State};
 use crate::observe::infrastructure::Infrastructure;
 
@@ -12,10 +12,10 @@ use crate::observe::infrastructure::Infrastructure;
 const REST_FACTOR: u64 = 20;
 /// ... but no longer than this, because a busy machine also makes steps slow.
 const LONGEST_REST_MS: u64 = 1_000;
-/// The limit while a master waits for `Settle`, whose timers need regular steps.
-const LONGEST_UNSETTLED_REST_MS: u64 = LOOKS_MS / 2;
+/// The limit while a master waits for `EnableFailover`, whose timers need regular steps.
+const LONGEST_FORMING_REST_MS: u64 = LOOKS_MS / 2;
 /// The limit while nothing happens, and ticks only publish hellos.
-const LONGEST_QUIET_REST_MS: u64 = HELLO_SETTLED_MS / 2;
+const LONGEST_QUIET_REST_MS: u64 = HELLO_WHEN_ENABLED_MS / 2;
 /// This many quiet ticks in a row only publish hellos.
 const SPARE_TICKS: u8 = 3;
 /// Hellos about many masters arrive in bursts of about this length.
@@ -77,16 +77,16 @@ impl Pace {
 
     /// `has_timers` says that time alone may trigger a decision.
     pub(super) fn rest(&mut self, raft: &RaftFacts, has_timers: bool, took_ms: u64) -> Rest {
-        let is_settled = raft.state.membership.settled.len() >= raft.state.groups.len();
+        let is_enabled = raft.state.membership.enabled.len() >= raft.state.groups.len();
         let names = u64::try_from(raft.state.groups.len()).unwrap_or(u64::MAX);
-        let (by_names_ms, longest_ms) = match is_settled {
+        let (by_names_ms, longest_ms) = match is_enabled {
             true => (names.saturating_mul(2), LONGEST_REST_MS),
-            false => (names / 2, LONGEST_UNSETTLED_REST_MS),
+            false => (names / 2, LONGEST_FORMING_REST_MS),
         };
         let stirred_ms = rest_after_look_ms(took_ms)
             .max(by_names_ms)
             .clamp(TICK_MS, longest_ms);
-        let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_settled && !has_timers {
+        let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_enabled && !has_timers {
             true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(stirred_ms),
             false => stirred_ms,
         };
@@ -103,7 +103,7 @@ fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
     let (state, membership) = (&raft.state, &raft.state.membership);
     let names = (
         state.groups.len(),
-        membership.settled.len(),
+        membership.enabled.len(),
         &membership.suspended,
     );
     (

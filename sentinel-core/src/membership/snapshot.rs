@@ -75,7 +75,7 @@ pub struct MasterSnapshot {
     /// Its name.
     pub name: MasterName,
     /// Failover is enabled, unless it is suspended.
-    pub settled: bool,
+    pub enabled: bool,
     /// The cluster that has precedence for it.
     pub suspended_for: Option<u64>,
     /// The number of Redis Sentinels that this node hears.
@@ -314,11 +314,11 @@ fn expected(known: &Knowledge) -> Vec<MemberSnapshot> {
 fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<MasterSnapshot> {
     let raft = &known.raft;
     let row = |name: &MasterName| {
-        let settled = known.is_settled(name);
-        let general = general.filter(|_| !settled || raft.raft_leader.is_none());
+        let enabled = known.is_enabled(name);
+        let general = general.filter(|_| !enabled || raft.raft_leader.is_none());
         MasterSnapshot {
             name: name.clone(),
-            settled,
+            enabled,
             suspended_for: raft.state.membership.suspended.get(name).copied(),
             classic: u32::try_from(known.hellos.classics(name).len()).unwrap_or(u32::MAX),
             reason: reasons

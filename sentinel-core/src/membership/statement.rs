@@ -45,11 +45,11 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
         .map(|group| {
             let name = &group.name;
             // Once a master is settled, its hellos no longer matter. Reporting them would resend the whole statement for each.
-            let settled = known.is_settled(name);
+            let enabled = known.is_enabled(name);
             let others = || hellos.other_members(name, raft.cluster_id, now);
             let about = NameStatement {
                 watched: known.watches(name),
-                settled,
+                enabled,
                 address: group.address.clone(),
                 config_epoch: group.config_epoch,
                 replicas: match raft.cluster_id {
@@ -60,10 +60,10 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
                     .masters
                     .get(name)
                     .is_some_and(|masters| masters.contains(&group.address)),
-                hears_itself: !settled && known.hears_itself(name, now),
-                hears_group: others().any(|(_, sender)| sender.is_settled),
-                hears_anybody: !settled && hellos.hears_anybody(name, RECENT_MS, now),
-                meets_lone: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_settled),
+                hears_itself: !enabled && known.hears_itself(name, now),
+                hears_group: others().any(|(_, sender)| sender.is_enabled),
+                hears_anybody: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
+                meets_lone: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
                 classic: hellos.classics(name),
             };
             (name.clone(), about)
@@ -90,7 +90,7 @@ fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
         leads: raft.leads,
         raft_leader_key: raft_leader.as_ref().map(|(_, key)| key.fingerprint()),
         raft_leader: raft_leader.map(|(address, _)| address),
-        settle_in_log: raft.settle_in_log,
+        enable_in_log: raft.enable_in_log,
         dissolved: raft.dissolve_in_log,
         predecessors: raft.state.membership.predecessors.clone(),
         met: other_clusters(known, now),
@@ -106,7 +106,7 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
         let statement = &peer.statement;
         let is_alive = statement.group.as_ref().is_some_and(|cluster| {
             !cluster.dissolved
-                && (has_leader(statement) || cluster.settle_in_log && !is_branch(known, statement))
+                && (has_leader(statement) || cluster.enable_in_log && !is_branch(known, statement))
         });
         ![0, known.raft.cluster_id].contains(&statement.cluster_id)
             && is_alive
@@ -122,13 +122,13 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
         let names = statement
             .names
             .iter()
-            .filter(|(name, _)| !known.is_settled(name) || conflicts(name));
+            .filter(|(name, _)| !known.is_enabled(name) || conflicts(name));
         MetGroup {
             joinable: known.is_related_by_file(key, peer)
                 && !known.refusals.is_refused_by(statement.cluster_id, now),
             rank: statement.rank,
             cluster_id: statement.cluster_id,
-            names: names.map(|(name, about)| (name.clone(), about.settled)).collect(),
+            names: names.map(|(name, about)| (name.clone(), about.enabled)).collect(),
         }
     });
     clusters.collect::<BTreeSet<_>>().into_iter().collect()

@@ -18,7 +18,7 @@ use super::mutants::Mutant;
 use super::peers::Peer;
 use super::phase::Transition;
 use super::types::Effect;
-use super::{HELLO_MS, HELLO_SETTLED_MS, RECENT_MS, admission};
+use super::{HELLO_MS, HELLO_WHEN_ENABLED_MS, RECENT_MS, admission};
 use crate::commit::{BY_OPERATOR, is_cluster};
 use crate::time::MonoTime;
 
@@ -52,7 +52,7 @@ impl Backer {
         }
         self.last = Some((key, now));
         // The survivor may miss a hello that this node receives, so the objection lasts until the next one.
-        let objects = objects(known, HELLO_SETTLED_MS + HELLO_MS, now);
+        let objects = objects(known, HELLO_WHEN_ENABLED_MS + HELLO_MS, now);
         Some(Effect::Back(key, Backing { cluster_id, objects }))
     }
 }
@@ -129,7 +129,7 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
     }
     let is_rival = |statement: &Statement| {
         let mut names = statement.names.iter();
-        names.any(|(name, about)| about.settled && known.watches(name))
+        names.any(|(name, about)| about.enabled && known.watches(name))
     };
     let members = || {
         known
@@ -148,7 +148,7 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
         let cluster = statement
             .group
             .as_ref()
-            .filter(|cluster| cluster.settle_in_log && cluster.raft_leader.is_none())?;
+            .filter(|cluster| cluster.enable_in_log && cluster.raft_leader.is_none())?;
         [0, statement.cluster_id].contains(&raft.cluster_id).then_some((
             statement.rank,
             statement.cluster_id,
@@ -156,7 +156,7 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
             Reverse(key),
         ))
     });
-    let own = (raft.has_log && raft.settle_in_log).then_some((
+    let own = (raft.has_log && raft.enable_in_log).then_some((
         raft.rank,
         raft.cluster_id,
         raft.last,
@@ -345,7 +345,7 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
         let membership = &raft.state.membership;
         // A master that an operator has paused is never suspended.
         let is_paused = |name: &_| membership.suspended.get(name) == Some(&BY_OPERATOR);
-        let is_all_paused = !membership.settled.is_empty() && membership.settled.iter().all(is_paused);
+        let is_all_paused = !membership.enabled.is_empty() && membership.enabled.iter().all(is_paused);
         // The cluster that caused the suspension may have a successor by now.
         let is_suspended = membership
             .suspended
@@ -365,7 +365,7 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
     };
     // What is left of a cluster can neither act nor recover beside another one on the same servers.
     let is_neighbour = |other: &Statement| {
-        let is_enabled = other.group.as_ref().is_some_and(|cluster| cluster.settle_in_log);
+        let is_enabled = other.group.as_ref().is_some_and(|cluster| cluster.enable_in_log);
         other.cluster_id != raft.cluster_id
             && is_enabled
             && other.names.keys().any(|name| known.shares_servers(name, other))

@@ -179,7 +179,7 @@ fn hello(n: u8, cluster_id: u64) -> GroupHello {
         cluster_id,
         rank: cluster_id,
         master_name: name(),
-        settled: false,
+        enabled: false,
         odown_quorum: 2,
     }
 }
@@ -187,7 +187,7 @@ fn hello(n: u8, cluster_id: u64) -> GroupHello {
 fn about(master: HostPort) -> NameStatement {
     NameStatement {
         watched: true,
-        settled: false,
+        enabled: false,
         address: master,
         config_epoch: 0,
         replicas: BTreeSet::new(),
@@ -210,7 +210,7 @@ fn said(n: u8, cluster_id: u64) -> Statement {
         leads: false,
         raft_leader: None,
         raft_leader_key: None,
-        settle_in_log: false,
+        enable_in_log: false,
         dissolved: false,
         predecessors: Vec::new(),
         met: Vec::new(),
@@ -311,8 +311,8 @@ fn who_asks_to_join_is_told_why_not() {
 
 #[test]
 fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
-    let settles = |node: &Node| {
-        let topic = Topic::Settle(name());
+    let enables = |node: &Node| {
+        let topic = Topic::EnableFailover(name());
         node.effects
             .iter()
             .any(|e| matches!(e, Effect::Propose(t, _) if *t == topic))
@@ -320,16 +320,16 @@ fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
     let mut node = Node::leading(&[3]);
     node.meet(3, true, said(3, 50));
     node.wait(2_400, &[]);
-    assert!(!settles(&node), "three seconds of quiet");
+    assert!(!enables(&node), "three seconds of quiet");
     node.wait(1_400, &[]);
-    assert!(settles(&node));
+    assert!(enables(&node));
     // One of two does not hear itself.
     let mut node = Node::leading(&[3]);
     let mut deaf = said(3, 50);
     deaf.names.get_mut(&name()).unwrap().hears_itself = false;
     node.meet(3, true, deaf);
     node.wait(10_000, &[]);
-    assert!(!settles(&node));
+    assert!(!enables(&node));
     assert!(
         node.core
             .reasons()
@@ -340,9 +340,9 @@ fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
     node.meet(3, true, said(3, 50));
     node.meet(7, true, said(7, 0));
     node.wait(7_000, &[]);
-    assert!(!settles(&node));
+    assert!(!enables(&node));
     node.wait(3_000, &[]);
-    assert!(settles(&node));
+    assert!(enables(&node));
 }
 
 #[test]
@@ -535,7 +535,7 @@ fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
     let mut node = Node::leading(&[]);
     assert_eq!(followed(&mut node, classic(at(6380), 3)), Some(at(6380)));
     let mut state = State::clone(&node.core.raft().state);
-    apply(&mut state, 10, &Command::Settle { master: name() });
+    apply(&mut state, 10, &Command::EnableFailover { master: name() });
     let raft = RaftFacts {
         state: Arc::new(state),
         ..node.core.raft().clone()
@@ -549,7 +549,7 @@ fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
 fn a_file_with_a_later_epoch_than_the_group_acts_on_is_warned_of_once() {
     let mut node = Node::leading(&[]);
     let mut state = State::clone(&node.core.raft().state);
-    apply(&mut state, 10, &Command::Settle { master: name() });
+    apply(&mut state, 10, &Command::EnableFailover { master: name() });
     state.current_epoch = 1 << 62;
     let mut lone = settings(2);
     let group = Arc::make_mut(lone.groups.get_mut(&name()).unwrap());

@@ -126,7 +126,7 @@ impl Knowledge {
     /// server, so it leaves that judgement to the cluster. A cluster that is still forming does so once.
     pub(super) fn is_other_deployment(&self, other: &Statement, now: MonoTime) -> bool {
         let is_forming = self.raft.cluster_id != 0 && self.raft.state.membership.dissolved.is_none();
-        let is_judged = self.raft.settle_in_log
+        let is_judged = self.raft.enable_in_log
             || self.refusals.is_refused_by(other.cluster_id, now)
             || is_forming && self.refusals.judged.contains(&other.cluster_id);
         ![0, self.raft.cluster_id].contains(&other.cluster_id)

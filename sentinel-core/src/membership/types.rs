@@ -112,8 +112,8 @@ pub struct RaftFacts {
     pub config: Config,
     /// The voters of the configurations that are not applied yet.
     pub unapplied_voters: Vec<BTreeSet<NodeId>>,
-    /// The log has a `Settle`, applied or not.
-    pub settle_in_log: bool,
+    /// The log has a `EnableFailover`, applied or not.
+    pub enable_in_log: bool,
     /// The log has a `Dissolve`, applied or not.
     pub dissolve_in_log: bool,
     /// An entry that is not applied yet asks for `durability sync`.
@@ -237,7 +237,7 @@ pub enum Input {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
     /// Enabling failover.
-    Settle(MasterName),
+    EnableFailover(MasterName),
     /// Yielding a master to another cluster.
     Suspend(MasterName),
     /// Merging into another cluster.

@@ -55,7 +55,7 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
         dissolved: _,
         watched_by_all: _,
         expected,
-        settled,
+        enabled,
         suspended,
         predecessors,
         removed,
@@ -65,9 +65,9 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     let same = (expected, suspended, predecessors) == (&of.expected, &of.suspended, &of.predecessors)
         && (removed, voters) == (&of.removed, &of.voters);
     same.then(|| {
-        settled
-            .difference(&of.settled)
-            .chain(of.settled.difference(settled))
+        enabled
+            .difference(&of.enabled)
+            .chain(of.enabled.difference(enabled))
             .cloned()
             .collect()
     })
@@ -169,13 +169,13 @@ mod tests {
             (concerned(&state, &other), watchers_differ(&state, &other))
         };
         assert_eq!(changed(|_| {}), (Some(BTreeSet::new()), false));
-        let settled = changed(|s| {
-            let settled = &mut Arc::make_mut(&mut s.membership).settled;
-            if !settled.insert(name()) {
-                *settled = Default::default();
+        let enabled = changed(|s| {
+            let enabled = &mut Arc::make_mut(&mut s.membership).enabled;
+            if !enabled.insert(name()) {
+                *enabled = Default::default();
             }
         });
-        assert_eq!(settled, (Some(BTreeSet::from([name()])), false));
+        assert_eq!(enabled, (Some(BTreeSet::from([name()])), false));
         let voters = changed(|s| Arc::make_mut(&mut s.membership).voters.clear());
         let cluster_id = changed(|s| Arc::make_mut(&mut s.membership).cluster_id = 99);
         let members = changed(|s| s.members.clear());

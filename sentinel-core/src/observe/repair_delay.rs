@@ -4,9 +4,9 @@
 //! for a while may name a former master; until the file that knows better has arrived, the true master looks like a
 //! replica that has gone astray. So of a group for which no failover was ever opened:
 //!
-//! * nothing is put right for [`SETTLE_MS`];
+//! * nothing is put right for [`REPAIR_DELAY_MS`];
 //! * no failover is opened past a master that others follow while a sentinel is away, whose file may name it: until
-//!   [`SETTLE_MS`] after all are there, at most [`ABSENT_MS`];
+//!   [`REPAIR_DELAY_MS`] after all are there, at most [`ABSENT_MS`];
 //! * a master that others follow and that holds something of its own is never made a replica, nor are its replicas moved: an
 //!   operator has to say which is right (`SENTINEL ACCEPT-LOSS`), because the other one's data would be gone.
 //!
@@ -22,7 +22,7 @@ use crate::model::instance::{InstanceFacts, ReplicationLink};
 use crate::time::MonoTime;
 
 /// Files of the other sentinels are waited for this long: each is proposed as soon as its sentinel is in the group.
-pub const SETTLE_MS: u64 = 5_000;
+pub const REPAIR_DELAY_MS: u64 = 5_000;
 /// A sentinel that stays away is not waited for any longer.
 pub const ABSENT_MS: u64 = 60_000;
 
@@ -50,15 +50,15 @@ pub(crate) fn is_decided(group: &Group) -> bool {
 /// When the group may be acted on; `None` = its address was decided here, so at once. `since`: when its present
 /// config epoch was applied on this node. `has_rival`: it is about a master that others follow.
 #[must_use]
-pub fn settled_at(group: &Group, since: MonoTime, presence: Presence, has_rival: bool) -> Option<MonoTime> {
+pub fn enabled_at(group: &Group, since: MonoTime, presence: Presence, has_rival: bool) -> Option<MonoTime> {
     if is_decided(group) {
         return None;
     }
-    let soon = since.plus(SETTLE_MS);
+    let soon = since.plus(REPAIR_DELAY_MS);
     let late = since.plus(ABSENT_MS);
     Some(match presence.complete_since {
         _ if !has_rival => soon,
-        Some(complete) => complete.plus(SETTLE_MS).clamp(soon, late),
+        Some(complete) => complete.plus(REPAIR_DELAY_MS).clamp(soon, late),
         None => late,
     })
 }

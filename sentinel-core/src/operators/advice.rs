@@ -60,13 +60,13 @@ impl Obstacle {
                 Hold::Backoff => "backoff",
                 Hold::Unproven(_) => "sync-unproven",
                 Hold::NoMajority => "no-majority",
-                Hold::NotSettled(Standstill::Lone) => "lone",
-                Hold::NotSettled(Standstill::Dissolved(_) | Standstill::Merging) => "dissolved",
-                Hold::NotSettled(Standstill::NotSettled) => "not-settled",
-                Hold::NotSettled(Standstill::Suspended(_)) => "suspended",
-                Hold::NotSettled(Standstill::Paused) => "paused",
+                Hold::NotEnabled(Standstill::Lone) => "lone",
+                Hold::NotEnabled(Standstill::Dissolved(_) | Standstill::Merging) => "dissolved",
+                Hold::NotEnabled(Standstill::NotEnabled) => "not-settled",
+                Hold::NotEnabled(Standstill::Suspended(_)) => "suspended",
+                Hold::NotEnabled(Standstill::Paused) => "paused",
                 Hold::Awaiting(_) | Hold::AwaitingElsewhere => "awaiting-data",
-                Hold::Unsettled(_) => "another-master",
+                Hold::NotEnabled(_) => "another-master",
                 Hold::ServesAgain => "serves-again",
                 Hold::ByHand => "auto-failover-off",
                 Hold::MasterRests | Hold::ReplicaRests(_) => "downtime",
@@ -129,7 +129,7 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
         Hold::Reports | Hold::ServesAgain => "wait a moment".to_owned(),
         Hold::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
         Hold::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
-        Hold::NotSettled(why) => remedy_of_standstill(*why, master),
+        Hold::NotEnabled(why) => remedy_of_standstill(*why, master),
         Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
             "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
              waiting with SENTINEL SET {master} data-grace 0"
@@ -152,7 +152,7 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
             "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
              FAILOVER {master} TO {host} {port}"
         ),
-        Hold::Unsettled(_) => "start the missing sentinels: their files may name another master".to_owned(),
+        Hold::NotEnabled(_) => "start the missing sentinels: their files may name another master".to_owned(),
     }
 }
 
@@ -165,7 +165,7 @@ fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
         }
         Standstill::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
         Standstill::Merging => "wait a moment".to_owned(),
-        Standstill::NotSettled => "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned(),
+        Standstill::NotEnabled => "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned(),
         Standstill::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
         Standstill::Suspended(_) => format!(
             "stop one of the two clusters. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME {master}"

@@ -115,7 +115,7 @@ impl Obstacle {
     #[must_use]
     pub fn committed(state: &crate::commit::State, group: &Group, wall: WallTime) -> Option<Self> {
         standstill(state, &group.name)
-            .map(Hold::NotSettled)
+            .map(Hold::NotEnabled)
             .or((!group.options.auto_failover).then_some(Hold::ByHand))
             .or(group.downtime(&group.address, wall).map(|_| Hold::MasterRests))
             .map(Self::Held)
@@ -294,8 +294,8 @@ impl GroupsCore {
             Hold::Awaiting(_) | Hold::AwaitingElsewhere => {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
-            Hold::Unsettled(_) => {
-                let at = crate::observe::repair_delay::settled_at(
+            Hold::NotEnabled(_) => {
+                let at = crate::observe::repair_delay::enabled_at(
                     group,
                     observations.config_since,
                     self.presence,
@@ -308,7 +308,7 @@ impl GroupsCore {
             | Hold::NoGoodReplica
             | Hold::NoMajority
             | Hold::ByHand
-            | Hold::NotSettled(_)
+            | Hold::NotEnabled(_)
             | Hold::ServesAgain => None,
         }
     }

@@ -227,7 +227,7 @@ fn a_replica_that_may_be_promoted_already_is_asked_before_it_is_told_again() {
     };
     assert_eq!(apply(&mut world.state, 6, &command).0, Outcome::Done);
     world.server(6379).up = false;
-    let begun = MonoTime(world.now.0 - crate::observe::repair_delay::SETTLE_MS);
+    let begun = MonoTime(world.now.0 - crate::observe::repair_delay::REPAIR_DELAY_MS);
     world.core = Engine::new(ME, Arc::new(world.state.clone()), begun);
     world.input(GroupsInput::Raft {
         raft_leader: Some(ME),

@@ -288,7 +288,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     world.state.members.insert(me, member);
     world.state.membership = Arc::new(Membership {
         cluster_id: 2,
-        settled: std::iter::once(name()).collect(),
+        enabled: std::iter::once(name()).collect(),
         ..Membership::default()
     });
     let mut group = Group::clone(&before.groups[&name()]);
@@ -309,6 +309,6 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     });
     world.servers.get_mut(&at(6379)).unwrap().up = true;
     world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6380));
-    world.run(2 * crate::observe::repair_delay::SETTLE_MS);
+    world.run(2 * crate::observe::repair_delay::REPAIR_DELAY_MS);
     assert!(world.transcript.contains("6381 SLAVEOF"), "{}", world.transcript);
 }

@@ -1,7 +1,7 @@
 //! A group that was just taken from files, one of which named a former master.
 
 use super::*;
-use crate::observe::repair_delay::{ABSENT_MS, SETTLE_MS};
+use crate::observe::repair_delay::{ABSENT_MS, REPAIR_DELAY_MS};
 
 /// The stale file came first: it names 6379, which is a master of its own, while 6381 follows the true master 6380.
 fn stale() -> World {
@@ -21,7 +21,7 @@ fn stale() -> World {
 fn nothing_is_put_right_before_all_files_had_the_time_to_come() {
     let mut world = stale();
     world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6379));
-    world.run(SETTLE_MS - 100);
+    world.run(REPAIR_DELAY_MS - 100);
     assert_eq!(world.lines(), Vec::<&str>::new());
     world.run(400);
     assert!(world.transcript.contains("6380 SLAVEOF"), "{}", world.transcript);
@@ -31,9 +31,9 @@ fn nothing_is_put_right_before_all_files_had_the_time_to_come() {
 fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
     let mut world = stale();
     // A file moves an address only while the sentinels have not settled it.
-    Arc::make_mut(&mut world.state.membership).settled = Default::default();
+    Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
-    world.run(2 * SETTLE_MS);
+    world.run(2 * REPAIR_DELAY_MS);
     assert_eq!(world.lines(), Vec::<&str>::new());
     let import = Command::Import {
         master: name(),
@@ -45,10 +45,10 @@ fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
         at: WallTime(3),
     };
     assert!(world.commit(&import));
-    assert!(world.commit(&Command::Settle { master: name() }));
+    assert!(world.commit(&Command::EnableFailover { master: name() }));
     world.transcript.clear();
     // A still newer file may be on its way.
-    world.run(SETTLE_MS - 100);
+    world.run(REPAIR_DELAY_MS - 100);
     assert_eq!(world.lines(), Vec::<&str>::new());
     world.run(400);
     assert!(world.transcript.contains("6379 SLAVEOF"), "{}", world.transcript);
@@ -60,9 +60,9 @@ fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
 fn a_master_that_others_follow_is_left_alone_while_only_files_say_that_it_is_none() {
     let mut world = stale();
     world.input(GroupsInput::Peers(BTreeSet::from([OTHER])));
-    world.run(3 * SETTLE_MS);
+    world.run(3 * REPAIR_DELAY_MS);
     world.input(GroupsInput::Peers(BTreeSet::from([OTHER, NodeId(3)])));
-    world.run(ABSENT_MS + 2 * SETTLE_MS);
+    world.run(ABSENT_MS + 2 * REPAIR_DELAY_MS);
     let events: Vec<_> = world.lines().iter().map(|line| line.split(' ').next()).collect();
     assert_eq!(events, [Some("+data-held"); 2]);
     assert!(!world.transcript.contains("SLAVEOF"), "{}", world.transcript);
@@ -71,6 +71,6 @@ fn a_master_that_others_follow_is_left_alone_while_only_files_say_that_it_is_non
     let mut stray = stale();
     stray.input(GroupsInput::Peers(BTreeSet::from([OTHER])));
     stray.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6379));
-    stray.run(SETTLE_MS + 500);
+    stray.run(REPAIR_DELAY_MS + 500);
     assert!(stray.transcript.contains("6380 SLAVEOF"), "{}", stray.transcript);
 }

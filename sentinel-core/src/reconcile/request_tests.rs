@@ -38,7 +38,7 @@ fn state(watchers: &[u64]) -> State {
         state.members.insert(NodeId(n.into()), member);
     }
     let membership = Arc::make_mut(&mut state.membership);
-    (membership.cluster_id, membership.settled) = (1, std::iter::once(name()).collect());
+    (membership.cluster_id, membership.enabled) = (1, std::iter::once(name()).collect());
     state
 }
 
@@ -128,7 +128,7 @@ fn while_nothing_may_be_done_the_answer_is_the_reason() {
     type Change = fn(&mut Membership);
     let cases: [(Change, &str); 4] = [
         (|m| m.cluster_id = 0, "not joined"),
-        (|m| m.settled = Default::default(), "not enabled"),
+        (|m| m.enabled = Default::default(), "not enabled"),
         (
             |m| {
                 m.suspended.insert(name(), 0xabc);

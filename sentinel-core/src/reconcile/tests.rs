@@ -104,7 +104,7 @@ impl World {
         }
         let now = MonoTime(1_000_000);
         // Long ago: what the files of the sentinels know is in the log.
-        let begun = MonoTime(now.0 - crate::observe::repair_delay::SETTLE_MS);
+        let begun = MonoTime(now.0 - crate::observe::repair_delay::REPAIR_DELAY_MS);
         let core = Engine::new(ME, Arc::new(state.clone()), begun);
         let mut world = Self {
             core,

@@ -87,7 +87,7 @@ struct Entries {
 fn founded(cluster_id: u64) -> State {
     let membership = Membership {
         cluster_id,
-        settled: std::iter::once(name()).collect(),
+        enabled: std::iter::once(name()).collect(),
         ..Membership::default()
     };
     State {

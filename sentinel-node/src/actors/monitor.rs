@@ -334,7 +334,7 @@ impl Handler<SayHello> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: SayHello, _: &mut Context<Self>) {
-        match self.core.assignment().is_settled && self.core.facts().connected {
+        match self.core.assignment().is_enabled && self.core.facts().connected {
             true => self.hello = Some(message.0),
             false => self.probe.request(ProbeRequest::Publish(message.0)),
         }

@@ -130,7 +130,7 @@ impl Supervisor {
             self.hush(group, &before);
             topology |= self.reconcile(group);
         }
-        let (was, is) = (&before.membership.settled, &state.membership.settled);
+        let (was, is) = (&before.membership.enabled, &state.membership.enabled);
         for group in is
             .difference(was)
             .chain(was.difference(is))
@@ -398,7 +398,7 @@ impl Supervisor {
             reboot_down_after_ms: group.options.master_reboot_down_after_ms,
             group: Arc::clone(members),
             lineage: Arc::clone(&group.lineage),
-            is_settled: self.state.membership.settled.contains(&group.name),
+            is_enabled: self.state.membership.enabled.contains(&group.name),
             attention: self.attention.get(&group.name).copied().unwrap_or_default(),
             conditions: self.conditions,
         }

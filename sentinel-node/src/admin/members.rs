@@ -28,7 +28,7 @@ pub(super) fn members(snapshot: &ClusterSnapshot) -> model::Members {
 fn name(snapshot: &MasterSnapshot) -> model::MemberName {
     model::MemberName {
         name: snapshot.name.to_string(),
-        settled: snapshot.settled,
+        enabled: snapshot.enabled,
         suspended_for: other_group(snapshot),
         paused: is_paused(snapshot),
         classic_sentinels: snapshot.classic,
@@ -84,7 +84,7 @@ pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: 
         .and_then(|name| name.reason.as_ref())
         .or(snapshot.reason.as_ref());
     match (obstacle, reason) {
-        (Obstacle::Held(Hold::NotSettled(Standstill::Lone | Standstill::NotSettled)), Some(reason)) => {
+        (Obstacle::Held(Hold::NotEnabled(Standstill::Lone | Standstill::NotEnabled)), Some(reason)) => {
             reason.clone()
         }
         _ => obstacle.remedy(master),
@@ -96,7 +96,7 @@ pub(super) fn not_acting(name: Option<&MasterSnapshot>) -> Option<String> {
     let Some(name) = name else {
         return Some("not checked yet".to_owned());
     };
-    match (&name.reason, name.settled, name.suspended_for) {
+    match (&name.reason, name.enabled, name.suspended_for) {
         (Some(reason), _, _) => Some(reason.clone()),
         (None, true, None) => None,
         (None, true, Some(cluster_id)) => Some(format!(

@@ -14,7 +14,7 @@ fn master(name: &str) -> MasterName {
 fn of_name(name: &str) -> MasterSnapshot {
     MasterSnapshot {
         name: master(name),
-        settled: true,
+        enabled: true,
         suspended_for: None,
         classic: 0,
         reason: None,
@@ -102,17 +102,17 @@ fn the_json_is_read_back_as_it_was_written() {
 #[test]
 fn a_name_is_acted_on_or_says_why_not() {
     assert_eq!(not_acting(Some(&of_name("m"))), None);
-    let unsettled = MasterSnapshot {
-        settled: false,
+    let not_enabled = MasterSnapshot {
+        enabled: false,
         ..of_name("m")
     };
     assert_eq!(
-        not_acting(Some(&unsettled)).as_deref(),
+        not_acting(Some(&not_enabled)).as_deref(),
         Some("failover is not enabled yet")
     );
     let explained = MasterSnapshot {
         reason: Some("start the others".to_owned()),
-        ..unsettled
+        ..not_enabled
     };
     assert_eq!(not_acting(Some(&explained)).as_deref(), Some("start the others"));
     assert!(not_acting(None).is_some());
@@ -144,13 +144,13 @@ fn a_node_is_ready_unless_nothing_acts() {
     ill.reason = Some("its data directory is a copy".to_owned());
     assert_eq!(why_nothing_acts(&ill, true), ["its data directory is a copy"]);
 
-    let mut unsettled = acting();
-    for snapshot in &mut unsettled.names {
-        snapshot.settled = false;
+    let mut not_enabled = acting();
+    for snapshot in &mut not_enabled.names {
+        snapshot.enabled = false;
     }
-    unsettled.names[0].reason = Some("1 voter(s), the quorum is 2".to_owned());
+    not_enabled.names[0].reason = Some("1 voter(s), the quorum is 2".to_owned());
     assert_eq!(
-        why_nothing_acts(&unsettled, true),
+        why_nothing_acts(&not_enabled, true),
         ["m: 1 voter(s), the quorum is 2", "n: failover is not enabled yet"]
     );
     assert_eq!(
@@ -172,7 +172,7 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
         failures_tolerated: 0,
         reason: Some(general.to_owned()),
     };
-    lone.names[0].settled = false;
+    lone.names[0].enabled = false;
     lone.names[0].reason = Some(general.to_owned());
     let reasons = why_nothing_acts(&lone, false);
     assert!(
@@ -181,7 +181,7 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
     );
     assert_eq!(reasons[1], general);
     let many = (0..2 * LISTED_NAMES).map(|number| MasterSnapshot {
-        settled: false,
+        enabled: false,
         ..of_name(&format!("m{number}"))
     });
     lone.names = many.collect();

@@ -230,7 +230,7 @@ fn members(page: &mut Page, snapshot: &ClusterSnapshot) {
     family(
         "settled",
         "Failover is enabled for the master, unless it is suspended.",
-        |name| u64::from(name.settled),
+        |name| u64::from(name.enabled),
     );
     family(
         "suspended",

@@ -89,7 +89,8 @@ pub struct MasterSummary {
     /// Phase of the open plan; null = none.
     pub plan_phase: Option<String>,
     /// The group may act on it, unless suspended.
-    pub settled: bool,
+    #[serde(rename = "settled")]
+    pub enabled: bool,
     /// The group that acts on it instead; null = not suspended.
     pub suspended_for: Option<String>,
     /// An operator paused the sentinels for it.
@@ -347,7 +348,8 @@ pub struct MemberName {
     /// Name.
     pub name: String,
     /// The group may act on it, unless suspended.
-    pub settled: bool,
+    #[serde(rename = "settled")]
+    pub enabled: bool,
     /// The group that acts on it instead; null = not suspended.
     pub suspended_for: Option<String>,
     /// An operator paused the sentinels for it.
@@ -363,7 +365,7 @@ impl MemberName {
     /// The group acts on it.
     #[must_use]
     pub fn is_acted_on(&self) -> bool {
-        self.settled && self.suspended_for.is_none() && self.reason.is_none()
+        self.enabled && self.suspended_for.is_none() && self.reason.is_none()
     }
 }
 

@@ -132,7 +132,7 @@ fn summary(
             .plan
             .as_deref()
             .map(|open| plan::phase(&open.phase).to_owned()),
-        settled: name.is_some_and(|name| name.settled),
+        enabled: name.is_some_and(|name| name.enabled),
         suspended_for: name.and_then(members::other_group),
         paused: name.is_some_and(members::is_paused),
         not_acting: members::not_acting(name),

@@ -133,7 +133,7 @@ fn answer(proposal: Proposal) -> Result<u64, ControlError> {
     match proposal {
         Proposal::Yes { index } => Ok(index),
         Proposal::No(Rejection::PlanOpen) => Err(ControlError::InProgress),
-        Proposal::No(why @ (Rejection::NotSettled | Rejection::Dissolved)) => {
+        Proposal::No(why @ (Rejection::NotEnabled | Rejection::Dissolved)) => {
             Err(ControlError::NoMajority(why.to_string()))
         }
         Proposal::No(rejection) => Err(ControlError::Rejected(rejection)),

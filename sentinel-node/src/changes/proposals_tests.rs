@@ -119,9 +119,9 @@ async fn led(raft: &RaftHandle) {
         .unwrap();
 }
 
-async fn settled(handle: &Proposals) {
-    let settle = Command::Settle { master: name() };
-    assert_eq!(handle.change(by(), settle.into()).await, Ok(()));
+async fn enabled(handle: &Proposals) {
+    let enable_failover = Command::EnableFailover { master: name() };
+    assert_eq!(handle.change(by(), enable_failover.into()).await, Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +166,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
         handle.change(by(), failover(name())).await,
         Err(ControlError::NoMajority(_))
     ));
-    settled(&handle).await;
+    enabled(&handle).await;
     assert_eq!(handle.change(by(), failover(name())).await, Ok(()));
     let plan = raft.state().groups[&name()].plan.clone().expect("open");
     assert_eq!(
@@ -228,7 +228,7 @@ async fn the_choice_of_a_forced_failover_comes_from_its_port() {
         at: WallTime(1),
     };
     assert_eq!(handle.change(by(), add.into()).await, Ok(()));
-    settled(&handle).await;
+    enabled(&handle).await;
     let handle = Proposals {
         forced_choice: choosing(me, Some(at(6381))),
         ..handle

@@ -57,7 +57,7 @@ impl Edit {
             pick(was.1, is.1, &committed.1),
         ))];
         // Until failover is enabled, an edit is how an operator corrects the first version.
-        if state.membership.settled.contains(&group.name) {
+        if state.membership.enabled.contains(&group.name) {
             edits.extend((group.address == before.address).then(|| Self::Address(now.address.clone())));
             let odown_quorum = now.options.odown_quorum;
             let is_raised =
@@ -199,7 +199,7 @@ pub(super) async fn corrected_login(
         .get(name)
         .filter(|group| login(&group.options) != own && !state.is_lone())
     else {
-        return (!state.membership.settled.contains(name)).then_some(None);
+        return (!state.membership.enabled.contains(name)).then_some(None);
     };
     let entries = state
         .audit

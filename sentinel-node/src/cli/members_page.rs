@@ -166,7 +166,7 @@ mod tests {
     fn name(name: &str) -> MemberName {
         MemberName {
             name: name.to_owned(),
-            settled: true,
+            enabled: true,
             suspended_for: None,
             paused: false,
             classic_sentinels: 0,
@@ -234,8 +234,8 @@ mod tests {
     fn reasons_stand_below_each_once() {
         let mut members = group();
         members.reason = Some("no majority: start them".to_owned());
-        let unsettled = MemberName {
-            settled: false,
+        let not_enabled = MemberName {
+            enabled: false,
             reason: Some("no majority: start them".to_owned()),
             ..name("n")
         };
@@ -244,7 +244,7 @@ mod tests {
             reason: Some("another group acts on it: stop one".to_owned()),
             ..name("s")
         };
-        members.names.extend([unsettled, suspended]);
+        members.names.extend([not_enabled, suspended]);
         let page = page(&members);
         assert!(!acts(&members));
         for expected in [

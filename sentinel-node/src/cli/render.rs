@@ -103,7 +103,7 @@ fn overview(status: &Status) -> Vec<Vec<String>> {
         rows.push(row([
             &master.name,
             &master.status,
-            settled(master),
+            enabled(master),
             &master.address,
             &master.config_epoch.to_string(),
             &format!("{}/{}", master.replicas_attached, master.replicas),
@@ -114,8 +114,8 @@ fn overview(status: &Status) -> Vec<Vec<String>> {
     rows
 }
 
-fn settled(master: &MasterSummary) -> &'static str {
-    match (master.settled, &master.suspended_for) {
+fn enabled(master: &MasterSummary) -> &'static str {
+    match (master.enabled, &master.suspended_for) {
         (true, None) => "yes",
         (true, Some(_)) => "SUSPENDED",
         (false, _) => "NO",

@@ -24,7 +24,7 @@ pub(super) fn description(view: &NodeView) -> MembersDescription {
 fn name(snapshot: &MasterSnapshot) -> NameDescription {
     NameDescription {
         name: snapshot.name.clone(),
-        settled: snapshot.settled,
+        enabled: snapshot.enabled,
         // Of a pause the reason tells.
         suspended_for: snapshot
             .suspended_for

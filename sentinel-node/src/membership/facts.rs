@@ -46,7 +46,7 @@ pub(super) fn raft_facts(
             committed: status.config.committed,
         },
         unapplied_voters: status.unapplied_voters.clone(),
-        settle_in_log: status.settle_in_log,
+        enable_in_log: status.enable_in_log,
         dissolve_in_log: status.dissolve_in_log,
         has_unapplied_sync: status.has_unapplied_sync,
         leads,
@@ -124,11 +124,11 @@ pub(super) fn reports(view: &NodeView) -> sentinel_core::membership::recovery::R
 /// Supposed masters that stream from another server, while failover is not enabled for them.
 pub(super) fn replicating(view: &NodeView) -> Vec<Input> {
     let state = view.state.load();
-    let unsettled = state
+    let not_enabled = state
         .groups
         .values()
-        .filter(|group| !state.membership.settled.contains(&group.name));
-    let replicating = unsettled.filter_map(|group| {
+        .filter(|group| !state.membership.enabled.contains(&group.name));
+    let replicating = not_enabled.filter_map(|group| {
         let seen = view
             .instance(&group.name, &group.address)
             .filter(|seen| seen.connected && seen.role == ReportedRole::Replica && seen.master_link_up)?;

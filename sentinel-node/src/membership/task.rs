@@ -613,7 +613,7 @@ fn random_cluster_id() -> u64 {
 
 /// Asked once nothing changes any more: a Settle may have come after the core had looked.
 fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
-    if why == LeftBecause::HalfMade && !held.state.membership.settled.is_empty() {
+    if why == LeftBecause::HalfMade && !held.state.membership.enabled.is_empty() {
         return Err("failover is already enabled for a master".to_owned());
     }
     Ok(())

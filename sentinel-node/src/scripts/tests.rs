@@ -91,7 +91,7 @@ fn deployed() -> State {
     apply(&mut state, 2, &replica);
     apply(&mut state, 3, &member);
     let membership = Arc::make_mut(&mut state.membership);
-    (membership.cluster_id, membership.settled) = (1, std::iter::once(m()).collect());
+    (membership.cluster_id, membership.enabled) = (1, std::iter::once(m()).collect());
     state
 }
 

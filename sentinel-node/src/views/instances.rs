@@ -50,8 +50,8 @@ pub(crate) fn may_name(
     stale_reads: StaleReads,
     now: impl FnOnce() -> MonoTime,
 ) -> bool {
-    let is_settled = state.membership.settled.contains(&group.name);
-    if is_settled && is_fresh {
+    let is_enabled = state.membership.enabled.contains(&group.name);
+    if is_enabled && is_fresh {
         return true;
     }
     let instances: BTreeMap<&HostPort, Arc<InstanceView>> = group
@@ -60,7 +60,7 @@ pub(crate) fn may_name(
         .collect();
     let see = |server: &HostPort| instances.get(server).map(|instance| sighting(instance));
     // Until failover is enabled, the address comes from a file that may be out of date.
-    let is_outdated = !is_settled
+    let is_outdated = !is_enabled
         && see(&group.address).is_some_and(|master| {
             master.follows_another(&group.address) && (master.is_linked || stale_reads != StaleReads::Known)
         });

@@ -446,7 +446,7 @@ async fn the_group_is_shown_measured_and_judged() {
     lone.cluster_id = 0;
     lone.members.truncate(1);
     lone.members[0].role = Role::Lone;
-    lone.names[0].settled = false;
+    lone.names[0].enabled = false;
     lone.reason = Some("no other sentinel was met: start the others".to_owned());
     server.view.members.store(Arc::new(lone));
     server.view.freshness.end();
@@ -553,7 +553,7 @@ async fn operators_see_the_group() {
     );
 
     let mut snapshot = members();
-    snapshot.names[0].settled = false;
+    snapshot.names[0].enabled = false;
     snapshot.names[0].reason = Some("1 voter(s): newcomers are being taken in".to_owned());
     server.view.members.store(Arc::new(snapshot));
     let (status, page, _) = binary(address, &["members"], None).await;

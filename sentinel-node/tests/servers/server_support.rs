@@ -77,7 +77,7 @@ pub fn state(index: u64, master: u16) -> Arc<State> {
     };
     let membership = Membership {
         cluster_id: 1,
-        settled: std::iter::once(name("m")).collect(),
+        enabled: std::iter::once(name("m")).collect(),
         ..Membership::default()
     };
     Arc::new(State {
@@ -115,7 +115,7 @@ pub fn members() -> ClusterSnapshot {
         members: (1..=3).map(member).collect(),
         names: vec![MasterSnapshot {
             name: name("m"),
-            settled: true,
+            enabled: true,
             suspended_for: None,
             classic: 0,
             reason: None,

@@ -290,8 +290,8 @@ impl Event {
 
     /// `+settled` (ours): the group of sentinels with this gid may act on the master.
     #[must_use]
-    pub fn settled(master: &MasterName, cluster_id: u64) -> Self {
-        Self::of_cluster_id(EventName::Settled, master, cluster_id)
+    pub fn enabled(master: &MasterName, cluster_id: u64) -> Self {
+        Self::of_cluster_id(EventName::FailoverEnabled, master, cluster_id)
     }
 
     /// `+suspended` and `-suspended` (ours): the gid is that of the other group.

@@ -167,7 +167,7 @@ catalogue! {
     /// Ours: a sentinel that is not of this group watches the same master.
     ForeignSentinel = "+foreign-sentinel" Warning,
     /// Ours: the sentinels of this group may act on the master from now on.
-    Settled = "+settled" Notice,
+    FailoverEnabled = "+settled" Notice,
     /// Ours: another group of sentinels acts on the master, this one does not.
     Suspended = "+suspended" Warning,
     /// Ours: an operator said that this group acts on it again.

@@ -94,7 +94,7 @@ fn events_read_like_the_reference_log() {
 fn events_about_what_a_group_may_do_name_the_group() {
     let cases = [
         (
-            Event::settled(&name(), 0xabc),
+            Event::enabled(&name(), 0xabc),
             "* +settled redis-master-node 0000000000000abc",
         ),
         (

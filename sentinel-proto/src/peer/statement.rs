@@ -83,7 +83,7 @@ pub struct NameStatement {
     /// It watches the name: it probes the servers, and may be counted.
     pub watched: bool,
     /// Its group may act on it.
-    pub settled: bool,
+    pub enabled: bool,
     /// The master's address, as the speaker's file, settings or group has it.
     pub address: HostPort,
     /// Epoch of that address.
@@ -122,7 +122,7 @@ pub struct GroupStatement {
     /// Fingerprint of the raft_leader's key, if it knows one.
     pub raft_leader_key: Option<KeyHash>,
     /// A name is settled in its log, perhaps not committed.
-    pub settle_in_log: bool,
+    pub enable_in_log: bool,
     /// The group was dissolved.
     pub dissolved: bool,
     /// Groups that this one was made anew from.

@@ -44,7 +44,7 @@ pub struct NameDescription {
     /// It.
     pub name: MasterName,
     /// The group may act on it, unless suspended.
-    pub settled: bool,
+    pub enabled: bool,
     /// The group that acts on it instead; `None` = not suspended.
     pub suspended_for: Option<u64>,
     /// Classic sentinels that were heard.
@@ -126,7 +126,7 @@ impl From<&NameDescription> for Frame {
     fn from(name: &NameDescription) -> Self {
         fields([
             ("name", Frame::bulk(name.name.as_str())),
-            ("settled", flag(name.settled)),
+            ("settled", flag(name.enabled)),
             ("suspended-for", text(name.suspended_for.map(cluster_id_text))),
             ("classic-sentinels", Frame::bulk_number(name.classic_sentinels)),
             ("reason", text(name.reason.as_deref())),

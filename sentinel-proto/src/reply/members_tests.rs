@@ -11,10 +11,10 @@ fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn settled() -> NameDescription {
+fn enabled() -> NameDescription {
     NameDescription {
         name: name("m"),
-        settled: true,
+        enabled: true,
         suspended_for: None,
         classic_sentinels: 0,
         reason: None,
@@ -100,7 +100,7 @@ fn group(map: impl Fn(usize) -> String) -> String {
 fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
     let members = MembersDescription {
         cluster_id: Some(255),
-        names: vec![settled()],
+        names: vec![enabled()],
         failures_tolerated: 1,
         reason: None,
         members: vec![leading(), expected()],
@@ -118,7 +118,7 @@ fn a_lone_sentinel_and_a_suspended_name_say_why() {
         suspended_for: Some(0xdead_beef),
         classic_sentinels: 3,
         reason: Some("another group acts on it".to_owned()),
-        ..settled()
+        ..enabled()
     };
     let members = MembersDescription {
         cluster_id: None,

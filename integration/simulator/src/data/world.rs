@@ -641,7 +641,7 @@ impl World {
                 reboot_down_after_ms: group.options.master_reboot_down_after_ms,
                 group: Arc::clone(&members),
                 lineage: Arc::clone(&group.lineage),
-                is_settled: true,
+                is_enabled: true,
                 attention: memory.attention,
                 conditions: Conditions {
                     in_tilt: memory.in_tilt,
@@ -765,7 +765,7 @@ fn first_state(
         replicas: known.map(|instance| servers.address_of(instance)).collect(),
         at: WallTime(1),
     };
-    let settle = Command::Settle {
+    let settle = Command::EnableFailover {
         master: master.clone(),
     };
     let mut state = State::default();

@@ -8,12 +8,12 @@ use sentinel_proto::types::MasterName;
 
 use super::Actor;
 
-pub(super) fn acting(settled: &BTreeMap<u64, Vec<MasterName>>, actors: &[Actor]) -> Result<(), String> {
-    let unsettled = actors.iter().find(|actor| {
-        let names = settled.get(&actor.cluster_id);
+pub(super) fn acting(enabled: &BTreeMap<u64, Vec<MasterName>>, actors: &[Actor]) -> Result<(), String> {
+    let not_enabled = actors.iter().find(|actor| {
+        let names = enabled.get(&actor.cluster_id);
         !names.is_some_and(|names| names.iter().any(|n| n.as_str() == format!("name{}", actor.name)))
     });
-    match unsettled {
+    match not_enabled {
         Some(actor) => Err(format!(
             "n{} acts on name {} without Settle of group {:x}",
             actor.node,

@@ -10,10 +10,10 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
         return Ok(());
     }
     let (before, after) = (&applied.before.membership, &applied.after.membership);
-    if before.settled.difference(&after.settled).next().is_some() {
+    if before.enabled.difference(&after.enabled).next().is_some() {
         return Err("a Settle was taken back".to_owned());
     }
-    if before.dissolved.is_none() && after.dissolved.is_some() && !before.settled.is_empty() {
+    if before.dissolved.is_none() && after.dissolved.is_some() && !before.enabled.is_empty() {
         return Err("Dissolve after Settle".to_owned());
     }
     if before.dissolved.is_some() && (before != after || applied.before.groups != applied.after.groups) {

@@ -24,7 +24,7 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
             ));
         }
         let moved = group.address != known.address && group.config_epoch == known.config_epoch;
-        if moved && before.membership.settled.contains(name) {
+        if moved && before.membership.enabled.contains(name) {
             return Err(format!("two addresses of {name} in one config epoch"));
         }
     }

@@ -10,7 +10,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 /// A raft_leader proposes to settle a name.
 #[derive(Debug)]
-pub(crate) struct Settles {
+pub(crate) struct Enables {
     pub(crate) master: MasterName,
     /// Of the group, as the raft_leader has it.
     pub(crate) config_epoch: u64,
@@ -18,7 +18,7 @@ pub(crate) struct Settles {
     pub(crate) members: BTreeSet<NodeId>,
 }
 
-impl Settles {
+impl Enables {
     /// `None`: something committed is not applied there yet. It comes before the Settle, and may be the very file.
     pub(crate) fn new<'a>(
         raft: &RaftFacts,

@@ -17,7 +17,7 @@ pub(super) fn applied(applied: &Applied) -> Result<(), String> {
         |state: &sentinel_core::commit::State| state.groups.get(master).map(|group| group.address.clone());
     // A removed master has no address to move. A newcomer's file may add it again.
     let moved = address(&applied.before).is_some_and(|before| Some(before) != address(&applied.after));
-    if moved && applied.before.membership.settled.contains(master) {
+    if moved && applied.before.membership.enabled.contains(master) {
         return Err(format!("a newcomer moved the address of {master} after Settle"));
     }
     Ok(())

@@ -14,7 +14,7 @@ pub(crate) struct MajorityKept {
     /// By group: the last committed configuration.
     votes: BTreeMap<u64, (u64, Votes)>,
     left: BTreeMap<u64, BTreeSet<NodeId>>,
-    settled: BTreeSet<u64>,
+    enabled: BTreeSet<u64>,
     wiped: BTreeSet<NodeId>,
 }
 
@@ -26,8 +26,8 @@ impl MajorityKept {
                 *last = (applied.index, votes.clone());
             }
         }
-        if !applied.after.membership.settled.is_empty() {
-            self.settled.insert(applied.cluster_id);
+        if !applied.after.membership.enabled.is_empty() {
+            self.enabled.insert(applied.cluster_id);
         }
     }
 
@@ -46,7 +46,7 @@ impl MajorityKept {
 
     /// At the end of a history: `is_there` = the disk that has this raft id in this group still exists.
     pub(crate) fn check(&self, is_there: impl Fn(u64, NodeId) -> bool) -> Result<(), String> {
-        for cluster_id in &self.settled {
+        for cluster_id in &self.enabled {
             let (Some(votes), Some(left)) = (self.votes(*cluster_id), self.left.get(cluster_id)) else {
                 continue;
             };

@@ -34,13 +34,13 @@ pub(crate) struct Invariants {
     one_log: one_log::OneLog,
     nothing_lost: nothing_lost::NothingLost,
     majority_kept: majority_kept::MajorityKept,
-    one_settles: one_enables::OneSettles,
+    one_settles: one_enables::OneEnables,
     order: precedence::OrderOfGroups,
     one_acts: one_acts::OneActs,
     pub(crate) succession: succession::Succession,
     pub(crate) merged: merged::Merged,
     /// Names that each group has settled.
-    settled: BTreeMap<u64, Vec<MasterName>>,
+    enabled: BTreeMap<u64, Vec<MasterName>>,
     broken: Option<String>,
 }
 
@@ -88,7 +88,7 @@ impl Invariants {
                 self.check(result);
             }
             Note::Deserts(cluster_id) => self.check(self.succession.deserts(cluster_id)),
-            Note::Settles(_) | Note::Promotes(_) => {}
+            Note::Enables(_) | Note::Promotes(_) => {}
             Note::Broken(what) => self.check(Err(format!("{what} (n{node})"))),
         }
     }
@@ -114,17 +114,17 @@ impl Invariants {
         }
         self.nothing_lost.applied(applied);
         self.majority_kept.applied(applied);
-        let new: Vec<MasterName> = newly_settled(applied);
+        let new: Vec<MasterName> = newly_enabled(applied);
         if !new.is_empty() {
-            let settled = self.settled.entry(applied.cluster_id).or_default();
-            settled.extend(new.iter().cloned());
+            let enabled = self.enabled.entry(applied.cluster_id).or_default();
+            enabled.extend(new.iter().cloned());
         }
         let based = matches!(applied.entry.payload, Payload::Base(_));
         for name in new.iter().filter(|_| !based) {
-            let result = self.one_settles.settled(name, applied.cluster_id, schedule);
+            let result = self.one_settles.enabled(name, applied.cluster_id, schedule);
             self.check(result);
         }
-        let result = self.order.applied(applied, &self.settled);
+        let result = self.order.applied(applied, &self.enabled);
         self.check(result);
         self.check(epochs::applied(applied));
         self.check(fixed_address::applied(applied));
@@ -138,15 +138,15 @@ impl Invariants {
         actors: &[Actor],
         hear: impl Fn(&Actor, &Actor) -> bool,
     ) -> bool {
-        let result = acts_when_enabled::acting(&self.settled, actors);
+        let result = acts_when_enabled::acting(&self.enabled, actors);
         self.check(result);
         let (side_by_side, result) = self.one_acts.acting(now, actors, hear);
         self.check(result);
         side_by_side
     }
 
-    pub(crate) fn has_settled(&self, cluster_id: u64) -> bool {
-        self.settled.contains_key(&cluster_id)
+    pub(crate) fn has_enabled(&self, cluster_id: u64) -> bool {
+        self.enabled.contains_key(&cluster_id)
     }
 
     pub(crate) fn majority(&self) -> &majority_kept::MajorityKept {
@@ -154,10 +154,10 @@ impl Invariants {
     }
 }
 
-fn newly_settled(applied: &Applied) -> Vec<MasterName> {
+fn newly_enabled(applied: &Applied) -> Vec<MasterName> {
     let (before, after) = (
-        &applied.before.membership.settled,
-        &applied.after.membership.settled,
+        &applied.before.membership.enabled,
+        &applied.after.membership.enabled,
     );
     after.difference(before).cloned().collect()
 }
@@ -171,10 +171,14 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
         _ => None,
     };
     match (command, rejected) {
-        (Command::Settle { .. }, None) => coverage.note("settle applied"),
-        (Command::Settle { .. }, Some(Rejection::Dissolved)) => coverage.note("settle rejected: dissolved"),
+        (Command::EnableFailover { .. }, None) => coverage.note("settle applied"),
+        (Command::EnableFailover { .. }, Some(Rejection::Dissolved)) => {
+            coverage.note("settle rejected: dissolved")
+        }
         (Command::Dissolve { .. }, None) => coverage.note("dissolve applied"),
-        (Command::Dissolve { .. }, Some(Rejection::Settled)) => coverage.note("dissolve rejected: settled"),
+        (Command::Dissolve { .. }, Some(Rejection::FailoverEnabled)) => {
+            coverage.note("dissolve rejected: settled")
+        }
         (Command::Suspend { .. }, None) => coverage.note("suspend applied"),
         (Command::Merge(step), None) => merge_notes(step).for_each(|note| coverage.note(note)),
         (Command::Claim { .. }, None) => coverage.note("claim applied"),

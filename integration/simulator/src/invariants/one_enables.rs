@@ -9,12 +9,12 @@ use sentinel_proto::types::MasterName;
 use crate::schedule::{Kind, Schedule};
 
 #[derive(Debug, Default)]
-pub(crate) struct OneSettles {
+pub(crate) struct OneEnables {
     by: BTreeMap<MasterName, u64>,
 }
 
-impl OneSettles {
-    pub(crate) fn settled(
+impl OneEnables {
+    pub(crate) fn enabled(
         &mut self,
         name: &MasterName,
         cluster_id: u64,

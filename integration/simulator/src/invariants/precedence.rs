@@ -23,14 +23,14 @@ impl OrderOfGroups {
     pub(crate) fn applied(
         &self,
         applied: &Applied,
-        settled: &BTreeMap<u64, Vec<MasterName>>,
+        enabled: &BTreeMap<u64, Vec<MasterName>>,
     ) -> Result<(), String> {
         let Payload::Command(command) = &applied.entry.payload else {
             return Ok(());
         };
-        let (other, settled_there) = match command {
+        let (other, enabled_there) = match command {
             Command::Suspend { other, .. } => (*other, false),
-            Command::Dissolve { into } => (*into, settled.contains_key(into)),
+            Command::Dissolve { into } => (*into, enabled.contains_key(into)),
             _ => return Ok(()),
         };
         let slot = |cluster_id: u64| self.ranks.get(&cluster_id).map(|rank| (*rank, cluster_id));
@@ -39,7 +39,7 @@ impl OrderOfGroups {
             (Some(other), Some(own)) => other >= own,
             _ => false,
         };
-        if applies && yields_wrongly && !settled_there {
+        if applies && yields_wrongly && !enabled_there {
             return Err(format!(
                 "group {:x} yields to {:x}, which goes after it",
                 applied.cluster_id >> 48,

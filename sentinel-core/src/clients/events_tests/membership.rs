@@ -100,7 +100,7 @@ fn a_sentinel_that_is_gone_is_said_for_each_name_that_both_watched() {
 fn what_may_be_acted_on_is_said() {
     let mut t = two_names();
     t.apply(&watching(1, 16379, &["second"])).fresh();
-    t.apply(&Command::Settle { master: second() })
+    t.apply(&Command::EnableFailover { master: second() })
         .apply(&Command::Suspend {
             master: second(),
             other: 0xdef,
@@ -137,7 +137,7 @@ fn in_another_group_only_the_difference_is_news() {
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379";
     assert_lines(&lines_of(&going_over), golden);
     // The first state that is shown may be that after any entry.
-    let changes = [Change::Settled(name())];
+    let changes = [Change::FailoverEnabled(name())];
     let entry = of_entry(&changes, seen(&lone, lone_me), seen(&group, EXECUTOR));
     assert_eq!(entry, going_over);
     // The same sentinels in a third group, under other identities, and a master that moved meanwhile.

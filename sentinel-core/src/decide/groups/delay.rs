@@ -21,7 +21,7 @@ pub enum Hold {
     /// Not in touch with a Raft majority.
     NoMajority,
     /// The sentinels may not act on this name.
-    NotSettled(Standstill),
+    NotEnabled(Standstill),
     /// These servers are away, and may come back with more than any candidate holds (`data-grace`).
     Awaiting(Vec<HostPort>),
     /// Another sentinel, which sees a candidate where this one sees none, holds it: for what is away, or for a witness.
@@ -35,7 +35,7 @@ pub enum Hold {
     /// Somebody works on this replica, and no other one can be promoted.
     ReplicaRests(HostPort),
     /// This replica says that it is a master, and the file of another sentinel may yet say so, too.
-    Unsettled(HostPort),
+    NotEnabled(HostPort),
     /// Under `durability sync`, no candidate can be proved to have every confirmed write.
     Unproven(crate::model::durability::Blocker),
 }
@@ -51,7 +51,7 @@ impl fmt::Display for Hold {
             Self::Unproven(blocker) => blocker.fmt(f),
             Self::Backoff => f.write_str("waiting before the next attempt"),
             Self::NoMajority => f.write_str("no Raft majority"),
-            Self::NotSettled(why) => why.fmt(f),
+            Self::NotEnabled(why) => why.fmt(f),
             Self::Awaiting(servers) => {
                 f.write_str("waiting for unreachable servers that may hold more data than any candidate:")?;
                 servers.iter().try_for_each(|server| write!(f, " {server}"))
@@ -68,7 +68,7 @@ impl fmt::Display for Hold {
             Self::ServesAgain => f.write_str(
                 "the master reports that it is a replica; it has the most data, so it is being promoted again",
             ),
-            Self::Unsettled(replica) => {
+            Self::NotEnabled(replica) => {
                 write!(
                     f,
                     "replica {replica} is a master: waiting for the other sentinels' configuration"

@@ -25,7 +25,7 @@ use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::observe::delegation::{best_sighted, counts, watches_here};
-use crate::observe::repair_delay::{Presence, is_followed, settled_at};
+use crate::observe::repair_delay::{Presence, enabled_at, is_followed};
 use crate::time::MonoTime;
 
 /// How long to wait for the fresh report of a replica that seems reachable before going on without it.
@@ -103,7 +103,7 @@ pub(crate) fn consider(
 fn is_bar(hold: &Hold) -> bool {
     matches!(
         hold,
-        Hold::NotSettled(_) | Hold::NoMajority | Hold::ByHand | Hold::MasterRests
+        Hold::NotEnabled(_) | Hold::NoMajority | Hold::ByHand | Hold::MasterRests
     )
 }
 
@@ -120,7 +120,7 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
             })
     };
     match standstill(&core.state, &group.name) {
-        Some(why) => Some(Some(Hold::NotSettled(why))),
+        Some(why) => Some(Some(Hold::NotEnabled(why))),
         None if group.plan.is_some() => Some(None),
         None if !group.options.auto_failover && !restores() => Some(Some(Hold::ByHand)),
         None if group.downtime(&group.address, wall).is_some() && !restores() => {
@@ -311,9 +311,9 @@ pub(crate) fn decide(
     };
     if let Some(master) = replicas.iter().find(is_master) {
         let followed = is_followed(&master.address, replicas.iter().copied());
-        let settled = settled_at(group, observations.config_since, council.presence, followed);
-        if settled.is_some_and(|at| at > now) {
-            return Err(Hold::Unsettled(master.address.clone()));
+        let enabled = enabled_at(group, observations.config_since, council.presence, followed);
+        if enabled.is_some_and(|at| at > now) {
+            return Err(Hold::NotEnabled(master.address.clone()));
         }
     }
     heed_witnesses(group, observations, council, odown_since, now)?;

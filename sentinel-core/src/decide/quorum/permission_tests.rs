@@ -77,7 +77,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
             if observations.odown.since().is_some() {
                 assert_eq!(
                     observations.hold,
-                    why.map(Hold::NotSettled),
+                    why.map(Hold::NotEnabled),
                     "{membership:?} {watchers:?}"
                 );
             }
@@ -172,24 +172,24 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
     (0..5).for_each(|_| world.pass(1_000));
     assert!(world.opened().is_empty());
     let observations = &world.core.groups()[&name()];
-    assert_eq!(observations.hold, Some(Hold::NotSettled(Standstill::Lone)));
+    assert_eq!(observations.hold, Some(Hold::NotEnabled(Standstill::Lone)));
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 1/1"]);
 }
 
 #[test]
 fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes() {
     let mut world = World::new();
-    Arc::make_mut(&mut world.state.membership).settled = Default::default();
+    Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.everybody_sees_it_down();
     let hold = |world: &World| world.core.groups()[&name()].hold.clone();
-    assert_eq!(hold(&world), Some(Hold::NotSettled(Standstill::NotSettled)));
-    apply(&mut world.state, 6, &Command::Settle { master: name() });
+    assert_eq!(hold(&world), Some(Hold::NotEnabled(Standstill::NotEnabled)));
+    apply(&mut world.state, 6, &Command::EnableFailover { master: name() });
     let mut follower = World::new();
     follower.input(GroupsInput::Raft {
         raft_leader: Some(NodeId(2)),
         has_majority: true,
     });
-    Arc::make_mut(&mut follower.state.membership).settled = Default::default();
+    Arc::make_mut(&mut follower.state.membership).enabled = Default::default();
     follower.everybody_sees_it_down();
     follower.state = world.state.clone();
     follower.adopt();
@@ -209,7 +209,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
     };
     apply(&mut world.state, 8, &suspend);
     world.adopt();
-    assert_eq!(hold(&world), Some(Hold::NotSettled(Standstill::Suspended(9))));
+    assert_eq!(hold(&world), Some(Hold::NotEnabled(Standstill::Suspended(9))));
     apply(&mut world.state, 9, &Command::Resume { master: name() });
     world.adopt();
     assert_eq!(hold(&world), None);
@@ -223,7 +223,7 @@ fn a_dissolved_group_records_nothing_any_more() {
     world.input(GroupsInput::Listed(name(), at(6379), vec![at(6399)].into()));
     (0..5).for_each(|_| world.pass(1_000));
     assert_eq!(world.proposals(), Vec::<&Command>::new());
-    let (outcome, _) = apply(&mut world.state, 6, &Command::Settle { master: name() });
+    let (outcome, _) = apply(&mut world.state, 6, &Command::EnableFailover { master: name() });
     assert_eq!(outcome, Outcome::Rejected(Rejection::Dissolved));
 }
 
@@ -244,7 +244,7 @@ fn in_another_group_facts_stay_and_opinions_go() {
         world.state.members.insert(me, member);
         world.state.membership = Arc::new(Membership {
             cluster_id: 2,
-            settled: std::iter::once(name()).collect(),
+            enabled: std::iter::once(name()).collect(),
             ..Membership::default()
         });
         let mut group = Group::clone(&world.state.groups[&name()]);

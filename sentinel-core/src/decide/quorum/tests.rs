@@ -381,9 +381,12 @@ fn a_replica_that_is_a_master_holds_a_new_group_back() {
     world.see_master_down();
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::Unsettled(at(6380))));
+    assert_eq!(
+        world.core.groups()[&name()].hold,
+        Some(Hold::NotEnabled(at(6380)))
+    );
     for _ in 0..10 {
-        world.pass(crate::observe::repair_delay::SETTLE_MS / 10);
+        world.pass(crate::observe::repair_delay::REPAIR_DELAY_MS / 10);
     }
     world.see(6380, |f| f.report.as_mut().unwrap().role = ReportedRole::Master);
     world.see(6381, |_| {});
@@ -420,7 +423,10 @@ fn a_replica_that_the_master_itself_follows_needs_no_other_file() {
         f.sdown_since = Some(now);
     });
     world.hear(2, |_| {});
-    assert_ne!(world.core.groups()[&name()].hold, Some(Hold::Unsettled(at(6380))));
+    assert_ne!(
+        world.core.groups()[&name()].hold,
+        Some(Hold::NotEnabled(at(6380)))
+    );
     assert_eq!(
         world.proposals().len(),
         1,

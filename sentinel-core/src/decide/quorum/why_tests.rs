@@ -132,7 +132,7 @@ fn each_obstacle_is_named_before_the_master_dies() {
     let cases: [(&str, Cause); 8] = [
         ("lone", |w| w.amend(|s| s.membership = Arc::default())),
         ("not-settled", |w| {
-            w.amend(|s| Arc::make_mut(&mut s.membership).settled = Default::default())
+            w.amend(|s| Arc::make_mut(&mut s.membership).enabled = Default::default())
         }),
         ("suspended", |w| {
             w.amend(|s| Arc::make_mut(&mut s.membership).suspended.extend([(name(), 9)]))
@@ -227,11 +227,11 @@ fn every_standstill_has_a_name_and_a_remedy() {
     let all = [
         Standstill::Lone,
         Standstill::Dissolved(1),
-        Standstill::NotSettled,
+        Standstill::NotEnabled,
         Standstill::Suspended(1),
         Standstill::Paused,
     ];
-    let named: BTreeSet<&str> = all.map(|why| Obstacle::Held(Hold::NotSettled(why)).name()).into();
+    let named: BTreeSet<&str> = all.map(|why| Obstacle::Held(Hold::NotEnabled(why)).name()).into();
     assert_eq!(named.len(), all.len());
 }
 

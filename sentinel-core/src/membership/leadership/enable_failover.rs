@@ -30,9 +30,9 @@ struct Rival {
     waited_at: MonoTime,
 }
 
-/// The waits that precede `Settle`.
+/// The waits that precede `EnableFailover`.
 #[derive(Debug, Default)]
-pub(super) struct Settling {
+pub(super) struct EnableWaits {
     disturbed_at: BTreeMap<MasterName, MonoTime>,
     /// When each master's present run of disturbances by outsiders began, and when the last one was.
     outsiders: BTreeMap<MasterName, (MonoTime, MonoTime)>,
@@ -41,7 +41,7 @@ pub(super) struct Settling {
     importing_since: BTreeMap<NodeId, MonoTime>,
 }
 
-impl Settling {
+impl EnableWaits {
     pub(super) fn step(
         &mut self,
         known: &Knowledge,
@@ -50,7 +50,7 @@ impl Settling {
         out: &mut Output<'_>,
     ) {
         let (groups, now) = (&known.raft.state.groups, out.now);
-        let is_waiting = |name: &MasterName| groups.contains_key(name) && !known.is_settled(name);
+        let is_waiting = |name: &MasterName| groups.contains_key(name) && !known.is_enabled(name);
         self.disturbed_at.retain(|name, _| is_waiting(name));
         self.outsiders
             .retain(|name, (_, last)| is_waiting(name) && now.ms_since(*last) < QUIET_MS);
@@ -60,10 +60,13 @@ impl Settling {
         for node in &reports.not_imported {
             self.importing_since.entry(*node).or_insert(now);
         }
-        for group in groups.values().filter(|group| !known.is_settled(&group.name)) {
+        for group in groups.values().filter(|group| !known.is_enabled(&group.name)) {
             let master = group.name.clone();
             match self.check(known, absences, group, reports, now) {
-                Ok(()) => out.propose(Topic::Settle(master.clone()), vec![Command::Settle { master }]),
+                Ok(()) => out.propose(
+                    Topic::EnableFailover(master.clone()),
+                    vec![Command::EnableFailover { master }],
+                ),
                 Err(reason) => drop(out.reasons.insert(Some(master), reason)),
             }
         }
@@ -82,7 +85,7 @@ impl Settling {
         let quiet = self.check_quiet(known, name, report, reports, now);
         // Replaced sentinels remain as learners for a while, and must not keep an established cluster from adding a master.
         let is_retired = |node: &NodeId| {
-            raft.settle_in_log && !raft.config.is_voter(*node) && absences.since(*node).is_some()
+            raft.enable_in_log && !raft.config.is_voter(*node) && absences.since(*node).is_some()
         };
         let watchers: BTreeSet<NodeId> = raft
             .state
@@ -115,7 +118,7 @@ impl Settling {
                 .is_some_and(|since| now.ms_since(*since) < ABSENT_MS)
         };
         let importing: Vec<&NodeId> = connected.iter().filter(is_importing).collect();
-        if !importing.is_empty() && !known.mutants.has(Mutant::SettleUnread) {
+        if !importing.is_empty() && !known.mutants.has(Mutant::EnableUnread) {
             return Err(Reason::LinesUnread(known.addresses(importing.into_iter())));
         }
         self.check_rival(known, group, expected, now)?;
@@ -123,7 +126,7 @@ impl Settling {
     }
 
     /// Waits for expected sentinels while two servers report the master role. Their files may name the other one, and after
-    /// `Settle` no file changes the master.
+    /// `EnableFailover` no file changes the master.
     fn check_rival(
         &mut self,
         known: &Knowledge,
@@ -165,7 +168,7 @@ impl Settling {
         reports: &Reports,
         now: MonoTime,
     ) -> Result<(), Reason> {
-        let listens = !known.mutants.has(Mutant::SettleDeaf);
+        let listens = !known.mutants.has(Mutant::EnableDeaf);
         let others = || {
             reports
                 .clusters
@@ -173,7 +176,7 @@ impl Settling {
                 .filter_map(|other| Some((other.cluster_id, *other.names.get(name)?)))
         };
         let manager = others()
-            .find(|(_, is_settled)| *is_settled)
+            .find(|(_, is_enabled)| *is_enabled)
             .map(|(cluster_id, _)| cluster_id);
         let is_managed = listens && (report.hears_other_cluster || manager.is_some());
         let awaits_outsider = (report.has_outsider || others().next().is_some()) && {
@@ -238,7 +241,7 @@ fn outsiders<'a>(
         all.retain(|key, at| !answers(key) && known.names.same(at, address) != Some(true));
     }
     all.into_keys()
-        .filter(|_| !known.mutants.has(Mutant::SettleDeaf))
+        .filter(|_| !known.mutants.has(Mutant::EnableDeaf))
         .collect()
 }
 
@@ -250,7 +253,7 @@ fn check_odown_quorum(
     report: &MasterReport,
 ) -> Result<(), Reason> {
     let hears =
-        |node: &&NodeId| report.hear_themselves.contains(node) || known.mutants.has(Mutant::SettleUnheard);
+        |node: &&NodeId| report.hear_themselves.contains(node) || known.mutants.has(Mutant::EnableUnheard);
     let (have, needed) = (
         connected.iter().filter(hears).count(),
         usize::try_from(odown_quorum).unwrap_or(usize::MAX),

@@ -16,14 +16,14 @@ use super::presence::Absences;
 use super::types::{RaftFacts, Topic};
 use crate::commit::Command;
 use crate::time::MonoTime;
-use enable_failover::Settling;
+use enable_failover::EnableWaits;
 use reports::Reports;
 
 /// The state that only the Raft leader has.
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     stepped_at: MonoTime,
-    settling: Settling,
+    enable_waits: EnableWaits,
     resumption: precedence::Resumption,
     merging: merging::Merging,
 }
@@ -50,7 +50,7 @@ impl Leader {
         self.resumption.step(known, &reports, out);
         self.merging.step(known, out);
         reconfigure::step(known, absences, &reports, out);
-        self.settling.step(known, absences, &reports, out);
+        self.enable_waits.step(known, absences, &reports, out);
         raise_log_version(known, &reports, out);
         confirm_sync(&known.raft, out);
     }

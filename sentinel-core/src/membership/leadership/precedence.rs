@@ -14,14 +14,14 @@ use crate::membership::types::Topic;
 /// R6: a cluster with nothing settled merges into one that is settled or has precedence. Returns whether it is doing so.
 pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) -> bool {
     let raft = &known.raft;
-    if raft.settle_in_log && !known.mutants.has(Mutant::DissolveSettled) {
+    if raft.enable_in_log && !known.mutants.has(Mutant::DissolveEnabled) {
         return false;
     }
     let target = reports.clusters.iter().find(|other| {
-        let is_settled = other.names.values().any(|settled| *settled) && !raft.settle_in_log;
+        let is_enabled = other.names.values().any(|enabled| *enabled) && !raft.enable_in_log;
         // If no member could join the other cluster, the same nodes would bootstrap and dissolve forever.
         let is_joinable = other.joinable || known.mutants.has(Mutant::YieldsInVain);
-        is_joinable && shares_a_master(known, other) && (is_settled || has_precedence(known, other))
+        is_joinable && shares_a_master(known, other) && (is_enabled || has_precedence(known, other))
     });
     if let Some(other) = target {
         out.propose(
@@ -46,7 +46,7 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
             .get(*name)
             .is_none_or(|held| *held == FOR_MERGE)
     };
-    for master in membership.settled.iter().filter(is_active) {
+    for master in membership.enabled.iter().filter(is_active) {
         if let Some(other) = manager(known, reports, master) {
             let command = Command::Suspend {
                 master: master.clone(),

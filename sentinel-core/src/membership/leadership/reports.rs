@@ -63,7 +63,7 @@ impl Reports {
         // While the cluster forms, only the Raft leader knows whom it has refused.
         let is_unrelated = |other: &MetGroup| {
             let mut statements = known.peers.statements();
-            !raft.settle_in_log
+            !raft.enable_in_log
                 && statements.any(|statement| {
                     statement.cluster_id == other.cluster_id && known.is_other_deployment(statement, now)
                 })
@@ -96,7 +96,7 @@ impl Reports {
         if let Some(cluster) = statement.group.as_ref().filter(|_| counts) {
             self.clusters.extend(cluster.met.iter().cloned());
         }
-        for (name, about) in statement.names.iter().filter(|(name, _)| !known.is_settled(name)) {
+        for (name, about) in statement.names.iter().filter(|(name, _)| !known.is_enabled(name)) {
             let report = self.masters.entry(name.clone()).or_default();
             if counts {
                 report.has_outsider |= about.meets_lone;

@@ -75,7 +75,7 @@ impl Unjoined {
             .is_some_and(|at| now.ms_since(at) < HEARD_MS);
         let listens = !known.mutants.has(Mutant::FoundBesideGroup);
         if may_only_join(&known.raft.left)
-            || listens && (has_survivor || hears_of_a_settled_cluster(known, now))
+            || listens && (has_survivor || hears_of_an_enabled_cluster(known, now))
         {
             return None;
         }
@@ -106,12 +106,12 @@ impl Unjoined {
 }
 
 /// A cluster that may have enabled failover is waited for as long as it is there, unless it has turned out to be another deployment.
-fn hears_of_a_settled_cluster(known: &Knowledge, now: MonoTime) -> bool {
+fn hears_of_an_enabled_cluster(known: &Knowledge, now: MonoTime) -> bool {
     let may_act = |statement: &Statement| {
         statement
             .group
             .as_ref()
-            .is_some_and(|cluster| cluster.settle_in_log)
+            .is_some_and(|cluster| cluster.enable_in_log)
             && !known.refusals.is_refused_by(statement.cluster_id, now)
             || statement.cluster_id == 0
                 && statement
@@ -122,7 +122,7 @@ fn hears_of_a_settled_cluster(known: &Knowledge, now: MonoTime) -> bool {
     known
         .hellos
         .senders()
-        .any(|(_, _, sender)| sender.is_settled && sender.is_shared)
+        .any(|(_, _, sender)| sender.is_enabled && sender.is_shared)
         || known
             .trusted(now)
             .any(|(key, peer)| may_act(&peer.statement) && known.is_related(key, peer))
@@ -134,7 +134,7 @@ fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
         statement
             .names
             .iter()
-            .any(|(name, about)| about.settled && known.watches(name))
+            .any(|(name, about)| about.enabled && known.watches(name))
     };
     known
         .hellos

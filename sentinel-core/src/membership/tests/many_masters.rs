@@ -90,7 +90,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
     let mut node = crowded();
     let state = Arc::make_mut(&mut node.core.known.raft.state);
     for master in state.groups.keys().cloned().collect::<Vec<_>>() {
-        Arc::make_mut(&mut state.membership).settled.insert(master);
+        Arc::make_mut(&mut state.membership).enabled.insert(master);
     }
     node.core.reasons.clear();
     let rests = [(); 6].map(|()| {
@@ -100,7 +100,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
     assert_eq!(rests, [false, true, true, true, false, true]);
     assert_eq!(node.core.rest_after_news_ms(), Some(10));
     spoken_of(&mut node);
-    node.now = node.now.plus(HELLO_SETTLED_MS);
+    node.now = node.now.plus(HELLO_WHEN_ENABLED_MS);
     node.tell(Input::Hellos);
     assert!(spoken_of(&mut node).len() > NAMES / 2);
     let mut led_by_nobody = node.core.known.raft.clone();
@@ -128,7 +128,7 @@ fn what_is_shown_after_a_resting_tick_is_what_a_look_at_all_names_shows() {
     let mut node = crowded();
     node.meet(6, true, said(6, 50));
     let before = node.core.snapshot(node.now);
-    node.now = node.now.plus(HELLO_SETTLED_MS);
+    node.now = node.now.plus(HELLO_WHEN_ENABLED_MS);
     let again = node.core.shown_again(&before, node.now);
     assert_ne!(again, before, "the members' times go on");
     assert_eq!(again, node.core.snapshot(node.now));

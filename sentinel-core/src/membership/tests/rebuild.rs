@@ -20,11 +20,11 @@ fn is_made_anew(node: &Node) -> bool {
 fn deposed() -> Node {
     let mut node = Node::leading(&[3]);
     let mut state = State::clone(&node.core.raft().state);
-    Arc::make_mut(&mut state.membership).settled.insert(name());
+    Arc::make_mut(&mut state.membership).enabled.insert(name());
     let raft = RaftFacts {
         leads: false,
         raft_leader: None,
-        settle_in_log: true,
+        enable_in_log: true,
         state: Arc::new(state),
         ..node.core.raft().clone()
     };

@@ -5,13 +5,13 @@ use sentinel_proto::peer::MetGroup;
 use super::*;
 
 /// What number 3, a member of group 50, says when it met that group.
-fn met(cluster_id: u64, settled: bool) -> Statement {
+fn met(cluster_id: u64, enabled: bool) -> Statement {
     let mut statement = said(3, 50);
     if let Some(group) = &mut statement.group {
         group.met = vec![MetGroup {
             rank: cluster_id,
             cluster_id,
-            names: BTreeMap::from([(name(), settled)]),
+            names: BTreeMap::from([(name(), enabled)]),
             joinable: true,
         }];
     }
@@ -23,12 +23,12 @@ fn proposes(node: &Node, topic: &Topic) -> bool {
     effects.any(|effect| matches!(effect, Effect::Propose(t, _) if t == topic))
 }
 
-fn settle(node: &mut Node) {
+fn enable_failover(node: &mut Node) {
     let mut state = State::clone(&node.core.raft().state);
-    apply(&mut state, 10, &Command::Settle { master: name() });
+    apply(&mut state, 10, &Command::EnableFailover { master: name() });
     let raft = RaftFacts {
         state: Arc::new(state),
-        settle_in_log: true,
+        enable_in_log: true,
         ..node.core.raft().clone()
     };
     node.tell(Input::Raft(Box::new(raft)));
@@ -47,7 +47,7 @@ fn a_group_that_only_another_member_met_is_yielded_to() {
     assert!(proposes(&node, &Topic::Dissolve), "it has settled");
 
     let mut node = Node::leading(&[3]);
-    settle(&mut node);
+    enable_failover(&mut node);
     node.meet(3, true, met(40, true));
     assert!(proposes(&node, &Topic::Suspend(name())));
 }
@@ -73,7 +73,7 @@ fn settle_waits_for_the_files_of_members() {
     };
     node.meet(3, true, unread);
     node.wait(10_000, &[]);
-    assert!(!proposes(&node, &Topic::Settle(name())));
+    assert!(!proposes(&node, &Topic::EnableFailover(name())));
     let reasons: Vec<String> = node.core.reasons().map(|(_, why)| why.to_string()).collect();
     assert!(
         reasons.iter().any(|why| why.contains("127.0.0.1:26383")),
@@ -81,7 +81,7 @@ fn settle_waits_for_the_files_of_members() {
     );
     node.meet(3, true, said(3, 50));
     node.wait(400, &[]);
-    assert!(proposes(&node, &Topic::Settle(name())));
+    assert!(proposes(&node, &Topic::EnableFailover(name())));
 }
 
 #[test]
@@ -94,10 +94,10 @@ fn settle_waits_for_the_file_of_a_member_that_was_away_for_long() {
     };
     node.meet(3, true, unread);
     node.wait(10_000, &[]);
-    assert!(!proposes(&node, &Topic::Settle(name())));
+    assert!(!proposes(&node, &Topic::EnableFailover(name())));
     node.wait(60_000, &[]);
     assert!(
-        proposes(&node, &Topic::Settle(name())),
+        proposes(&node, &Topic::EnableFailover(name())),
         "it does not come within a minute"
     );
 }
@@ -126,12 +126,12 @@ fn a_rival_is_looked_at_by_those_whom_a_file_names_before_a_name_is_settled() {
     )])));
     node.meet(3, true, said(3, 50));
     node.wait(50_000, &[]);
-    assert!(!proposes(&node, &Topic::Settle(name())));
+    assert!(!proposes(&node, &Topic::EnableFailover(name())));
     let rival = |(_, why): (_, &Reason)| matches!(why, Reason::Rival { rival, .. } if *rival == at(6380));
     assert!(node.core.reasons().any(rival));
     node.wait(20_000, &[]);
     assert!(
-        proposes(&node, &Topic::Settle(name())),
+        proposes(&node, &Topic::EnableFailover(name())),
         "it does not come within a minute"
     );
 }

@@ -35,10 +35,10 @@ fn it_is_left_after_a_minute() {
 
 #[test]
 fn it_is_not_left_while_something_may_be_settled() {
-    let mut in_log = leaderless(|said| said.group.as_mut().unwrap().settle_in_log = true);
+    let mut in_log = leaderless(|said| said.group.as_mut().unwrap().enable_in_log = true);
     in_log.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&in_log));
-    let mut acts = leaderless(|said| said.names.get_mut(&name()).unwrap().settled = true);
+    let mut acts = leaderless(|said| said.names.get_mut(&name()).unwrap().enabled = true);
     acts.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&acts));
 }

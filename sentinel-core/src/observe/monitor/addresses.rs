@@ -222,7 +222,7 @@ mod tests {
 
     fn monitor(own: &str, role: ReportedRole, spellings: &[&str]) -> MonitorCore {
         let assignment = Assignment {
-            is_settled: true,
+            is_enabled: true,
             master: MasterName::new("m").unwrap(),
             number: 0,
             master_address: at(spellings[0]),

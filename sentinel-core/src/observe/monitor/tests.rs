@@ -50,7 +50,7 @@ fn assignment(down_after_ms: u64) -> Assignment {
         reboot_down_after_ms: 0,
         group: Arc::new([6379, 6380].map(at).into()),
         lineage: Arc::default(),
-        is_settled: true,
+        is_enabled: true,
         attention: Attention::Calm,
         conditions: Conditions::default(),
     }

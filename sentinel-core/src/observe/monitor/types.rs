@@ -66,7 +66,7 @@ pub struct Assignment {
     /// How its servers are told from foreign ones.
     pub lineage: Arc<Lineage>,
     /// The name is settled: nobody waits for the next hello about it.
-    pub is_settled: bool,
+    pub is_enabled: bool,
     /// How closely to look.
     pub attention: Attention,
     /// How this node is.

@@ -11,7 +11,7 @@ use crate::commit::Command;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::protection::{Overwrite, left_alone_until, overwrite};
 use crate::decide::groups::{GroupsEffect, Reconf};
-use crate::observe::repair_delay::{is_followed, settled_at};
+use crate::observe::repair_delay::{enabled_at, is_followed};
 use crate::operation::OperationResult;
 use crate::reconcile::context::{Context, Flow, Reply};
 
@@ -60,7 +60,7 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
     // The file of a sentinel that has not joined yet may name a newer master, unless these sentinels have seen the replica in sync.
     let has_rival = rival.is_some_and(|rival| is_followed(rival, cx.observations.instances.values()));
     if has_rival || !cx.group.lineage.servers.contains_key(replica) {
-        cx.not_before(settled_at(
+        cx.not_before(enabled_at(
             cx.group,
             cx.observations.config_since,
             cx.node.presence,
