@@ -31,7 +31,7 @@ use crate::snapshot::SnapshotStore;
 use crate::status::RaftStatus;
 use crate::transport::Transport;
 use crate::types::{Raft, index_of};
-use crate::unjoined::LoneEngine;
+use crate::unjoined::UnjoinedEngine;
 
 /// Time for the node to receive what was applied before its engine is stopped.
 pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ pub(crate) struct Running {
 /// What runs in a generation.
 pub(crate) enum Engine {
     /// No Raft.
-    Lone(LoneEngine),
+    Unjoined(UnjoinedEngine),
     /// openraft.
     Group(Box<GroupEngine>),
     /// Nothing, and why.
@@ -63,7 +63,7 @@ pub(crate) enum Engine {
 impl Running {
     pub(crate) fn status(&self) -> RaftStatus {
         match &self.engine {
-            Engine::Lone(lone) => lone.status(),
+            Engine::Unjoined(unjoined) => unjoined.status(),
             Engine::Group(group) => group.observer.status(),
             Engine::Stopped(_, why) => RaftStatus::without_engine(&self.generation, Some(why.clone())),
         }
@@ -71,7 +71,7 @@ impl Running {
 
     pub(crate) fn state(&self) -> Arc<State> {
         match &self.engine {
-            Engine::Lone(lone) => lone.state(),
+            Engine::Unjoined(unjoined) => unjoined.state(),
             Engine::Group(group) => group.state(),
             Engine::Stopped(state, _) => Arc::clone(state),
         }

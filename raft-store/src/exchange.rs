@@ -24,7 +24,7 @@ use sentinel_proto::types::{HostPort, NodeId};
 use crate::engine::{Announce, Engine, GroupEngine, Running, Stores};
 use crate::error::{ExchangeError, OpenError};
 use crate::generation::Generation;
-use crate::handle::{RaftHandle, Shared, start_lone};
+use crate::handle::{RaftHandle, Shared, start_unjoined};
 use crate::identity::{Content, DataDir};
 use crate::layout;
 use crate::machine::apply_membership;
@@ -169,11 +169,11 @@ impl Shared {
         F: FnOnce(NodeId, State) -> State,
     {
         let mut slot = self.dir.lock().await;
-        let lone = self.lone(&slot, cluster_id)?;
-        let Engine::Lone(engine) = &lone.engine else {
-            return Err(ExchangeError::InGroup(lone.generation.cluster_id));
+        let unjoined = self.unjoined(&slot, cluster_id)?;
+        let Engine::Unjoined(engine) = &unjoined.engine else {
+            return Err(ExchangeError::InGroup(unjoined.generation.cluster_id));
         };
-        let next = lone.generation.joined(cluster_id, rank);
+        let next = unjoined.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
         let state = base(next.raft_id, State::clone(&settings));
         let prepared = match founding(&next, state) {
@@ -182,7 +182,7 @@ impl Shared {
         };
         let next = match prepared {
             Ok(next) => next,
-            Err(e) => return Err(self.resume_lone(&slot, settings, e).await),
+            Err(e) => return Err(self.resume_unjoined(&slot, settings, e).await),
         };
         let group = self
             .switch_to_group(&mut slot, next, settings, Announce::News)
@@ -199,18 +199,18 @@ impl Shared {
         {
             return Ok(present.generation.clone());
         }
-        let lone = self.lone(&slot, cluster_id)?;
-        let Engine::Lone(engine) = &lone.engine else {
-            return Err(ExchangeError::InGroup(lone.generation.cluster_id));
+        let unjoined = self.unjoined(&slot, cluster_id)?;
+        let Engine::Unjoined(engine) = &unjoined.engine else {
+            return Err(ExchangeError::InGroup(unjoined.generation.cluster_id));
         };
-        let next = lone.generation.joined(cluster_id, rank);
+        let next = unjoined.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
         let prepared = with_dir(&mut slot, move |dir| {
             dir.prepare(&next, &Content::EmptyLog).map(|()| next)
         });
         let next = match prepared.await {
             Ok(next) => next,
-            Err(e) => return Err(self.resume_lone(&slot, settings, e).await),
+            Err(e) => return Err(self.resume_unjoined(&slot, settings, e).await),
         };
         let entered = self
             .switch_to_group(&mut slot, next, settings, Announce::Nothing)
@@ -245,23 +245,24 @@ impl Shared {
             Ok(held) => held,
             Err(refusal) => return Err(self.resume_group(&mut slot, &member, refusal).await),
         };
-        let base = Arc::clone(&self.lone_base);
+        let base = Arc::clone(&self.unjoined_base);
         let switched = with_dir(&mut slot, move |dir| {
-            let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.lone_file(), &e))?;
+            let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.unjoined_file(), &e))?;
             let settings = match why {
                 LeftBecause::Dissolved | LeftBecause::HalfMade => {
-                    Some(carried_over(dir.lone_settings(&base)?, &held.state))
+                    Some(carried_over(dir.unjoined_settings(&base)?, &held.state))
                 }
-                LeftBecause::SuccessorMet => {
-                    Some(departed(dir.lone_settings(&base)?, (&held.state, held.applied)))
-                }
+                LeftBecause::SuccessorMet => Some(departed(
+                    dir.unjoined_settings(&base)?,
+                    (&held.state, held.applied),
+                )),
                 LeftBecause::Refounded | LeftBecause::Removed | LeftBecause::Upgraded => None,
             };
             if let Some(settings) = settings {
-                layout::write(&dir.lone_file(), crate::sealed::Kind::Lone, &settings)?;
+                layout::write(&dir.unjoined_file(), crate::sealed::Kind::Unjoined, &settings)?;
             }
             dir.put_in_force(next)?;
-            dir.lone_settings(&base)
+            dir.unjoined_settings(&base)
         });
         let settings = match switched.await {
             Ok(settings) => Arc::new(settings),
@@ -270,8 +271,8 @@ impl Shared {
         let Some(dir) = slot.as_ref() else {
             return Err(ExchangeError::ShutDown);
         };
-        let lone = start_lone(&self.context, dir, settings, true).await;
-        let running = self.put_running(dir.generation().clone(), Engine::Lone(lone));
+        let unjoined = start_unjoined(&self.context, dir, settings, true).await;
+        let running = self.put_running(dir.generation().clone(), Engine::Unjoined(unjoined));
         Ok(running.generation.clone())
     }
 
@@ -332,12 +333,12 @@ impl Shared {
     }
 
     /// The present generation, which must be lone, to go on as a member of `gid`.
-    fn lone(&self, slot: &Option<DataDir>, cluster_id: u64) -> Result<Arc<Running>, ExchangeError> {
+    fn unjoined(&self, slot: &Option<DataDir>, cluster_id: u64) -> Result<Arc<Running>, ExchangeError> {
         let present = self.present(slot)?;
         if cluster_id == 0 {
             return Err(ExchangeError::Refused("0 is not a cluster ID".to_owned()));
         }
-        if present.generation.is_lone() {
+        if present.generation.is_unjoined() {
             Ok(present)
         } else {
             Err(ExchangeError::InGroup(present.generation.cluster_id))
@@ -346,7 +347,7 @@ impl Shared {
 
     fn member(&self, slot: &Option<DataDir>) -> Result<Arc<Running>, ExchangeError> {
         let present = self.present(slot)?;
-        if present.generation.is_lone() {
+        if present.generation.is_unjoined() {
             Err(ExchangeError::NotInGroup)
         } else {
             Ok(present)
@@ -360,7 +361,7 @@ impl Shared {
         let present = self.running.load_full();
         match &present.engine {
             Engine::Stopped(_, why) => Err(ExchangeError::Stopped(why.clone())),
-            Engine::Lone(_) | Engine::Group(_) => Ok(present),
+            Engine::Unjoined(_) | Engine::Group(_) => Ok(present),
         }
     }
 
@@ -397,7 +398,7 @@ impl Shared {
     }
 
     /// After a failure before anything was in force: the lone engine goes on.
-    async fn resume_lone(
+    async fn resume_unjoined(
         &self,
         slot: &Option<DataDir>,
         settings: Arc<State>,
@@ -406,8 +407,8 @@ impl Shared {
         let Some(dir) = slot.as_ref() else {
             return self.stopped(slot, &self.running.load_full(), &error);
         };
-        let lone = start_lone(&self.context, dir, settings, false).await;
-        self.put_running(dir.generation().clone(), Engine::Lone(lone));
+        let unjoined = start_unjoined(&self.context, dir, settings, false).await;
+        self.put_running(dir.generation().clone(), Engine::Unjoined(unjoined));
         error
     }
 

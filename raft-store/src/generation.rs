@@ -64,7 +64,7 @@ impl Generation {
 
     /// Whether the node is in no group.
     #[must_use]
-    pub fn is_lone(&self) -> bool {
+    pub fn is_unjoined(&self) -> bool {
         self.cluster_id == 0
     }
 

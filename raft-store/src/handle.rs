@@ -31,7 +31,7 @@ use crate::serve;
 use crate::settings::RaftSettings;
 use crate::status::RaftStatus;
 use crate::transport::Transport;
-use crate::unjoined::{self, LoneEngine, NOT_IN_A_GROUP};
+use crate::unjoined::{self, NOT_IN_A_GROUP, UnjoinedEngine};
 
 /// The answer to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub(crate) struct Shared {
     pub(crate) running: ArcSwap<Running>,
     pub(crate) context: Context,
     /// What the configuration file says: the settings of a lone node that nobody changed. Encoded, for most nodes never are lone again.
-    pub(crate) lone_base: Arc<[u8]>,
+    pub(crate) unjoined_base: Arc<[u8]>,
     /// Held while the engine is exchanged; `None` once shut down.
     pub(crate) dir: Mutex<Option<DataDir>>,
     /// Where engines run, whoever asks for them.
@@ -94,7 +94,7 @@ impl RaftHandle {
     /// to run the engines.
     ///
     /// The returned state contains everything known to be committed when the process ended (of a lone node: its stored
-    /// settings, else `lone_base`; also of a node that entered a group and has no entry yet); nothing of that is sent over
+    /// settings, else `unjoined_base`; also of a node that entered a group and has no entry yet); nothing of that is sent over
     /// `applied`. What comes after is, in order; the engine waits when the channel is full. Entries that were possibly
     /// applied before are marked [`Applied::replayed`].
     ///
@@ -105,14 +105,14 @@ impl RaftHandle {
         settings: RaftSettings,
         transport: Arc<dyn Transport>,
         applied: mpsc::Sender<Applied>,
-        lone_base: State,
+        unjoined_base: State,
     ) -> Result<(Self, Arc<State>), OpenError> {
-        let base = lone_base;
-        let lone_base = layout::encode(&base)
+        let base = unjoined_base;
+        let unjoined_base = layout::encode(&base)
             .map_err(|e| OpenError::Settings(e.to_string()))?
             .into();
         let opened = tokio::task::spawn_blocking(move || open_files(&dir, &base).map(|files| (dir, files)));
-        let (dir, (lone, stores)) = opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
+        let (dir, (unjoined, stores)) = opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
         let generation = dir.generation().clone();
         let status = RaftStatus::without_engine(&generation, None);
         let context = Context {
@@ -122,15 +122,15 @@ impl RaftHandle {
             status: Arc::new(watch::Sender::new(status)),
         };
         let engine = match stores {
-            None => Engine::Lone(start_lone(&context, &dir, lone, false).await),
+            None => Engine::Unjoined(start_unjoined(&context, &dir, unjoined, false).await),
             Some(stores) => Engine::Group(
-                GroupEngine::start(&context, &generation, stores, lone, Announce::Nothing).await?,
+                GroupEngine::start(&context, &generation, stores, unjoined, Announce::Nothing).await?,
             ),
         };
         Ok(Self::running(
             dir,
             context,
-            lone_base,
+            unjoined_base,
             Running { generation, engine },
         ))
     }
@@ -139,7 +139,7 @@ impl RaftHandle {
     pub(crate) fn running(
         dir: DataDir,
         context: Context,
-        lone_base: Arc<[u8]>,
+        unjoined_base: Arc<[u8]>,
         running: Running,
     ) -> (Self, Arc<State>) {
         let state = running.state();
@@ -147,7 +147,7 @@ impl RaftHandle {
         let shared = Shared {
             running: ArcSwap::from_pointee(running),
             context,
-            lone_base,
+            unjoined_base,
             dir: Mutex::new(Some(dir)),
             runtime: runtime::Handle::current(),
         };
@@ -180,7 +180,7 @@ impl RaftHandle {
     pub fn is_initialised(&self) -> bool {
         match &self.shared.running.load().engine {
             Engine::Group(group) => group.observer.is_initialised(),
-            Engine::Lone(_) | Engine::Stopped(..) => false,
+            Engine::Unjoined(_) | Engine::Stopped(..) => false,
         }
     }
 
@@ -203,7 +203,7 @@ impl RaftHandle {
     pub async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Lone(lone) => lone.propose(command, deadline).await,
+            Engine::Unjoined(unjoined) => unjoined.propose(command, deadline).await,
             Engine::Group(group) => group.propose(command, deadline).await,
             Engine::Stopped(_, why) => Proposal::NoMajority(format!("this node has stopped: {why}")),
         }
@@ -214,7 +214,7 @@ impl RaftHandle {
     pub async fn confirm_authority(&self, deadline: Duration) -> Authority {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Lone(_) => Authority::Denied(NOT_IN_A_GROUP.to_owned()),
+            Engine::Unjoined(_) => Authority::Denied(NOT_IN_A_GROUP.to_owned()),
             Engine::Group(group) => group.confirm_authority(deadline).await,
             Engine::Stopped(_, why) => Authority::Denied(format!("this node has stopped: {why}")),
         }
@@ -228,7 +228,7 @@ impl RaftHandle {
     pub async fn confirm_reads(&self, deadline: Duration) -> Result<u64, String> {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Lone(_) => Err(NOT_IN_A_GROUP.to_owned()),
+            Engine::Unjoined(_) => Err(NOT_IN_A_GROUP.to_owned()),
             Engine::Group(group) => group.confirmed(Confirm::Soon, deadline).await,
             Engine::Stopped(_, why) => Err(format!("this node has stopped: {why}")),
         }
@@ -246,7 +246,7 @@ impl RaftHandle {
     pub fn leads(&self) -> bool {
         match &self.shared.running.load().engine {
             Engine::Group(group) => group.leads(),
-            Engine::Lone(_) | Engine::Stopped(..) => false,
+            Engine::Unjoined(_) | Engine::Stopped(..) => false,
         }
     }
 
@@ -265,7 +265,9 @@ impl RaftHandle {
         let running = self.shared.running.load_full();
         match &running.engine {
             Engine::Group(group) => exchange::held(group).await,
-            Engine::Lone(_) | Engine::Stopped(..) => Ok(Held::without_log(State::clone(&running.state()))),
+            Engine::Unjoined(_) | Engine::Stopped(..) => {
+                Ok(Held::without_log(State::clone(&running.state())))
+            }
         }
     }
 
@@ -288,7 +290,7 @@ impl RaftHandle {
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         match &self.shared.running.load_full().engine {
             Engine::Group(group) => group.transfer_leadership(to).await,
-            Engine::Lone(_) => Err(NOT_IN_A_GROUP.to_owned()),
+            Engine::Unjoined(_) => Err(NOT_IN_A_GROUP.to_owned()),
             Engine::Stopped(_, why) => Err(format!("this node has stopped: {why}")),
         }
     }
@@ -304,31 +306,31 @@ impl RaftHandle {
 /// The state of the lone time, and the files of the group if there is one. Blocks on the disk.
 pub(crate) fn open_files(dir: &DataDir, base: &State) -> Result<(Arc<State>, Option<Stores>), OpenError> {
     let generation = dir.generation();
-    let lone = unjoined::settings(&dir.lone_file(), base, generation.raft_id, dir.myid())?;
-    let stores = if generation.is_lone() {
+    let unjoined = unjoined::settings(&dir.unjoined_file(), base, generation.raft_id, dir.myid())?;
+    let stores = if generation.is_unjoined() {
         None
     } else {
         Some(Stores::open(dir.path(), generation)?)
     };
-    Ok((Arc::new(lone), stores))
+    Ok((Arc::new(unjoined), stores))
 }
 
-pub(crate) async fn start_lone(
+pub(crate) async fn start_unjoined(
     context: &Context,
     dir: &DataDir,
     state: Arc<State>,
     announce: bool,
-) -> LoneEngine {
+) -> UnjoinedEngine {
     let generation = dir.generation();
     let outlet = Outlet::new(generation.number, context.applied.clone());
     let status = Arc::clone(&context.status);
-    LoneEngine::start(generation, dir.lone_file(), state, outlet, status, announce).await
+    UnjoinedEngine::start(generation, dir.unjoined_file(), state, outlet, status, announce).await
 }
 
 /// Stops an engine; nothing is written or sent by it afterwards.
 pub(crate) async fn stop(engine: &Engine) {
     match engine {
-        Engine::Lone(lone) => drop(lone.stop().await),
+        Engine::Unjoined(unjoined) => drop(unjoined.stop().await),
         Engine::Group(group) => group.stop().await,
         Engine::Stopped(..) => {}
     }

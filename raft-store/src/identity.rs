@@ -49,7 +49,7 @@ const LOCK: &str = "LOCK";
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const BOOT: &str = "boot";
 const FACTS: &str = "facts";
-const LONE: &str = "lone";
+const UNJOINED: &str = "lone";
 /// File of the log.
 pub(crate) const LOG: &str = "log.redb";
 /// File of the committed index.
@@ -150,7 +150,7 @@ impl DataDir {
         let boot = boot.wrapping_add(1);
         match sealed::write_value(&boot_file, Kind::Boot, &boot) {
             // The log has its reserve.
-            Err(OpenError::Full { .. }) if !generation.is_lone() => {}
+            Err(OpenError::Full { .. }) if !generation.is_unjoined() => {}
             written => written?,
         }
         sealed::create_dir(&path.join(FACTS))?;
@@ -218,8 +218,8 @@ impl DataDir {
     ///
     /// # Errors
     /// As [`DataDir::open`].
-    pub fn lone_settings(&self, base: &State) -> Result<State, OpenError> {
-        crate::unjoined::settings(&self.path.join(LONE), base, self.raft_id(), self.myid())
+    pub fn unjoined_settings(&self, base: &State) -> Result<State, OpenError> {
+        crate::unjoined::settings(&self.path.join(UNJOINED), base, self.raft_id(), self.myid())
     }
 
     /// Small durable facts of the node; may be used while the Raft engine runs.
@@ -229,14 +229,14 @@ impl DataDir {
     }
 
     /// File of the lone settings.
-    pub(crate) fn lone_file(&self) -> PathBuf {
-        lone_file(&self.path)
+    pub(crate) fn unjoined_file(&self) -> PathBuf {
+        unjoined_file(&self.path)
     }
 
     /// Makes the directory of a generation that is to come: whole and synced when this returns.
     pub(crate) fn prepare(&self, next: &Generation, content: &Content) -> Result<(), OpenError> {
         // The present one is never touched once an engine may have run in it.
-        if next.number <= self.generation.number && !self.generation.is_lone() {
+        if next.number <= self.generation.number && !self.generation.is_unjoined() {
             return Err(OpenError::Raft(format!(
                 "generation {} has already been used",
                 next.number
@@ -323,8 +323,8 @@ impl fmt::Debug for StepHook {
 }
 
 /// File of the lone settings.
-pub(crate) fn lone_file(dir: &Path) -> PathBuf {
-    dir.join(LONE)
+pub(crate) fn unjoined_file(dir: &Path) -> PathBuf {
+    dir.join(UNJOINED)
 }
 
 pub(crate) fn take_lock(path: &Path) -> Result<File, OpenError> {
@@ -431,7 +431,7 @@ pub(crate) fn new_identity(
     let found = [LOG, legacy::GROUP, SNAPSHOT]
         .iter()
         .map(|name| path.join(name))
-        .chain([generation::current_file(path), lone_file(path)])
+        .chain([generation::current_file(path), unjoined_file(path)])
         .find(|file| file.exists());
     if let Some(file) = found {
         return Err(OpenError::Corrupt {
@@ -456,7 +456,7 @@ fn open_generation(path: &Path) -> Result<Generation, OpenError> {
     };
     generation::remove_unfinished(path, &generation)?;
     let dir = generation.path(path);
-    if generation.is_lone() {
+    if generation.is_unjoined() {
         sealed::create_dir(&dir)?;
     }
     remove_leftovers(&[dir])?;

@@ -29,7 +29,7 @@ use crate::error::OpenError;
 use crate::fingerprint::DirFingerprint;
 use crate::generation::{self, Generation};
 use crate::identity::{
-    COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_fingerprint, lone_file,
+    COMMITTED, DirOptions, IDENTITY, Identity, LOG, SNAPSHOT, check_fingerprint, unjoined_file,
 };
 use crate::log::{self, StoredLog};
 use crate::sealed::{self, Kind};
@@ -84,7 +84,7 @@ pub(crate) fn take_over(dir: &Path, here: &DirFingerprint, options: &DirOptions)
         sealed::write_whole(&aside.join(IDENTITY), &bytes)?;
     }
     if let Some(state) = state {
-        crate::layout::write(&lone_file(dir), Kind::Lone, &settings(state))?;
+        crate::layout::write(&unjoined_file(dir), Kind::Unjoined, &settings(state))?;
     }
     let first = Generation::first(left);
     generation::make_empty(dir, first.number)?;

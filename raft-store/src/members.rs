@@ -213,7 +213,7 @@ impl RaftHandle {
 fn group(engine: &Engine) -> Result<&GroupEngine, ChangeError> {
     match engine {
         Engine::Group(group) => Ok(group.as_ref()),
-        Engine::Lone(_) => Err(ChangeError::NotInGroup(NOT_IN_A_GROUP.to_owned())),
+        Engine::Unjoined(_) => Err(ChangeError::NotInGroup(NOT_IN_A_GROUP.to_owned())),
         Engine::Stopped(_, why) => Err(ChangeError::NotInGroup(format!("this node has stopped: {why}"))),
     }
 }

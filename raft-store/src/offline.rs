@@ -10,7 +10,7 @@ use sentinel_proto::peer::{Left, LeftBecause};
 use crate::codec::CODEC_VERSION;
 use crate::generation::{self, Generation};
 use crate::identity::{
-    BOOT, COMMITTED, IDENTITY, Identity, LOG, SNAPSHOT, lone_file, new_identity, take_lock,
+    BOOT, COMMITTED, IDENTITY, Identity, LOG, SNAPSHOT, new_identity, take_lock, unjoined_file,
 };
 use crate::sealed::{self, Kind};
 use crate::snapshot::SnapshotStore;
@@ -25,9 +25,9 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
     if let Some(state) = legacy::read_unconverted(dir)? {
         return Ok(Some(state));
     }
-    let lone = layout::read(&lone_file(dir), Kind::Lone)?;
-    let Some(current) = generation::read(dir)?.filter(|current| !current.is_lone()) else {
-        return Ok(lone);
+    let unjoined = layout::read(&unjoined_file(dir), Kind::Unjoined)?;
+    let Some(current) = generation::read(dir)?.filter(|current| !current.is_unjoined()) else {
+        return Ok(unjoined);
     };
     let path = current.path(dir);
     let file = path.join(SNAPSHOT);
@@ -55,7 +55,11 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
         .iter()
         .filter(|entry| entry.log_id.index > reached)
         .for_each(|entry| exchange::replay(&mut state, entry));
-    Ok(if state.is_lone() { lone } else { Some(state) })
+    Ok(if state.is_unjoined() {
+        unjoined
+    } else {
+        Some(state)
+    })
 }
 
 impl DataDir {
@@ -106,7 +110,7 @@ fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
         .filter(|n| *n > 0)
         .map(|n| generation::path(dir, n))
         .collect();
-    files.extend([lone_file(dir), dir.join(BOOT), generation::current_file(dir)]);
+    files.extend([unjoined_file(dir), dir.join(BOOT), generation::current_file(dir)]);
     files.extend((!has_identity).then(|| dir.join(IDENTITY)));
     for file in files.iter().filter(|file| file.exists()) {
         let to = aside.join(file.file_name().unwrap_or_default());

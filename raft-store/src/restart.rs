@@ -11,7 +11,7 @@ use crate::deadlines::RESTART;
 use crate::engine::{Announce, Engine, GroupEngine, Running, Stores};
 use crate::error::ExchangeError;
 use crate::exchange::with_dir;
-use crate::handle::{Shared, start_lone};
+use crate::handle::{Shared, start_unjoined};
 use crate::identity::DataDir;
 use crate::layout;
 use crate::status::RaftStatus;
@@ -41,12 +41,13 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
         }
         Engine::Stopped(..) => false,
         // The engine of an unjoined node tries each write anew.
-        Engine::Lone(_) | Engine::Group(_) => return Ok(()),
+        Engine::Unjoined(_) | Engine::Group(_) => return Ok(()),
     };
-    let base = Arc::clone(&shared.lone_base);
+    let base = Arc::clone(&shared.unjoined_base);
     let opened = with_dir(slot, move |dir| {
         dir.reopen(has_failed_sync)?;
-        let base = layout::decode(&base).map_err(|e| crate::OpenError::undecodable(&dir.lone_file(), &e))?;
+        let base =
+            layout::decode(&base).map_err(|e| crate::OpenError::undecodable(&dir.unjoined_file(), &e))?;
         crate::handle::open_files(dir, &base)
     });
     let (settings, stores): (_, Option<Stores>) = opened.await?;
@@ -60,7 +61,7 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
         Some(stores) => {
             Engine::Group(GroupEngine::start(context, &generation, stores, before.state(), announce).await?)
         }
-        None => Engine::Lone(start_lone(context, dir, settings, true).await),
+        None => Engine::Unjoined(start_unjoined(context, dir, settings, true).await),
     };
     shared.put_running(generation, engine);
     Ok(())

@@ -32,7 +32,7 @@ pub(crate) enum Kind {
     /// The generation in force.
     Current,
     /// Settings of the node's lone time.
-    Lone,
+    Unjoined,
     /// Identity of the node as earlier builds wrote it: `myid` and node id.
     OldIdentity,
     /// Identity of the group, as earlier builds wrote it.
@@ -50,7 +50,7 @@ impl Kind {
         match self {
             Self::Identity => *b"keys",
             Self::Current => *b"curr",
-            Self::Lone => *b"lone",
+            Self::Unjoined => *b"lone",
             Self::OldIdentity => *b"iden",
             Self::OldGroup => *b"grou",
             Self::Boot => *b"boot",

@@ -26,7 +26,7 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
         }
         Ok(envelope) => match engine {
             Engine::Group(group) => group.admit(envelope).await,
-            Engine::Lone(_) => Reply::Refused("this node has not joined a cluster yet".to_owned()),
+            Engine::Unjoined(_) => Reply::Refused("this node has not joined a cluster yet".to_owned()),
             Engine::Stopped(_, why) => Reply::Refused(format!("this node has stopped: {why}")),
         },
         Err(e) => Reply::Refused(format!("request: {e}")),

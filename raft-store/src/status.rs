@@ -19,7 +19,7 @@ pub enum RaftRole {
     /// Asks for votes.
     Candidate,
     /// In no group: Raft is not started.
-    Lone,
+    Unjoined,
 }
 
 impl RaftRole {
@@ -31,7 +31,7 @@ impl RaftRole {
             Self::Follower => "follower",
             Self::Learner => "learner",
             Self::Candidate => "candidate",
-            Self::Lone => "lone",
+            Self::Unjoined => "lone",
         }
     }
 }
@@ -157,8 +157,8 @@ impl RaftStatus {
             generation: generation.number,
             cluster_id: generation.cluster_id,
             rank: generation.rank,
-            role: if generation.is_lone() {
-                RaftRole::Lone
+            role: if generation.is_unjoined() {
+                RaftRole::Unjoined
             } else {
                 RaftRole::Learner
             },

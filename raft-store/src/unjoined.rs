@@ -50,14 +50,14 @@ struct Published {
 }
 
 /// The engine of a lone generation.
-pub(crate) struct LoneEngine {
+pub(crate) struct UnjoinedEngine {
     generation: Arc<Generation>,
     queue: mpsc::Sender<Ask>,
     published: watch::Receiver<Published>,
     outlet: Outlet,
 }
 
-impl LoneEngine {
+impl UnjoinedEngine {
     /// Starts it over a state that [`settings`] gave. `announce`: send that state first, as news.
     pub(crate) async fn start(
         generation: &Generation,
@@ -173,7 +173,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
 
 /// The state of a lone node: the stored one, else `base`, without what only a group agrees on. Blocks on the disk.
 pub(crate) fn settings(file: &Path, base: &State, me: NodeId, myid: &SentinelId) -> Result<State, OpenError> {
-    let stored = layout::read(file, Kind::Lone)?;
+    let stored = layout::read(file, Kind::Unjoined)?;
     Ok(own(stored.unwrap_or_else(|| base.clone()), me, myid))
 }
 
@@ -295,7 +295,7 @@ impl Worker {
 
     async fn store(&self, state: Arc<State>) -> Result<(), String> {
         let file = self.file.clone();
-        let write = move || layout::write(&file, Kind::Lone, &state);
+        let write = move || layout::write(&file, Kind::Unjoined, &state);
         match tokio::task::spawn_blocking(write).await {
             Ok(written) => written.map_err(|e| e.to_string()),
             Err(e) => Err(e.to_string()),

@@ -104,7 +104,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         hears_itself: true,
         hears_group: false,
         hears_anybody: true,
-        meets_lone: false,
+        meets_unjoined: false,
         classic: [(SentinelId::from_bytes([8; 20]), address.clone())].into(),
     };
     let group = GroupStatement {

@@ -122,7 +122,7 @@ impl Coverage {
             Reason::OtherGroup { .. } => "reason other-group",
             Reason::LinesUnread(_) => "reason lines-unread",
             Reason::Rival { .. } => "reason rival",
-            Reason::LoneNode => "reason lone-node",
+            Reason::UnjoinedNode => "reason lone-node",
             Reason::Quiet => "reason quiet",
             Reason::Suspended { .. } => "reason suspended",
             Reason::NoRaftLeader(_) => "reason no-raft-leader",

@@ -33,14 +33,14 @@ fn program() -> Result<PathBuf> {
 }
 
 /// A node on its own, with arguments and an environment.
-struct Lone {
+struct Unjoined {
     child: Child,
     dir: tempfile::TempDir,
     port: Port,
     _admin: Port,
 }
 
-impl Lone {
+impl Unjoined {
     /// Starts `command` (the program, or what starts it) on a file with these lines.
     fn start(command: impl FnOnce(&Path, &Path) -> Command, lines: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
@@ -123,7 +123,7 @@ impl Lone {
     }
 }
 
-impl Drop for Lone {
+impl Drop for Unjoined {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -145,7 +145,7 @@ const ALONE: &str = "sentinel monitor mymaster 127.0.0.1 6379 2";
 #[test]
 fn signals_end_it_as_they_end_redis_sentinel() {
     run("signals_end_it_as_they_end_redis_sentinel", || {
-        let mut node = Lone::plain(ALONE)?;
+        let mut node = Unjoined::plain(ALONE)?;
         let pidfile = node.dir.path().join("sentinel.pid");
         ensure!(pidfile.exists(), "there is no pid file");
         node.signal(Signal::HUP)?;
@@ -175,7 +175,7 @@ fn a_daemon_leaves_the_terminal_with_all_descriptors() {
             command.arg(file);
             command
         };
-        let mut node = Lone::start(started, &format!("{ALONE}\ndaemonize yes"))?;
+        let mut node = Unjoined::start(started, &format!("{ALONE}\ndaemonize yes"))?;
         let status = node.wait_end()?;
         ensure!(status.code() == Some(0), "the first process ended with {status}");
         let pid: i32 = wait_for("there is a pid file", PATIENCE, || {
@@ -199,7 +199,7 @@ fn a_daemon_leaves_the_terminal_with_all_descriptors() {
 #[test]
 fn a_second_signal_ends_it_at_once() {
     run("a_second_signal_ends_it_at_once", || {
-        let mut node = Lone::plain(ALONE)?;
+        let mut node = Unjoined::plain(ALONE)?;
         // Both wait for it when it goes on.
         node.signal(Signal::STOP)?;
         node.signal(Signal::TERM)?;
@@ -239,7 +239,7 @@ fn scripts_do_not_learn_how_the_process_was_started() {
             dead.number(),
             script.display()
         );
-        let mut node = Lone::start(started, &lines)?;
+        let mut node = Unjoined::start(started, &lines)?;
         node.wait_ping()?;
         let environment = wait_for("a script was run", PATIENCE, || {
             Ok(std::fs::read_to_string(&seen)?)
@@ -254,7 +254,7 @@ fn scripts_do_not_learn_how_the_process_was_started() {
 fn shutdown_closes_the_connection_and_ends_it() {
     run("shutdown_closes_the_connection_and_ends_it", || {
         for words in [&["SHUTDOWN"][..], &["SHUTDOWN", "SAVE", "NOW", "FORCE"]] {
-            let mut node = Lone::plain(ALONE)?;
+            let mut node = Unjoined::plain(ALONE)?;
             let reply = node.client()?.command(words);
             ensure!(reply.is_err(), "{words:?} was answered {reply:?}");
             let status = node.wait_end()?;
@@ -265,7 +265,7 @@ fn shutdown_closes_the_connection_and_ends_it() {
     });
 }
 
-/// Every line as it is, but for ports and paths, which [`Lone::start`] adds at the end.
+/// Every line as it is, but for ports and paths, which [`Unjoined::start`] adds at the end.
 fn stock_lines() -> String {
     let text = std::fs::read_to_string("/etc/redis/sentinel.conf").unwrap_or_else(|_| STOCK.to_owned());
     let moved = ["pidfile", "logfile", "dir", "port"];
@@ -310,7 +310,7 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
                 command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000");
                 command
             };
-            let mut node = Lone::start(started, &stock_lines())?;
+            let mut node = Unjoined::start(started, &stock_lines())?;
             told(&systemd, "READY=1")?;
             node.wait_ping()?;
             ensure!(
@@ -348,7 +348,7 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
 }
 
 /// Started by a shell that lowers the limit of open files first.
-fn limited(files: u32, lines: &str) -> Result<Lone> {
+fn limited(files: u32, lines: &str) -> Result<Unjoined> {
     let program = program()?;
     let started = |file: &Path, _: &Path| {
         let mut command = Command::new("sh");
@@ -356,7 +356,7 @@ fn limited(files: u32, lines: &str) -> Result<Lone> {
         command.arg("-c").arg(script).arg(program).arg(file);
         command
     };
-    Lone::start(started, lines)
+    Unjoined::start(started, lines)
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn a_low_limit_of_open_files_lowers_maxclients() {
 #[test]
 fn clients_beyond_maxclients_are_refused() {
     run("clients_beyond_maxclients_are_refused", || {
-        let node = Lone::plain(&format!("{ALONE}\nmaxclients 3"))?;
+        let node = Unjoined::plain(&format!("{ALONE}\nmaxclients 3"))?;
         let mut first = node.client()?;
         wait_for("earlier connections are gone", PATIENCE, || {
             let text = first.command(&["INFO", "clients"])?.text()?;

@@ -363,7 +363,7 @@ fn start_mounted(folder: &Path, script: &str, port: &Port) -> Result<Daemon> {
     )
 }
 
-fn lone_file(folder: &Path, port: &Port, admin: &Port) -> String {
+fn unjoined_file(folder: &Path, port: &Port, admin: &Port) -> String {
     format!(
         "port {}\ndir {}\nadmin-port {}\nsentinel rewrite-config yes\nlogfile sentinel.log\nsentinel monitor m 127.0.0.1 1 1\n",
         port.number(),
@@ -376,7 +376,7 @@ fn lone_file(folder: &Path, port: &Port, admin: &Port) -> String {
 fn a_file_that_is_a_mount_of_its_own_is_written_in_place() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-    let text = lone_file(folder.path(), &port, &admin);
+    let text = unjoined_file(folder.path(), &port, &admin);
     std::fs::write(folder.path().join("sentinel.conf"), "").unwrap();
     std::fs::write(folder.path().join("mounted.conf"), &text).unwrap();
     let script = "mount --bind mounted.conf sentinel.conf";
@@ -405,7 +405,7 @@ fn a_file_that_cannot_be_written_stops_the_start() {
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     std::fs::write(
         folder.path().join("sentinel.conf"),
-        lone_file(folder.path(), &port, &admin),
+        unjoined_file(folder.path(), &port, &admin),
     )
     .unwrap();
     let script = "mount --bind sentinel.conf sentinel.conf && mount -o remount,ro,bind sentinel.conf";
@@ -427,7 +427,7 @@ fn what_an_included_file_says_is_not_repeated_and_a_failed_write_is_told() {
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     let inner = folder.path().join("etc");
     std::fs::create_dir(&inner).unwrap();
-    let text = lone_file(folder.path(), &port, &admin).replace(
+    let text = unjoined_file(folder.path(), &port, &admin).replace(
         "sentinel monitor m 127.0.0.1 1 1",
         &format!("include {}/masters.conf", folder.path().display()),
     );

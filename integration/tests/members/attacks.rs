@@ -176,7 +176,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         hears_itself: true,
         hears_group: false,
         hears_anybody: false,
-        meets_lone: false,
+        meets_unjoined: false,
         classic: BTreeMap::new(),
     };
     let cluster_id = u64::from_str_radix(&target.cluster_id, 16)?;

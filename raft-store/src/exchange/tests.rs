@@ -153,7 +153,7 @@ impl Exchange {
         let status = node.status();
         assert!(has(&node.state(), "lone"));
         match self {
-            Self::Leave => assert_eq!((node.cluster_id(), status.role), (0, RaftRole::Lone)),
+            Self::Leave => assert_eq!((node.cluster_id(), status.role), (0, RaftRole::Unjoined)),
             Self::Enter => assert_eq!((node.cluster_id(), status.role), (7, RaftRole::Learner)),
             Self::Found | Self::Refound => {
                 assert_eq!(node.cluster_id(), 7);

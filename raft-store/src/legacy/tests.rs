@@ -187,7 +187,7 @@ fn open(path: &Path) -> Result<DataDir, OpenError> {
 }
 
 fn settings(path: &Path) -> Option<State> {
-    crate::layout::read(&lone_file(path), Kind::Lone).unwrap()
+    crate::layout::read(&unjoined_file(path), Kind::Unjoined).unwrap()
 }
 
 fn check_taken_over(old: &Old) {
@@ -223,7 +223,7 @@ fn check_taken_over(old: &Old) {
     assert!(!state.groups.contains_key(&name("late")));
     assert!(state.groups.values().all(|g| g.plan.is_none()));
     assert_eq!(state.current_epoch, 9);
-    assert!(state.members.is_empty() && state.is_lone() && state.membership.enabled.is_empty());
+    assert!(state.members.is_empty() && state.is_unjoined() && state.membership.enabled.is_empty());
     let aside = generation::path(&old.path, OLD_GENERATION);
     for name in [IDENTITY, GROUP, LOG, COMMITTED] {
         assert!(aside.join(name).exists(), "{name} is gone");

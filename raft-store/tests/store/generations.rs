@@ -74,7 +74,7 @@ fn anew(cluster_id: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> +
 async fn a_lone_node_takes_settings_and_nothing_else() {
     let (net, _root, node) = one().await;
     let status = node.handle.status();
-    assert_eq!((status.role, status.node), (RaftRole::Lone, node.id));
+    assert_eq!((status.role, status.node), (RaftRole::Unjoined, node.id));
     assert_eq!((status.cluster_id, status.generation), (0, 1));
     assert!(!status.has_majority && status.voters.is_empty() && status.raft_majority() == 0);
     node.must_set("m").await;
@@ -111,7 +111,7 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
     ));
     let applied = published(&node, "both", |a| a.len() == 2).await;
     assert!(matches!(applied[0].changes.as_slice(), [Change::Monitored(_)]));
-    assert!(applied.iter().all(|a| !a.replayed && a.state.is_lone()));
+    assert!(applied.iter().all(|a| !a.replayed && a.state.is_unjoined()));
     let node = reopen(&net, node).await;
     assert!(node.recovered.groups.contains_key(&master("m")));
     assert!(node.recovered.members.contains_key(&node.id));
@@ -228,13 +228,13 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
     assert_eq!((left.raft_id, left.cluster_id), (b.id, CLUSTER));
     assert_eq!((left.why, &left.others), (LeftBecause::HalfMade, &peers()));
     assert!(b.has("of-the-lone") && !b.has("of-the-group"));
-    assert_eq!(b.handle.status().role, RaftRole::Lone);
+    assert_eq!(b.handle.status().role, RaftRole::Unjoined);
     let last = published(&b, "the lone state", |a| {
         a.last().is_some_and(|a| a.generation == 2)
     })
     .await;
     let last = last.last().unwrap();
-    assert!(last.state.is_lone() && last.changes.is_empty() && !last.replayed);
+    assert!(last.state.is_unjoined() && last.changes.is_empty() && !last.replayed);
     b.must_set("lone-again").await;
     let b = reopen(&net, b).await;
     assert_eq!(b.handle.identity(), generation);
@@ -547,15 +547,15 @@ async fn proposals_and_statuses_survive_every_exchange() {
             .leave(LeftBecause::SuccessorMet, Vec::new())
             .await
             .unwrap();
-        let shown = statuses.wait_for(|s| s.role == RaftRole::Lone);
+        let shown = statuses.wait_for(|s| s.role == RaftRole::Unjoined);
         tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
         some_more(&mut accepted).await;
     }
     drop(accepted);
     let given = proposing.await.unwrap();
-    for (name, lone, answer) in &given {
+    for (name, unjoined, answer) in &given {
         match answer {
-            Proposal::Yes { .. } => assert!(!lone || node.has(name), "{name} was stored and is lost"),
+            Proposal::Yes { .. } => assert!(!unjoined || node.has(name), "{name} was stored and is lost"),
             Proposal::NoMajority(_) => assert!(!node.has(name), "{name} was not accepted and is there"),
             Proposal::Unknown(_) => {}
             Proposal::No(why) => panic!("{name}: {why}"),
@@ -638,7 +638,7 @@ async fn times() {
         a.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
         // The network of the tests has to learn the new raft ids.
         wait("settled", SECOND, || async {
-            a.handle.status().role == RaftRole::Lone
+            a.handle.status().role == RaftRole::Unjoined
         })
         .await;
     }

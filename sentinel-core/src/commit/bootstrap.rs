@@ -15,14 +15,14 @@ const PREDECESSORS_KEPT: usize = 64;
 /// The first state of a new group: the settings of a lone node, with that node as the only member.
 #[must_use]
 pub fn founded(settings: &State, cluster_id: u64, node: NodeId, member: &Member) -> State {
-    let lone = &settings.membership;
+    let unjoined = &settings.membership;
     let mut state = settings.clone();
     state.members.clear();
     state.provenance = Arc::default();
     state.membership = Arc::new(Membership {
         cluster_id,
-        expected: lone.expected.clone(),
-        watched_by_all: lone.watched_by_all.clone(),
+        expected: unjoined.expected.clone(),
+        watched_by_all: unjoined.watched_by_all.clone(),
         ..Membership::default()
     });
     admit(&mut state, node, member);
@@ -98,7 +98,7 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
 #[must_use]
 pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State {
     let (membership, groups) = (&left.membership, || left.groups.values());
-    if left.is_lone() {
+    if left.is_unjoined() {
         return settings;
     }
     let unjoined = |group: &Arc<super::Group>| super::Group {

@@ -19,7 +19,7 @@ use crate::commit::{FOR_MERGE, State};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standstill {
     /// This node is in no group of sentinels.
-    Lone,
+    Unjoined,
     /// Its group was dissolved for that one.
     Dissolved(u64),
     /// Its group has not settled this name (yet).
@@ -41,7 +41,7 @@ pub fn standstill(state: &State, master: &MasterName) -> Option<Standstill> {
     let membership = &state.membership;
     let suspended = membership.suspended.get(master);
     Some(match (membership.dissolved, suspended) {
-        _ if state.is_lone() => Standstill::Lone,
+        _ if state.is_unjoined() => Standstill::Unjoined,
         (Some(into), _) => Standstill::Dissolved(into),
         (None, Some(&BY_OPERATOR)) => Standstill::Paused,
         (None, Some(&FOR_MERGE)) => Standstill::Merging,
@@ -53,7 +53,7 @@ pub fn standstill(state: &State, master: &MasterName) -> Option<Standstill> {
 impl fmt::Display for Standstill {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Lone => f.write_str(
+            Self::Unjoined => f.write_str(
                 "this sentinel has not joined a cluster yet: it answers queries but does not reconfigure Redis",
             ),
             Self::Dissolved(into) => write!(

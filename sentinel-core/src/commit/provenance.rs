@@ -106,7 +106,7 @@ impl State {
 
 /// Stamps the settings that an entry has changed. An earlier release could not read a snapshot's stamps.
 pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
-    if state.is_lone() || state.understood < MERGE_SINCE {
+    if state.is_unjoined() || state.understood < MERGE_SINCE {
         return;
     }
     let cluster_id = state.membership.cluster_id;

@@ -131,7 +131,7 @@ impl State {
 
     /// Whether this is the state of a lone node: settings, not decisions.
     #[must_use]
-    pub fn is_lone(&self) -> bool {
+    pub fn is_unjoined(&self) -> bool {
         self.membership.cluster_id == 0
     }
 
@@ -139,20 +139,20 @@ impl State {
     /// not read them.
     #[must_use]
     pub fn takes_signatures(&self) -> bool {
-        self.is_lone() || self.understood >= SIGNATURES_SINCE
+        self.is_unjoined() || self.understood >= SIGNATURES_SINCE
     }
 
     /// Whether every member can read the entries of `durability sync`.
     #[must_use]
     pub fn takes_durability(&self) -> bool {
-        self.is_lone() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
+        self.is_unjoined() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
     }
 
     /// Whether a `Reset` entry leaves the replicas alone. Every member must apply an entry in the same way, so it forgets them
     /// until all are upgraded.
     #[must_use]
     pub fn reset_keeps_replicas(&self) -> bool {
-        self.is_lone() || self.understood >= sentinel_proto::peer::RESET_KEEPS_SINCE
+        self.is_unjoined() || self.understood >= sentinel_proto::peer::RESET_KEEPS_SINCE
     }
 
     /// Whether any master uses `durability sync`, or is about to.

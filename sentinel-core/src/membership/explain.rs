@@ -57,7 +57,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
             .given
             .values()
             .next()
-            .filter(|_| out.reasons.get(&key) == Some(&Reason::LoneNode));
+            .filter(|_| out.reasons.get(&key) == Some(&Reason::UnjoinedNode));
         if let Some(Refusal { peer, why, .. }) = refused.cloned() {
             out.reasons.insert(key, Reason::Refusing { whom: peer, why });
         } else if let Some(reason) = hello_refused(known, name).filter(|_| !known.hears_itself(name, now)) {

@@ -108,7 +108,7 @@ pub enum Reason {
         expected: Vec<HostPort>,
     },
     /// A sentinel that monitors the master has not joined.
-    LoneNode,
+    UnjoinedNode,
     /// Membership has not been stable for long enough.
     Quiet,
     /// Another cluster manages the master, or an operator has paused it.
@@ -234,7 +234,7 @@ impl fmt::Display for Reason {
                 "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",
             ),
             Self::LinesUnread(_) | Self::Rival { .. } => f.write_str(&self.whose_files_are_missing()),
-            Self::LoneNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
+            Self::UnjoinedNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
             Self::Quiet => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
             Self::Suspended { other: BY_OPERATOR } => f.write_str("paused by an operator: run SENTINEL RESUME <name> to end the pause"),
             Self::Suspended { other: FOR_MERGE } => Standstill::Merging.fmt(f),

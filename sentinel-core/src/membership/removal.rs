@@ -23,7 +23,7 @@ pub enum RemoveRefusal {
     Connected(HostPort),
     /// This node has not joined a cluster.
     #[error("this sentinel has not joined a cluster")]
-    Lone,
+    Unjoined,
     /// There is no Raft leader.
     #[error(
         "there is no Raft leader at the moment. If this lasts, {}",
@@ -94,7 +94,7 @@ pub(super) fn check(
 ) -> Result<Removal, RemoveRefusal> {
     let raft = &known.raft;
     if raft.cluster_id == 0 {
-        return Err(RemoveRefusal::Lone);
+        return Err(RemoveRefusal::Unjoined);
     }
     if *myid == known.local.myid {
         return Err(RemoveRefusal::Myself);

@@ -22,7 +22,7 @@ pub enum Role {
     /// Named by a file, not seen yet.
     Expected,
     /// Not joined.
-    Lone,
+    Unjoined,
 }
 
 impl Role {
@@ -33,7 +33,7 @@ impl Role {
             Self::Voter => "voter",
             Self::Learner => "learner",
             Self::Expected => "expected",
-            Self::Lone => "lone",
+            Self::Unjoined => "lone",
         }
     }
 }
@@ -123,7 +123,7 @@ pub(super) fn cluster(
 ) -> ClusterSnapshot {
     let raft = &known.raft;
     let mut members: Vec<MemberSnapshot> = match raft.cluster_id {
-        0 => vec![this_node(known, Role::Lone, Arc::new(known.watched()))],
+        0 => vec![this_node(known, Role::Unjoined, Arc::new(known.watched()))],
         _ => raft
             .config
             .members()
@@ -139,7 +139,7 @@ pub(super) fn cluster(
         last_contact_ms: Some(0),
         stable_ms: Some(now.ms_since(peer.since)),
         version: Some(peer.statement.version),
-        ..unseen(&peer.address, Role::Lone)
+        ..unseen(&peer.address, Role::Unjoined)
     }));
     let reason = reasons.get(&None).map(ToString::to_string);
     ClusterSnapshot {

@@ -63,7 +63,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
                 hears_itself: !enabled && known.hears_itself(name, now),
                 hears_group: others().any(|(_, sender)| sender.is_enabled),
                 hears_anybody: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
-                meets_lone: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
+                meets_unjoined: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
                 classic: hellos.classics(name),
             };
             (name.clone(), about)

@@ -74,7 +74,7 @@ impl Node {
         node
     }
 
-    fn lone(odown_quorum: u32, enough: bool) -> Self {
+    fn unjoined(odown_quorum: u32, enough: bool) -> Self {
         let raft = RaftFacts {
             raft_id: NodeId(5),
             state: Arc::new(settings(odown_quorum)),
@@ -195,7 +195,7 @@ fn about(master: HostPort) -> NameStatement {
         hears_itself: true,
         hears_group: false,
         hears_anybody: false,
-        meets_lone: false,
+        meets_unjoined: false,
         classic: BTreeMap::new(),
     }
 }
@@ -233,13 +233,13 @@ fn said(n: u8, cluster_id: u64) -> Statement {
 
 #[test]
 fn the_smallest_of_trusted_lone_nodes_founds_after_a_second() {
-    let mut node = Node::lone(2, false);
+    let mut node = Node::unjoined(2, false);
     node.meet(7, true, said(7, 0));
     node.wait(800, &[]);
     assert_eq!(node.founds(), None);
     node.wait(600, &[]);
     assert_eq!(node.founds(), Some(BootstrapCause::Meeting));
-    let mut node = Node::lone(2, false);
+    let mut node = Node::unjoined(2, false);
     node.meet(3, true, said(3, 0));
     node.wait(5_000, &[]);
     assert_eq!(node.founds(), None, "number 3 goes first");
@@ -247,7 +247,7 @@ fn the_smallest_of_trusted_lone_nodes_founds_after_a_second() {
 
 #[test]
 fn a_stranger_founds_nothing_until_it_is_heard_on_a_server() {
-    let mut node = Node::lone(2, false);
+    let mut node = Node::unjoined(2, false);
     node.meet(7, false, said(7, 0));
     node.wait(4_000, &[]);
     assert_eq!(node.founds(), None);
@@ -257,7 +257,7 @@ fn a_stranger_founds_nothing_until_it_is_heard_on_a_server() {
 
 #[test]
 fn nobody_founds_beside_a_group_that_is_heard() {
-    let mut node = Node::lone(2, false);
+    let mut node = Node::unjoined(2, false);
     node.meet(7, true, said(7, 0));
     node.tell(Input::Heard(name(), hello(9, 90)));
     node.wait(6_000, &[]);
@@ -272,13 +272,13 @@ fn nobody_founds_beside_a_group_that_is_heard() {
 
 #[test]
 fn one_sentinel_founds_by_silence_only_where_its_file_says_that_one_is_enough() {
-    let mut node = Node::lone(1, true);
+    let mut node = Node::unjoined(1, true);
     node.wait(4_000, &[]);
     assert_eq!(node.founds(), None);
     node.wait(2_000, &[]);
     assert_eq!(node.founds(), Some(BootstrapCause::Silence));
     // A quorum of 2 in the file, and 1 by SENTINEL SET.
-    let mut node = Node::lone(1, false);
+    let mut node = Node::unjoined(1, false);
     node.wait(60_000, &[]);
     assert_eq!(node.founds(), None);
     node.tell(Input::Operator(Request::Bootstrap));
@@ -519,10 +519,10 @@ fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
         let masters = ports.iter().map(|port| at(*port)).collect();
         Input::Masters(BTreeMap::from([(name(), masters)]))
     };
-    let mut node = Node::lone(2, false);
+    let mut node = Node::unjoined(2, false);
     assert_eq!(followed(&mut node, classic(at(6380), 0)), None, "no higher epoch");
     assert_eq!(followed(&mut node, classic(at(6380), 3)), Some(at(6380)));
-    let mut node = Node::lone(2, false);
+    let mut node = Node::unjoined(2, false);
     node.tell(masters(&[6379]));
     assert_eq!(
         followed(&mut node, classic(at(6380), 3)),
@@ -551,10 +551,10 @@ fn a_file_with_a_later_epoch_than_the_group_acts_on_is_warned_of_once() {
     let mut state = State::clone(&node.core.raft().state);
     apply(&mut state, 10, &Command::EnableFailover { master: name() });
     state.current_epoch = 1 << 62;
-    let mut lone = settings(2);
-    let group = Arc::make_mut(lone.groups.get_mut(&name()).unwrap());
+    let mut unjoined = settings(2);
+    let group = Arc::make_mut(unjoined.groups.get_mut(&name()).unwrap());
     (group.address, group.config_epoch) = (at(6390), 1 << 62);
-    node.core.known.local.settings = Arc::new(lone);
+    node.core.known.local.settings = Arc::new(unjoined);
     node.core.known.local.imported_by = 0;
     node.effects.clear();
     let raft = RaftFacts {

@@ -16,7 +16,7 @@ use crate::observe::odown::Opinions;
 /// Whether what `node` says about a name counts for `me`: a member that watches it; of a lone node, only itself.
 #[must_use]
 pub fn counts(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> bool {
-    if state.is_lone() {
+    if state.is_unjoined() {
         // A lone node watches all that its settings name.
         return node == me;
     }

@@ -60,7 +60,7 @@ impl Obstacle {
                 Hold::Backoff => "backoff",
                 Hold::Unproven(_) => "sync-unproven",
                 Hold::NoMajority => "no-majority",
-                Hold::NotEnabled(Standstill::Lone) => "lone",
+                Hold::NotEnabled(Standstill::Unjoined) => "lone",
                 Hold::NotEnabled(Standstill::Dissolved(_) | Standstill::Merging) => "dissolved",
                 Hold::NotEnabled(Standstill::NotEnabled) => "not-settled",
                 Hold::NotEnabled(Standstill::Suspended(_)) => "suspended",
@@ -158,7 +158,7 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
 
 fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
     match why {
-        Standstill::Lone => {
+        Standstill::Unjoined => {
             "start the other sentinels, or run SENTINEL RAFT FOUND if there are none. If they are running, \
          'sentinel-node members' shows why this one has not joined"
                 .to_owned()

@@ -180,7 +180,7 @@ impl Handler<Status> for Gateway {
 
     fn handle(&mut self, Status(status): Status, _: &mut Self::Context) -> Self::Result {
         match status.role {
-            RaftRole::Lone => self.tell_role(Some(status.node), true),
+            RaftRole::Unjoined => self.tell_role(Some(status.node), true),
             _ => self.tell_role(status.raft_leader, status.has_majority),
         }
     }
@@ -234,7 +234,7 @@ impl Gateway {
 
     fn is_to_be_shown(&self, state: &State) -> bool {
         let same = state.membership.cluster_id == self.published.membership.cluster_id;
-        same || state.is_lone() || state.members.contains_key(&self.view.node())
+        same || state.is_unjoined() || state.members.contains_key(&self.view.node())
     }
 
     fn call_scripts(&self, entry: &Applied, me: NodeId) {
@@ -327,8 +327,8 @@ async fn forward_status(raft: RaftHandle, gateway: Recipient<Status>) {
     loop {
         let latest = status.borrow_and_update().clone();
         // Every entry changes the status; the actors only need the role.
-        let lone = matches!(latest.role, RaftRole::Lone).then_some(latest.node);
-        let role = (lone, latest.raft_leader, latest.has_majority);
+        let unjoined = matches!(latest.role, RaftRole::Unjoined).then_some(latest.node);
+        let role = (unjoined, latest.raft_leader, latest.has_majority);
         if told != Some(role) && gateway.send(Status(latest)).await.is_err() {
             return;
         }

@@ -375,13 +375,13 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
             has_majority: true,
             ..RaftStatus::default()
         };
-        let lone = RaftStatus {
-            role: RaftRole::Lone,
+        let unjoined = RaftStatus {
+            role: RaftRole::Unjoined,
             node: ME,
             ..RaftStatus::default()
         };
         gateway.send(Status(status)).await.unwrap();
-        gateway.send(Status(lone)).await.unwrap();
+        gateway.send(Status(unjoined)).await.unwrap();
         [seen.recv().await, seen.recv().await]
     });
     // A lone node records what it finds, so its actors are told that it leads itself.
@@ -394,8 +394,8 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
 /// From the settings of a lone node into a group: it is shown once this node is in it, and nothing is said twice.
 #[test]
 fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
-    let (lone_me, group_me) = (NodeId(70), NodeId(71));
-    let mut lone = Entries::of(State::default());
+    let (unjoined_me, group_me) = (NodeId(70), NodeId(71));
+    let mut unjoined = Entries::of(State::default());
     let monitor = Command::Monitor {
         master: name(),
         address: at(6379),
@@ -413,7 +413,7 @@ fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
         myid: SentinelId::from_bytes([id; 20]),
         address: at(u16::from(id)),
     };
-    lone.add(&monitor).add(&replicas(&[6380]));
+    unjoined.add(&monitor).add(&replicas(&[6380]));
     let mut group = Entries::of(founded(5));
     group.add(&monitor).add(&admit(ME, 2)).all.clear();
     group
@@ -423,10 +423,10 @@ fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
         .add(&replicas(&[6382]));
     let mut entries: Vec<(Option<NodeId>, Applied)> = Vec::new();
     // Known as another one already when the last entries come.
-    entries.extend(lone.all.drain(1..).map(|entry| (None, entry)));
+    entries.extend(unjoined.all.drain(1..).map(|entry| (None, entry)));
     entries.extend(group.all.drain(..).map(|entry| (Some(group_me), entry)));
     let settings = Entries::of(State::default()).add(&monitor).state.clone();
-    let seen = run_as(settings, lone_me, entries, 1);
+    let seen = run_as(settings, unjoined_me, entries, 1);
     let events = events(&seen);
     let golden = [
         "+monitor master m 127.0.0.1 6379 quorum 1",

@@ -109,11 +109,14 @@ fn monitors_go_on_in_another_group_and_begin_anew_with_a_new_incarnation() {
         let key = (name("a"), HostPort::new("127.0.0.1", 1));
         let cell = |supervisor: &Supervisor| Arc::clone(&supervisor.parts.view.instances.load()[&key]);
         supervisor.adopt(Arc::new(state(0, 1, &[])));
-        let lone = cell(&supervisor);
+        let unjoined = cell(&supervisor);
         supervisor.adopt(Arc::new(state(7, 50, &["a", "b"])));
-        assert!(Arc::ptr_eq(&lone, &cell(&supervisor)), "the same monitor");
+        assert!(Arc::ptr_eq(&unjoined, &cell(&supervisor)), "the same monitor");
         supervisor.adopt(Arc::new(state(7, 60, &["a", "b"])));
-        assert!(!Arc::ptr_eq(&lone, &cell(&supervisor)), "removed and added again");
+        assert!(
+            !Arc::ptr_eq(&unjoined, &cell(&supervisor)),
+            "removed and added again"
+        );
     });
 }
 

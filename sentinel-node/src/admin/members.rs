@@ -84,7 +84,7 @@ pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: 
         .and_then(|name| name.reason.as_ref())
         .or(snapshot.reason.as_ref());
     match (obstacle, reason) {
-        (Obstacle::Held(Hold::NotEnabled(Standstill::Lone | Standstill::NotEnabled)), Some(reason)) => {
+        (Obstacle::Held(Hold::NotEnabled(Standstill::Unjoined | Standstill::NotEnabled)), Some(reason)) => {
             reason.clone()
         }
         _ => obstacle.remedy(master),
@@ -113,7 +113,7 @@ pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -
     if snapshot.cluster_id == 0 && snapshot.members.is_empty() {
         return vec!["the cluster is not known yet: this sentinel is starting".to_owned()];
     }
-    let lone = snapshot.cluster_id == 0;
+    let unjoined = snapshot.cluster_id == 0;
     let ill = snapshot
         .members
         .iter()
@@ -121,11 +121,11 @@ pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -
     // A pause is wanted: clients are served as before.
     let mut names = snapshot.names.iter().filter(|name| !is_paused(name)).peekable();
     let idle = names.peek().is_some() && names.all(|name| not_acting(Some(name)).is_some());
-    if has_majority && !lone && !ill && !idle {
+    if has_majority && !unjoined && !ill && !idle {
         return Vec::new();
     }
     let mut reasons = Vec::new();
-    if lone {
+    if unjoined {
         reasons.push("this sentinel has not joined a cluster, and does not reconfigure Redis".to_owned());
     }
     reasons.extend(snapshot.reason.clone());

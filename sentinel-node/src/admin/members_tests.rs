@@ -95,8 +95,8 @@ fn the_json_is_read_back_as_it_was_written() {
         ],
     });
     assert_eq!(value, expected);
-    let lone = members(&ClusterSnapshot::default());
-    assert_eq!(serde_json::to_value(lone).unwrap()["gid"], json!(null));
+    let unjoined = members(&ClusterSnapshot::default());
+    assert_eq!(serde_json::to_value(unjoined).unwrap()["gid"], json!(null));
 }
 
 #[test]
@@ -162,19 +162,19 @@ fn a_node_is_ready_unless_nothing_acts() {
 #[test]
 fn a_lone_node_says_each_reason_once_and_not_without_end() {
     let general = "no other sentinel was met: start the others";
-    let mut lone = ClusterSnapshot {
+    let mut unjoined = ClusterSnapshot {
         is_forming: false,
         is_needed: false,
         warnings: Vec::new(),
         cluster_id: 0,
-        members: vec![this(Role::Lone)],
+        members: vec![this(Role::Unjoined)],
         names: vec![of_name("m")],
         failures_tolerated: 0,
         reason: Some(general.to_owned()),
     };
-    lone.names[0].enabled = false;
-    lone.names[0].reason = Some(general.to_owned());
-    let reasons = why_nothing_acts(&lone, false);
+    unjoined.names[0].enabled = false;
+    unjoined.names[0].reason = Some(general.to_owned());
+    let reasons = why_nothing_acts(&unjoined, false);
     assert!(
         reasons.len() == 2 && reasons[0].starts_with("this sentinel has not joined"),
         "{reasons:?}"
@@ -184,8 +184,8 @@ fn a_lone_node_says_each_reason_once_and_not_without_end() {
         enabled: false,
         ..of_name(&format!("m{number}"))
     });
-    lone.names = many.collect();
-    let reasons = why_nothing_acts(&lone, false);
+    unjoined.names = many.collect();
+    let reasons = why_nothing_acts(&unjoined, false);
     assert_eq!(reasons.len(), 3 + LISTED_NAMES);
     assert_eq!(
         reasons.last().unwrap(),

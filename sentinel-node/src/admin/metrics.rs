@@ -206,7 +206,7 @@ fn members(page: &mut Page, snapshot: &ClusterSnapshot) {
         "gauge",
         "Sentinels by role; expected and lone sentinels are not members.",
     );
-    for role in [Role::Voter, Role::Learner, Role::Expected, Role::Lone] {
+    for role in [Role::Voter, Role::Learner, Role::Expected, Role::Unjoined] {
         let count = snapshot
             .members
             .iter()

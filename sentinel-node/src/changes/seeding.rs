@@ -52,8 +52,8 @@ pub async fn run(
     loop {
         wait_for_majority(raft).await;
         // Compare with everything committed so far, not with what happened to be on this disk.
-        let lone = raft.status().role == RaftRole::Lone;
-        let confirmed = if lone {
+        let unjoined = raft.status().role == RaftRole::Unjoined;
+        let confirmed = if unjoined {
             None
         } else {
             Some(raft.confirm_authority(crate::deadlines::NO_MAJORITY).await)
@@ -203,7 +203,7 @@ async fn wait_for_majority(raft: &RaftHandle) {
     let mut status = raft.watch();
     // An error means that the engine is gone, and with it the reason to wait; the proposal will say so.
     let _ = status
-        .wait_for(|s| s.role == RaftRole::Lone || (s.has_majority && s.raft_leader.is_some()))
+        .wait_for(|s| s.role == RaftRole::Unjoined || (s.has_majority && s.raft_leader.is_some()))
         .await;
 }
 
@@ -215,7 +215,7 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
         // What a lone node reads in its file is nobody's change, and most of what a new member reads neither: that is no reason to
         // say that it cannot be signed yet.
         let state = raft.state();
-        let command = match !state.is_lone() && state.takes_signatures() {
+        let command = match !state.is_unjoined() && state.takes_signatures() {
             true => signed(&state, by(), command),
             false => command,
         };

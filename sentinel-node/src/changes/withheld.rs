@@ -197,7 +197,7 @@ pub(super) async fn corrected_login(
     let Some(group) = state
         .groups
         .get(name)
-        .filter(|group| login(&group.options) != own && !state.is_lone())
+        .filter(|group| login(&group.options) != own && !state.is_unjoined())
     else {
         return (!state.membership.enabled.contains(name)).then_some(None);
     };

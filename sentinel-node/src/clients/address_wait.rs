@@ -15,7 +15,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 pub(super) fn is_catching_up(context: &Context) -> bool {
     context.settings.stale_reads == sentinel_core::clients::stale_reads::StaleReads::Known
         && context.view.freshness.is_catching_up()
-        && !context.view.state.load().is_lone()
+        && !context.view.state.load().is_unjoined()
 }
 
 fn waits(context: &Context, query: Query<'_>) -> bool {

@@ -197,7 +197,7 @@ pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorRep
     let enough = usize::try_from(odown_quorum).is_ok_and(|needed| usable >= needed);
     Ok(
         match sentinel_core::operators::Obstacle::committed(&reader.state, group, context.clock.wall()) {
-            Some(why) if enough && (reader.has_majority() || reader.state.is_lone()) => {
+            Some(why) if enough && (reader.has_majority() || reader.state.is_unjoined()) => {
                 ErrorReply::noquorum(format!("{usable} usable Sentinels. {}", why.text())).into()
             }
             _ => replies::ckquorum(usable, odown_quorum, reader.has_majority()),

@@ -23,11 +23,11 @@ pub(super) fn raft_facts(
     let of_group = state.membership.cluster_id == generation.cluster_id;
     if status.generation != generation.number
         || status.cluster_id != generation.cluster_id
-        || (generation.is_lone() && !of_group)
+        || (generation.is_unjoined() && !of_group)
     {
         return None;
     }
-    let has_log = !generation.is_lone() && status.last_log != 0;
+    let has_log = !generation.is_unjoined() && status.last_log != 0;
     Some(RaftFacts {
         raft_id: generation.raft_id,
         cluster_id: generation.cluster_id,
@@ -51,7 +51,7 @@ pub(super) fn raft_facts(
         has_unapplied_sync: status.has_unapplied_sync,
         leads,
         raft_leader: match status.role {
-            RaftRole::Lone => None,
+            RaftRole::Unjoined => None,
             _ => status.raft_leader.filter(|_| status.has_majority),
         },
         matched: status.matched.clone(),

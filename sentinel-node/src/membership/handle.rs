@@ -187,7 +187,7 @@ impl MembersHandle {
 
     /// Who founded the group is the first entry of its audit. It is founded without that, too.
     async fn note_founder(&self, by: Signature) {
-        let is_ready = |state: &State| !state.is_lone() && state.takes_signatures();
+        let is_ready = |state: &State| !state.is_unjoined() && state.takes_signatures();
         let ready = self.until(|| is_ready(&self.raft.state()));
         // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
         let _ = tokio::time::timeout(NOTE_WITHIN, ready).await;

@@ -560,8 +560,8 @@ impl Task {
         let state = view.state.load();
         let mut met = self.core.met(now);
         met.retain(|name, _| state.groups.contains_key(name));
-        if **view.lone_met.load() != met {
-            view.lone_met.store(Arc::new(met));
+        if **view.unjoined_peers.load() != met {
+            view.unjoined_peers.store(Arc::new(met));
         }
     }
 

@@ -29,7 +29,7 @@ impl Operations {
     ) -> Result<Told, ControlError> {
         let is_certain = self.view.freshness.is_certain().await;
         let reader = self.reader();
-        if reader.state.is_lone() {
+        if reader.state.is_unjoined() {
             // The sentinels may in turn be waiting for this server.
             let members = self.view.members.load();
             let cause = members

@@ -59,7 +59,9 @@ impl Operations {
     pub(crate) fn is_forming(&self, master: Option<&MasterName>) -> bool {
         let state = self.view.state.load();
         self.view.members.load().is_forming
-            && master.map_or(state.is_lone(), |name| !state.membership.enabled.contains(name))
+            && master.map_or(state.is_unjoined(), |name| {
+                !state.membership.enabled.contains(name)
+            })
     }
 
     /// Waits, for a bounded time, until that has happened.

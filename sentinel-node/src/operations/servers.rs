@@ -83,7 +83,7 @@ impl Operations {
     /// A server's group, its address as the log spells it, and what the monitors see.
     fn observe(&self, server: &HostPort) -> Result<(Arc<Group>, HostPort, Seen)> {
         let reader = self.reader();
-        if reader.state.is_lone() || !reader.has_majority() {
+        if reader.state.is_unjoined() || !reader.has_majority() {
             return Err(ControlError::NoMajority(
                 "no failover is possible now: SENTINEL RAFT MEMBERS shows which sentinels are missing"
                     .to_owned(),

@@ -178,10 +178,10 @@ mod tests {
             None,
             "nor somebody else's"
         );
-        let lone = Roll {
+        let unjoined = Roll {
             members: [member(2, 2)].into(),
             ..Roll::default()
         };
-        assert_eq!(Book::new(Arc::new(lone), key(1)).speaker(&key(2), 0), None);
+        assert_eq!(Book::new(Arc::new(unjoined), key(1)).speaker(&key(2), 0), None);
     }
 }

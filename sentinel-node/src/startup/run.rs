@@ -31,7 +31,7 @@ use crate::changes::seeding;
 use crate::changes::sync;
 use crate::clients::{ClientThread, Context, Settings};
 use crate::clock::{SharedClock, SystemClock};
-use crate::config::settings::lone_settings;
+use crate::config::settings::unjoined_settings;
 use crate::config::{AuthClients, Config, ScriptPaths};
 use crate::dns;
 use crate::membership::{Listener, Members, MembersParts};
@@ -90,7 +90,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let settings_of_peers = peer_settings(&config, &settings, &dir, outgoing.clone())?;
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
-    let base = lone_settings(&config, clock.wall());
+    let base = unjoined_settings(&config, clock.wall());
     let own = own(&config, &dir, &base).await?;
     let (applied_in, applied) = mpsc::channel(APPLIED_QUEUE);
     let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
@@ -380,7 +380,7 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Loc
         alone: config.sentinel.alone,
         auto_recover: !config.sentinel.forbids_auto_recover,
         has_sync: config.masters.iter().any(|master| master.options.is_sync),
-        settings: Arc::new(dir.lone_settings(base)?),
+        settings: Arc::new(dir.unjoined_settings(base)?),
         imported_by: lines,
         file_options: Arc::new(file_options),
     })

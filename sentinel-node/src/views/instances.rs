@@ -21,7 +21,9 @@ use sentinel_proto::{HostPort, MasterName, NodeId};
 
 use crate::config::ScriptKind;
 use crate::config::StaleReads;
-use crate::views::view::{GroupView, InstanceKey, InstanceView, LoneMet, NodeView, PeerView, ReportedRole};
+use crate::views::view::{
+    GroupView, InstanceKey, InstanceView, NodeView, PeerView, ReportedRole, UnjoinedPeers,
+};
 
 /// Redis's default `replica-priority`, shown until the first report.
 const DEFAULT_PRIORITY: i64 = 100;
@@ -32,7 +34,7 @@ pub(crate) struct Reader<'a> {
     pub(crate) state: Guard<Arc<State>>,
     /// This node's Raft identity.
     pub(crate) me: NodeId,
-    pub(super) lone_met: Guard<Arc<LoneMet>>,
+    pub(super) unjoined_peers: Guard<Arc<UnjoinedPeers>>,
     instances: Guard<Arc<BTreeMap<InstanceKey, Arc<ArcSwap<InstanceView>>>>>,
     groups: Guard<Arc<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>>,
     peers: Guard<Arc<BTreeMap<NodeId, Arc<PeerView>>>>,
@@ -69,7 +71,7 @@ pub(crate) fn may_name(
         StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
         other => other,
     };
-    !is_outdated && (is_fresh || state.is_lone() || rule.may_name(group, see, now()))
+    !is_outdated && (is_fresh || state.is_unjoined() || rule.may_name(group, see, now()))
 }
 
 pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
@@ -92,7 +94,7 @@ impl<'a> Reader<'a> {
             is_fresh,
             state: view.state.load(),
             me: view.node(),
-            lone_met: view.lone_met.load(),
+            unjoined_peers: view.unjoined_peers.load(),
             instances: view.instances.load(),
             groups: view.groups.load(),
             peers: view.peers.load(),

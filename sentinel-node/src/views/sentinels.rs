@@ -33,7 +33,7 @@ impl Reader<'_> {
         let members = state.members.iter().filter(move |(node, _)| **node != me);
         let members = members.filter(move |(node, _)| state.watches(**node, name));
         let expected = state.membership.expected_for(name);
-        let met: &[_] = self.lone_met.get(name).map_or(&[], Vec::as_slice);
+        let met: &[_] = self.unjoined_peers.get(name).map_or(&[], Vec::as_slice);
         let is_met = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
         let expected = expected.filter_map(move |e| {
             let id = e.myid.as_ref().filter(|id| *id != myid && !is_met(id))?;

@@ -103,13 +103,13 @@ fn a_name_that_is_not_watched_here_is_answered_but_not_listed() {
 
 #[test]
 fn those_that_a_node_has_met_are_shown_each_once() {
-    let mut lone = state();
-    lone.membership = std::sync::Arc::default();
-    lone.members.retain(|node, _| *node == NodeId(1));
-    let view = view(lone);
+    let mut unjoined = state();
+    unjoined.membership = std::sync::Arc::default();
+    unjoined.members.retain(|node, _| *node == NodeId(1));
+    let view = view(unjoined);
     let meet = |ids: &[u8]| {
         let met = ids.iter().map(|n| (id(*n), at((*n).into()))).collect();
-        view.lone_met
+        view.unjoined_peers
             .store(std::sync::Arc::new([(name("m"), met)].into()));
     };
     meet(&[7]);

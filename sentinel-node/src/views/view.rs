@@ -7,7 +7,7 @@
 //! | [`NodeView::groups`], [`NodeView::confirmed`] | quorum | opinions, ODOWN, what this node executes |
 //! | [`NodeView::peers`] | peers | connections to the other sentinels |
 //! | [`NodeView::members`] | members | the membership core, a few times a second |
-//! | [`NodeView::lone_met`] | the membership | connections to other lone sentinels |
+//! | [`NodeView::unjoined_peers`] | the membership | connections to other lone sentinels |
 //! | [`NodeView::scripts`] | the script queue | scripts waiting and running |
 //! | [`NodeView::script_paths`] | the start of the process | the file |
 //! | [`NodeView::names`] | the table of names | lookups |
@@ -38,7 +38,7 @@ use crate::views::tuning::Tuning;
 pub type InstanceKey = (MasterName, HostPort);
 
 /// Other lone sentinels by name: `myid` and address.
-pub type LoneMet = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
+pub type UnjoinedPeers = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
 
 /// All snapshots of this process. One exists; it is shared by `Arc`.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub struct NodeView {
     /// Which scripts may be run here.
     pub script_paths: ArcSwap<ScriptPaths>,
     /// Trusted lone nodes that this one has met while it is lone, by the names that both watch.
-    pub lone_met: ArcSwap<LoneMet>,
+    pub unjoined_peers: ArcSwap<UnjoinedPeers>,
     /// Until when [`NodeView::state`] is what a majority stands behind (see `sentinel stale-reads`). Of a lone node never: see
     /// `StaleReads::may_name`.
     pub freshness: Freshness,
@@ -153,7 +153,7 @@ impl NodeView {
             members: ArcSwap::default(),
             scripts: ArcSwap::default(),
             script_paths: ArcSwap::default(),
-            lone_met: ArcSwap::default(),
+            unjoined_peers: ArcSwap::default(),
             freshness: Freshness::default(),
             tilt_since: AtomicU64::new(0),
             total_tilt: AtomicU64::new(0),

@@ -442,13 +442,13 @@ async fn the_group_is_shown_measured_and_judged() {
         );
     }
 
-    let mut lone = members();
-    lone.cluster_id = 0;
-    lone.members.truncate(1);
-    lone.members[0].role = Role::Lone;
-    lone.names[0].enabled = false;
-    lone.reason = Some("no other sentinel was met: start the others".to_owned());
-    server.view.members.store(Arc::new(lone));
+    let mut unjoined = members();
+    unjoined.cluster_id = 0;
+    unjoined.members.truncate(1);
+    unjoined.members[0].role = Role::Unjoined;
+    unjoined.names[0].enabled = false;
+    unjoined.reason = Some("no other sentinel was met: start the others".to_owned());
+    server.view.members.store(Arc::new(unjoined));
     server.view.freshness.end();
     let (status, body) = http(address, "GET /readyz", "").await;
     assert_eq!(status, 503);

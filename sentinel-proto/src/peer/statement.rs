@@ -99,7 +99,7 @@ pub struct NameStatement {
     /// It hears hellos of anybody else about this name.
     pub hears_anybody: bool,
     /// It knows of a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
-    pub meets_lone: bool,
+    pub meets_unjoined: bool,
     /// Classic sentinels that it hears about this name, and where they say that they are.
     pub classic: BTreeMap<SentinelId, HostPort>,
 }

@@ -176,7 +176,7 @@ pub(crate) struct Process {
     pub(crate) backlog: Option<u64>,
     pub(crate) upstream: Option<Upstream>,
     /// Since when no replica is attached.
-    pub(crate) lone_since: u64,
+    pub(crate) unjoined_since: u64,
     /// Changes since the last snapshot. Of this process: a copy that replaces the data does not touch it.
     pub(crate) changes: u64,
     pub(crate) saved_at: u64,

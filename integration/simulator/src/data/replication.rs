@@ -317,7 +317,7 @@ impl Servers {
             former,
             backlog: (has_position && former.is_some()).then_some(offset + 1),
             upstream,
-            lone_since: now,
+            unjoined_since: now,
             // An append-only file is executed.
             changes: if appended {
                 self.history.step(data).writes
@@ -351,7 +351,7 @@ impl Servers {
             process.former = Some((process.id, process.offset + 1));
             process.id = id;
             process.upstream = None;
-            process.lone_since = now;
+            process.unjoined_since = now;
         }
     }
 
@@ -445,12 +445,12 @@ impl Servers {
             return;
         };
         if attached {
-            process.lone_since = now;
+            process.unjoined_since = now;
             if now - process.pinged_at >= every && now >= process.paused_until {
                 process.pinged_at = now;
                 self.write(server, Kind::Ping, PING_BYTES);
             }
-        } else if process.backlog.is_some() && !copied && now - process.lone_since > ttl {
+        } else if process.backlog.is_some() && !copied && now - process.unjoined_since > ttl {
             process.backlog = None;
             process.former = None;
             let id = self.new_id();

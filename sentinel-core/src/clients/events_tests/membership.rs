@@ -116,29 +116,29 @@ fn what_may_be_acted_on_is_said() {
 /// A lone node, the group that it enters, and what it is left with when that ends: nothing is said twice.
 #[test]
 fn in_another_group_only_the_difference_is_news() {
-    let lone_me = NodeId(77);
-    let mut lone = State::default();
+    let unjoined_me = NodeId(77);
+    let mut unjoined = State::default();
     for (index, command) in (1..).zip([
         monitor(name()),
         replicas(&[6380]),
         monitor(MasterName::new("mine").unwrap()),
     ]) {
-        assert_eq!(apply(&mut lone, index, &command).0, Outcome::Done);
+        assert_eq!(apply(&mut unjoined, index, &command).0, Outcome::Done);
     }
     assert_lines(
-        &lines_of(&startup_events(seen(&lone, lone_me))),
+        &lines_of(&startup_events(seen(&unjoined, unjoined_me))),
         "# +monitor master mine 127.0.0.1 6379 quorum 2
          # +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
     let group = reference().state;
-    let going_over = jumped(seen(&lone, lone_me), seen(&group, EXECUTOR));
+    let going_over = jumped(seen(&unjoined, unjoined_me), seen(&group, EXECUTOR));
     let golden = "# -monitor master mine 127.0.0.1 6379
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6379
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379";
     assert_lines(&lines_of(&going_over), golden);
     // The first state that is shown may be that after any entry.
     let changes = [Change::FailoverEnabled(name())];
-    let entry = of_entry(&changes, seen(&lone, lone_me), seen(&group, EXECUTOR));
+    let entry = of_entry(&changes, seen(&unjoined, unjoined_me), seen(&group, EXECUTOR));
     assert_eq!(entry, going_over);
     // The same sentinels in a third group, under other identities, and a master that moved meanwhile.
     let mut refounded = State::clone(&group);
@@ -159,7 +159,7 @@ fn in_another_group_only_the_difference_is_news() {
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380",
     );
     // Out of the group.
-    let left = jumped(seen(&group, EXECUTOR), seen(&lone, NodeId(78)));
+    let left = jumped(seen(&group, EXECUTOR), seen(&unjoined, NodeId(78)));
     assert_lines(
         &lines_of(&left),
         "# +monitor master mine 127.0.0.1 6379 quorum 2

@@ -172,7 +172,7 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
     (0..5).for_each(|_| world.pass(1_000));
     assert!(world.opened().is_empty());
     let observations = &world.core.groups()[&name()];
-    assert_eq!(observations.hold, Some(Hold::NotEnabled(Standstill::Lone)));
+    assert_eq!(observations.hold, Some(Hold::NotEnabled(Standstill::Unjoined)));
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 1/1"]);
 }
 

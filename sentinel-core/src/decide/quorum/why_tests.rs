@@ -225,7 +225,7 @@ fn what_ends_by_itself_says_when() {
 #[test]
 fn every_standstill_has_a_name_and_a_remedy() {
     let all = [
-        Standstill::Lone,
+        Standstill::Unjoined,
         Standstill::Dissolved(1),
         Standstill::NotEnabled,
         Standstill::Suspended(1),

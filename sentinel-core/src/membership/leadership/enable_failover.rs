@@ -103,7 +103,7 @@ impl EnableWaits {
                 return Err(quiet
                     .err()
                     .filter(|reason| *reason != Reason::Quiet)
-                    .unwrap_or(Reason::LoneNode));
+                    .unwrap_or(Reason::UnjoinedNode));
             }
             return Err(Reason::NoMajorityOfSentinels {
                 connected: connected.len(),
@@ -206,7 +206,7 @@ impl EnableWaits {
         {
             Ok(())
         } else if is_joining {
-            Err(Reason::LoneNode)
+            Err(Reason::UnjoinedNode)
         } else {
             Err(Reason::Quiet)
         }

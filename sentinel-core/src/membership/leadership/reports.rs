@@ -99,7 +99,7 @@ impl Reports {
         for (name, about) in statement.names.iter().filter(|(name, _)| !known.is_enabled(name)) {
             let report = self.masters.entry(name.clone()).or_default();
             if counts {
-                report.has_outsider |= about.meets_lone;
+                report.has_outsider |= about.meets_unjoined;
                 report.hears_other_cluster |= about.hears_group;
                 report.classic.extend(about.classic.clone());
             }

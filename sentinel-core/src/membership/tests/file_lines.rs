@@ -11,10 +11,10 @@ fn proposed(replicas: &[u16]) -> Vec<Command> {
         group.replicas = known.collect();
     };
     let mut node = Node::leading(&[]);
-    let (mut state, mut lone) = (State::clone(&node.core.raft().state), settings(2));
+    let (mut state, mut unjoined) = (State::clone(&node.core.raft().state), settings(2));
     with(&mut state, &[6380]);
-    with(&mut lone, replicas);
-    node.core.known.local.settings = Arc::new(lone);
+    with(&mut unjoined, replicas);
+    node.core.known.local.settings = Arc::new(unjoined);
     node.core.known.local.imported_by = 0;
     node.effects.clear();
     let raft = RaftFacts {

@@ -50,7 +50,7 @@ fn a_group_goes_on_to_the_next_version_when_its_last_member_is_upgraded() {
 #[test]
 fn a_new_group_begins_with_what_those_understand_who_have_met() {
     let begins_with = |version| {
-        let mut node = Node::lone(2, false);
+        let mut node = Node::unjoined(2, false);
         node.meet(7, true, of_version(version, said(7, 0)));
         node.wait(1_400, &[]);
         node.effects.iter().find_map(|effect| match effect {

@@ -10,7 +10,7 @@ use crate::config::values::types::Config;
 
 /// The file's masters with everything that is known of them, and the sentinels that it names.
 #[must_use]
-pub fn lone_settings(config: &Config, now: WallTime) -> State {
+pub fn unjoined_settings(config: &Config, now: WallTime) -> State {
     let mut state = State::default();
     let seeding = plan_seeding(&config.masters, None, &state, now);
     let expected = Command::Expect {
@@ -78,8 +78,8 @@ mod tests {
                     sentinel known-sentinel m 127.0.0.1 26380 2222222222222222222222222222222222222222\n\
                     sentinel peer 127.0.0.1 26380\nsentinel peer 127.0.0.1 26381\nsentinel monitor n 127.0.0.1 6390 1\n";
         let config = parse("file", text, &mut NoIncludes).unwrap();
-        let state = lone_settings(&config, WallTime(1));
-        assert!(state.is_lone());
+        let state = unjoined_settings(&config, WallTime(1));
+        assert!(state.is_unjoined());
         assert_eq!(state.current_epoch, 9);
         let group = state.groups.get("m").unwrap();
         assert_eq!((group.config_epoch, group.replicas.len()), (7, 1));
