@@ -105,7 +105,7 @@ pub(crate) enum Announce {
     /// Nothing: the state it begins with is shown otherwise, or there is none.
     Nothing,
     /// The state it begins with, as news.
-    News,
+    Changes,
     /// The state it begins with, as known.
     Replayed,
 }

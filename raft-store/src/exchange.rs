@@ -185,7 +185,7 @@ impl Shared {
             Err(e) => return Err(self.resume_unjoined(&slot, settings, e).await),
         };
         let group = self
-            .switch_to_group(&mut slot, next, settings, Announce::News)
+            .switch_to_group(&mut slot, next, settings, Announce::Changes)
             .await?;
         self.first_entry(&group).await
     }
@@ -327,7 +327,7 @@ impl Shared {
         };
         let published = engine.state();
         let group = self
-            .switch_to_group(&mut slot, next, published, Announce::News)
+            .switch_to_group(&mut slot, next, published, Announce::Changes)
             .await?;
         self.first_entry(&group).await
     }

@@ -336,7 +336,7 @@ impl Observer {
             }
             for status in [&own, &*node] {
                 status.send_if_modified(|last| {
-                    let news = next.is_news_after(last);
+                    let news = next.differs_from(last);
                     last.clone_from(&next);
                     news
                 });

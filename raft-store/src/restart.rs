@@ -55,7 +55,7 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
     let (context, generation) = (&shared.context, dir.generation().clone());
     let announce = match generation == before.generation && !matches!(before.engine, Engine::Stopped(..)) {
         true => Announce::Replayed,
-        false => Announce::News,
+        false => Announce::Changes,
     };
     let engine = match stores {
         Some(stores) => {

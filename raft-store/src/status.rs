@@ -207,7 +207,7 @@ impl RaftStatus {
     }
 
     /// Whether the two differ in more than ages.
-    pub(crate) fn is_news_after(&self, last: &Self) -> bool {
+    pub(crate) fn differs_from(&self, last: &Self) -> bool {
         let of_last_age = Self {
             quorum_ack_age_ms: last.quorum_ack_age_ms,
             leader_heard_ms: last.leader_heard_ms,

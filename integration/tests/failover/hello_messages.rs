@@ -14,7 +14,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use sentinel_node::net::outgoing::Outgoing;
-use sentinel_node::redis::hello::{Hearing, HelloHeard, HelloNews, HelloPort, PublishResult};
+use sentinel_node::redis::hello::{Hearing, HelloEvent, HelloHeard, HelloPort, PublishResult};
 use sentinel_node::redis::link::{LinkHandle, LinkPorts, LinkSettings};
 use sentinel_node::redis::probe::ProbeRequest;
 use sentinel_proto::{HostPort, MasterName};
@@ -45,7 +45,7 @@ struct World {
     link: LinkHandle,
     requests: UnboundedSender<ProbeRequest>,
     inputs: Receiver<String>,
-    news: Receiver<HelloNews>,
+    news: Receiver<HelloEvent>,
     _runtime: Runtime,
 }
 
@@ -75,7 +75,7 @@ impl World {
                 master: MasterName::new("m")?,
                 // Each connection begins with its own address.
                 sink: Arc::new(move |news| match news {
-                    HelloNews::Local(_) => {}
+                    HelloEvent::Local(_) => {}
                     news => drop(one.send(news)),
                 }),
                 hearing_changed: Arc::new(|| {}),
@@ -145,7 +145,7 @@ impl World {
     fn publish(&self, text: &str) -> Result<PublishResult> {
         self.link.publish(Arc::from(text));
         loop {
-            if let HelloNews::Published { result, .. } = self.news.recv_timeout(PATIENCE)? {
+            if let HelloEvent::Published { result, .. } = self.news.recv_timeout(PATIENCE)? {
                 return Ok(result);
             }
         }
@@ -153,7 +153,7 @@ impl World {
 
     fn heard(&self) -> Result<String> {
         match self.news.recv_timeout(PATIENCE)? {
-            HelloNews::Heard(HelloHeard { payload, .. }) => Ok(payload),
+            HelloEvent::Heard(HelloHeard { payload, .. }) => Ok(payload),
             other => anyhow::bail!("{other:?}"),
         }
     }
@@ -204,8 +204,8 @@ fn hears_and_publishes(server: &Daemon, world: &World) -> Result<()> {
     let (mut is_heard, mut is_published) = (false, false);
     while !(is_heard && is_published) {
         match world.news.recv_timeout(PATIENCE)? {
-            HelloNews::Heard(HelloHeard { payload, .. }) => is_heard |= payload == "2,again",
-            HelloNews::Published { result, .. } => is_published = result == PublishResult::Published,
+            HelloEvent::Heard(HelloHeard { payload, .. }) => is_heard |= payload == "2,again",
+            HelloEvent::Published { result, .. } => is_published = result == PublishResult::Published,
             other => anyhow::bail!("{other:?}"),
         }
     }
@@ -315,7 +315,7 @@ fn a_paused_master_answers_orders_though_a_hello_waits_there() -> Result<()> {
     ensure!(
         matches!(
             &news,
-            HelloNews::Published {
+            HelloEvent::Published {
                 result: PublishResult::Unreachable(_),
                 ..
             }

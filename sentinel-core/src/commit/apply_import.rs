@@ -51,7 +51,7 @@ pub fn effect_of(state: &State, group: &Group, address: &HostPort, config_epoch:
 
 /// Whether an import would change anything, if the group is known. Asked before proposing.
 #[must_use]
-pub fn is_news<'a>(
+pub fn is_change<'a>(
     state: &State,
     group: &Group,
     (address, config_epoch): (&HostPort, u64),

@@ -411,7 +411,7 @@ impl MembershipCore {
 
     /// How long further inputs should wait, so that a burst of hellos is read at once.
     #[must_use]
-    pub fn rest_after_news_ms(&self) -> Option<u64> {
-        self.pace.rest_after_news_ms()
+    pub fn rest_after_input_ms(&self) -> Option<u64> {
+        self.pace.rest_after_input_ms()
     }
 }

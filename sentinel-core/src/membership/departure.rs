@@ -37,7 +37,7 @@ impl Stalemate {
 }
 
 /// Leaves if the cluster has ended, or this node has lost its place in it.
-pub(super) fn on_news(known: &Knowledge, now: MonoTime) -> Option<Transition> {
+pub(super) fn on_notice(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     let raft = &known.raft;
     // R16: a node whose log was rolled back may have forgotten a vote.
     if raft.is_reverted || raft.state.membership.removed.contains(&known.local.key) {

@@ -6,7 +6,7 @@ use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::output::Output;
 use super::types::{Effect, Topic};
-use crate::commit::apply_import::is_news;
+use crate::commit::apply_import::is_change;
 use crate::commit::options::{GroupOptions, OPTIONS, OptionChange};
 use crate::commit::{Command, Expected, Group};
 use crate::time::{MonoTime, WallTime};
@@ -136,7 +136,7 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
         // The merge has left out the masters that either cluster removed.
         _ if state.has_merged(&known.local.settings) && !is_unread => None,
         Some(group)
-            if !is_news(
+            if !is_change(
                 state,
                 group,
                 (&own.address, own.config_epoch),

@@ -54,7 +54,7 @@ impl Pace {
         !self.is_stirred && self.spare_ticks > 0
     }
 
-    pub(super) fn rest_after_news_ms(&self) -> Option<u64> {
+    pub(super) fn rest_after_input_ms(&self) -> Option<u64> {
         self.is_resting().then_some(BURST_MS)
     }
 

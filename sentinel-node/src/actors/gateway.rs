@@ -69,7 +69,7 @@ struct Entries(Vec<(Applied, Option<NodeId>)>);
 
 /// What the actors are told at once.
 #[derive(Debug, Default)]
-struct News {
+struct Notice {
     identity: Option<NodeId>,
     applied: Option<StateApplied>,
     /// Groups that changed since what they were told before.
@@ -139,22 +139,22 @@ impl Handler<Entries> for Gateway {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, Entries(entries): Entries, _: &mut Self::Context) -> Self::Result {
-        let mut all: Vec<News> = Vec::new();
+        let mut all: Vec<Notice> = Vec::new();
         for (entry, me) in entries {
-            let news = self.publish(entry, me);
+            let notice = self.publish(entry, me);
             match all.last_mut() {
-                Some(last) if last.may_be_followed_by(&news) => last.go_on(news),
-                _ => all.push(news),
+                Some(last) if last.may_be_followed_by(&notice) => last.go_on(notice),
+                _ => all.push(notice),
             }
         }
         self.tell(all)
     }
 }
 
-impl News {
+impl Notice {
     /// Whether nobody misses anything who is told both as one.
     fn may_be_followed_by(&self, next: &Self) -> bool {
-        let state = |news: &Self| news.applied.as_ref().map(|applied| Arc::clone(&applied.state));
+        let state = |notice: &Self| notice.applied.as_ref().map(|applied| Arc::clone(&applied.state));
         let (earlier, later) = match (state(self), state(next)) {
             (Some(earlier), Some(later)) => (earlier, later),
             (earlier, later) => return next.identity.is_none() && earlier.is_none() && later.is_none(),
@@ -188,14 +188,14 @@ impl Handler<Status> for Gateway {
 
 impl Gateway {
     /// Shows an entry and says what it changed; returns what the actors are to know.
-    fn publish(&mut self, entry: Applied, me: Option<NodeId>) -> News {
+    fn publish(&mut self, entry: Applied, me: Option<NodeId>) -> Notice {
         let identity = me.filter(|me| *me != self.view.node());
         let me = identity.unwrap_or(self.view.node());
         self.view.set_node(me);
         if !self.is_to_be_shown(&entry.state) {
-            return News {
+            return Notice {
                 identity,
-                ..News::default()
+                ..Notice::default()
             };
         }
         self.view.show(Arc::clone(&entry.state));
@@ -215,7 +215,7 @@ impl Gateway {
         let changed = changed.map(|group| group.name.clone()).collect();
         self.published = Arc::clone(&entry.state);
         self.published_as = me;
-        News {
+        Notice {
             identity,
             applied: Some(StateApplied {
                 index: entry.index,
@@ -249,14 +249,14 @@ impl Gateway {
 
     /// Resolves when all have handled it, in order, the identity first. One that is gone is skipped: then the process is about to
     /// end.
-    fn tell(&self, all: Vec<News>) -> ResponseFuture<()> {
+    fn tell(&self, all: Vec<Notice>) -> ResponseFuture<()> {
         let GatewayPorts {
             supervisor,
             quorum_actor,
             ..
         } = self.ports.clone();
         Box::pin(async move {
-            for News {
+            for Notice {
                 identity, applied, ..
             } in all
             {

@@ -223,8 +223,8 @@ impl Monitor {
     /// What did not fit is told with all facts.
     fn report_progress(&mut self) {
         let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
-        let news = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
-        self.unsent = self.unsent || self.ports.quorum_actor.try_send(news).is_err();
+        let notice = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
+        self.unsent = self.unsent || self.ports.quorum_actor.try_send(notice).is_err();
     }
 
     /// Tells the newest facts.

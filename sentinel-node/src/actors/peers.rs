@@ -47,7 +47,7 @@ pub struct PeersPorts {
 /// News of the connections.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-enum News {
+enum Notice {
     Said(Box<GroupsInput>),
     Sdown(Member, bool),
     Changed,
@@ -56,35 +56,35 @@ enum News {
 /// The end of the bridge that the connections hold; made before the actors exist.
 #[derive(Debug)]
 pub struct PeerBridge {
-    news: mpsc::Sender<News>,
+    notice: mpsc::Sender<Notice>,
     changes: watch::Sender<u64>,
 }
 
 /// The other end, for [`PeersActor::start_with`].
 #[derive(Debug)]
-pub struct PeerNews {
-    news: mpsc::Receiver<News>,
+pub struct PeerEvent {
+    notice: mpsc::Receiver<Notice>,
     changes: watch::Receiver<u64>,
 }
 
 impl PeerBridge {
     /// Both ends.
     #[must_use]
-    pub fn new() -> (Arc<Self>, PeerNews) {
-        let (news, news_rx) = mpsc::channel(NEWS);
+    pub fn new() -> (Arc<Self>, PeerEvent) {
+        let (notice, notice_rx) = mpsc::channel(NEWS);
         let (changes, changes_rx) = watch::channel(0);
-        let bridge = Self { news, changes };
+        let bridge = Self { notice, changes };
         (
             Arc::new(bridge),
-            PeerNews {
-                news: news_rx,
+            PeerEvent {
+                notice: notice_rx,
                 changes: changes_rx,
             },
         )
     }
 
-    fn tell(&self, news: News) {
-        if self.news.try_send(news).is_err() {
+    fn tell(&self, notice: Notice) {
+        if self.notice.try_send(notice).is_err() {
             Mailbox::Peers.was_full();
         }
     }
@@ -107,11 +107,11 @@ impl PeerPorts for PeerBridge {
     fn copied(&self, _: HostPort) {}
 
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
-        self.tell(News::Said(Box::new(GroupsInput::Opinions(from, opinions))));
+        self.tell(Notice::Said(Box::new(GroupsInput::Opinions(from, opinions))));
     }
 
     fn digest(&self, from: NodeId, digest: Digest) {
-        self.tell(News::Said(Box::new(GroupsInput::Digest(from, digest))));
+        self.tell(Notice::Said(Box::new(GroupsInput::Digest(from, digest))));
     }
 
     fn changed(&self) {
@@ -120,7 +120,7 @@ impl PeerPorts for PeerBridge {
 
     fn sdown(&self, myid: &SentinelId, address: &HostPort, down: bool) {
         let member = Member::unproven(myid.clone(), address.clone());
-        self.tell(News::Sdown(member, down));
+        self.tell(Notice::Sdown(member, down));
     }
 }
 
@@ -134,14 +134,14 @@ pub struct PeersActor {
 
 impl PeersActor {
     /// Starts the actor on the present actix System, and its forwarder on `main`.
-    pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, news: PeerNews) {
+    pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, notice: PeerEvent) {
         let address = Self {
             view,
             ports,
             told: Default::default(),
         }
         .start();
-        main.spawn(forward(news, address.recipient()));
+        main.spawn(forward(notice, address.recipient()));
     }
 
     fn publish_sdown(&self, member: &Member, down: bool) {
@@ -192,14 +192,14 @@ impl Actor for PeersActor {
     }
 }
 
-impl Handler<News> for PeersActor {
+impl Handler<Notice> for PeersActor {
     type Result = ();
 
-    fn handle(&mut self, news: News, ctx: &mut Self::Context) {
-        match news {
-            News::Said(said) => count_if_full(self.ports.quorum_actor.try_send(ToQuorum(*said)).is_err()),
-            News::Sdown(member, down) => self.publish_sdown(&member, down),
-            News::Changed => self.tell_connected(ctx),
+    fn handle(&mut self, notice: Notice, ctx: &mut Self::Context) {
+        match notice {
+            Notice::Said(said) => count_if_full(self.ports.quorum_actor.try_send(ToQuorum(*said)).is_err()),
+            Notice::Sdown(member, down) => self.publish_sdown(&member, down),
+            Notice::Changed => self.tell_connected(ctx),
         }
     }
 }
@@ -210,14 +210,14 @@ fn count_if_full(full: bool) {
     }
 }
 
-async fn forward(mut ends: PeerNews, actor: Recipient<News>) {
+async fn forward(mut ends: PeerEvent, actor: Recipient<Notice>) {
     loop {
-        let news = tokio::select! {
-            news = ends.news.recv() => news,
-            changed = ends.changes.changed() => changed.ok().map(|()| News::Changed),
+        let notice = tokio::select! {
+            notice = ends.notice.recv() => notice,
+            changed = ends.changes.changed() => changed.ok().map(|()| Notice::Changed),
         };
-        let Some(news) = news else { return };
-        if actor.send(news).await.is_err() {
+        let Some(notice) = notice else { return };
+        if actor.send(notice).await.is_err() {
             return;
         }
     }

@@ -83,7 +83,7 @@ fn opinions_liveness_and_s_down_reach_their_actors() {
             Arc::new(state),
         ));
         view.peers.store(Arc::new([peer(2, true), peer(3, false)].into()));
-        let (bridge, news) = PeerBridge::new();
+        let (bridge, notice) = PeerBridge::new();
         let events = log.clone();
         let ports = PeersPorts {
             quorum_actor: Fake(log.clone()).start().recipient(),
@@ -91,7 +91,7 @@ fn opinions_liveness_and_s_down_reach_their_actors() {
                 let _ = events.send(Seen::Event(event.to_string()));
             }),
         };
-        PeersActor::start_with(&runtime::Handle::current(), Arc::clone(&view), ports, news);
+        PeersActor::start_with(&runtime::Handle::current(), Arc::clone(&view), ports, notice);
         let one = BTreeSet::from([NodeId(2)]);
         expect(&mut seen, &Seen::Quorum(one)).await;
         bridge.opinions(NodeId(2), Vec::new());
@@ -120,7 +120,7 @@ fn a_flood_of_opinions_is_dropped_and_counted_and_changes_are_not() {
         bridge.changed();
     }
     let mut queued = 0;
-    while ends.news.try_recv().is_ok() {
+    while ends.notice.try_recv().is_ok() {
         queued += 1;
     }
     assert_eq!(queued, NEWS);
@@ -145,8 +145,8 @@ fn who_is_connected_arrives_through_a_full_mailbox() {
         };
         let opinions = || ToQuorum(GroupsInput::Opinions(NodeId(2), Vec::new()));
         while ports.quorum_actor.try_send(opinions()).is_ok() {}
-        let (_bridge, news) = PeerBridge::new();
-        PeersActor::start_with(&runtime::Handle::current(), view, ports, news);
+        let (_bridge, notice) = PeerBridge::new();
+        PeersActor::start_with(&runtime::Handle::current(), view, ports, notice);
         not_running.run(Fake(log));
         expect(&mut seen, &Seen::Quorum(BTreeSet::from([NodeId(2)]))).await;
     });

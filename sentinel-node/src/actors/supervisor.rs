@@ -419,7 +419,7 @@ impl Supervisor {
             let address = ctx.address();
             let sink: Deliver = Arc::new(move |input: MonitorInput| {
                 match address.try_send(Observed(input)) {
-                    Err(SendError::Full(news)) => address.send(news).map(|_| ()).boxed(),
+                    Err(SendError::Full(notice)) => address.send(notice).map(|_| ()).boxed(),
                     // A monitor that has ended needs no more news.
                     Ok(()) | Err(SendError::Closed(_)) => std::future::ready(()).boxed(),
                 }

@@ -10,7 +10,7 @@ use sentinel_proto::SentinelId;
 use sentinel_proto::peer::SIGNATURES_SINCE;
 use tokio::sync::oneshot;
 
-use super::inputs::{Inputs, News};
+use super::inputs::{Inputs, Notice};
 use crate::changes::control::{ControlError, MembersWrite, signed};
 use crate::changes::proposals::MembersPort;
 use crate::views::view::NodeView;
@@ -117,7 +117,7 @@ impl MembersHandle {
 
     async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Ask) -> Result<T, ControlError> {
         let (answer, answered) = oneshot::channel();
-        self.inputs.tell(News::Ask(question(answer)));
+        self.inputs.tell(Notice::Ask(question(answer)));
         let answered = tokio::time::timeout(STEP, answered)
             .await
             .ok()
@@ -151,7 +151,7 @@ impl MembersHandle {
         let forecast = retried(NOTICED_WITHIN, judge).await?;
         if !dry_run {
             let old = self.raft.cluster_id();
-            self.inputs.tell(News::Ask(Ask::Operator(Request::Recover)));
+            self.inputs.tell(Notice::Ask(Ask::Operator(Request::Recover)));
             let done = tokio::time::timeout(TASK, self.until(|| self.raft.cluster_id() != old)).await;
             done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
             self.note_founder(by).await;
@@ -167,7 +167,7 @@ impl MembersHandle {
                     .to_owned(),
             ));
         }
-        self.inputs.tell(News::Ask(Ask::Operator(Request::Bootstrap)));
+        self.inputs.tell(Notice::Ask(Ask::Operator(Request::Bootstrap)));
         let founded = self.until(|| self.raft.identity().cluster_id != 0);
         let in_time = tokio::time::timeout(TASK, founded).await;
         in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;

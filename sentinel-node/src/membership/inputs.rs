@@ -11,7 +11,7 @@ use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::mpsc;
 
 use crate::peers::{self, PeerPorts};
-use crate::redis::hello::{HelloNews, PublishResult};
+use crate::redis::hello::{HelloEvent, PublishResult};
 use crate::views::counters::Mailbox;
 
 /// Inputs waiting. Members say little; but at a start the hellos about all names come at once, eight for each. With less room those
@@ -22,7 +22,7 @@ const NOT_FOR_HELLOS: usize = 2048;
 
 /// What the task is told.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum Notice {
     /// An input as it is.
     Input(Box<Input>),
     /// Somebody says that it reached this node there.
@@ -42,14 +42,14 @@ pub(super) enum News {
 /// The end of the queue that others hold; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Inputs {
-    queue: mpsc::Sender<News>,
+    queue: mpsc::Sender<Notice>,
     overflowed: Arc<AtomicBool>,
 }
 
 /// The other end.
 #[derive(Debug)]
 pub(super) struct Received {
-    pub(super) queue: mpsc::Receiver<News>,
+    pub(super) queue: mpsc::Receiver<Notice>,
     pub(super) overflowed: Arc<AtomicBool>,
 }
 
@@ -66,30 +66,30 @@ impl Inputs {
     }
 
     /// Queues it; what does not fit is noticed by the task.
-    pub(super) fn tell(&self, news: News) {
-        if self.queue.try_send(news).is_err() {
+    pub(super) fn tell(&self, notice: Notice) {
+        if self.queue.try_send(notice).is_err() {
             self.overflowed.store(true, Ordering::Release);
             Mailbox::Members.was_full();
         }
     }
 
     pub(super) fn input(&self, input: Input) {
-        self.tell(News::Input(Box::new(input)));
+        self.tell(Notice::Input(Box::new(input)));
     }
 
     /// What was heard or published on a server. What does not fit is lost: it is repeated each second.
-    pub fn hello(&self, news: &HelloNews) {
+    pub fn hello(&self, notice: &HelloEvent) {
         if self.queue.capacity() <= NOT_FOR_HELLOS {
             metrics::counter!("sentinel_hellos_dropped_total").increment(1);
             return;
         }
-        let input = match news {
-            HelloNews::Heard(heard) => {
+        let input = match notice {
+            HelloEvent::Heard(heard) => {
                 let (name, payload) = (heard.master.clone(), heard.payload.as_str());
                 if let Ok(hello) = payload.parse::<GroupHello>() {
                     let _ = self
                         .queue
-                        .try_send(News::Heard(name, heard.on.clone(), Box::new(hello)));
+                        .try_send(Notice::Heard(name, heard.on.clone(), Box::new(hello)));
                     return;
                 }
                 let Ok(hello) = payload.parse::<Hello>() else {
@@ -97,7 +97,7 @@ impl Inputs {
                 };
                 Input::Classic(name, hello)
             }
-            HelloNews::Published { master, result, .. } => {
+            HelloEvent::Published { master, result, .. } => {
                 let published = match result {
                     PublishResult::Published => Published::Sent,
                     PublishResult::Refused(why) => Published::Refused(why.clone()),
@@ -105,12 +105,12 @@ impl Inputs {
                 };
                 Input::Published(master.clone(), published)
             }
-            HelloNews::Local(ip) => {
-                let _ = self.queue.try_send(News::Local(*ip));
+            HelloEvent::Local(ip) => {
+                let _ = self.queue.try_send(Notice::Local(*ip));
                 return;
             }
         };
-        let _ = self.queue.try_send(News::Input(Box::new(input)));
+        let _ = self.queue.try_send(Notice::Input(Box::new(input)));
     }
 }
 
@@ -132,7 +132,7 @@ impl Listener {
 impl PeerPorts for Listener {
     fn met(&self, met: peers::Met) {
         if let Some(ip) = met.local_ip {
-            self.inputs.tell(News::Local(ip));
+            self.inputs.tell(Notice::Local(ip));
         }
         self.inputs.input(Input::Met(Box::new(Met {
             key: met.key,
@@ -142,7 +142,7 @@ impl PeerPorts for Listener {
             statement: met.statement,
         })));
         if let Some(as_seen) = met.dialed_as {
-            self.inputs.tell(News::DialedAs(met.key, as_seen));
+            self.inputs.tell(Notice::DialedAs(met.key, as_seen));
         }
     }
 
@@ -157,7 +157,7 @@ impl PeerPorts for Listener {
     fn line(&self, address: HostPort, is: peers::LineIs) {
         let is = match is {
             peers::LineIs::Myself => {
-                self.inputs.tell(News::Myself(address.clone()));
+                self.inputs.tell(Notice::Myself(address.clone()));
                 Dialled::Myself
             }
             peers::LineIs::Key(key) => Dialled::Key(key),
@@ -179,7 +179,7 @@ impl PeerPorts for Listener {
     }
 
     fn merge(&self, key: PublicKey, message: MergeMessage) {
-        self.inputs.tell(News::Merge(key, message));
+        self.inputs.tell(Notice::Merge(key, message));
     }
 
     fn copied(&self, address: HostPort) {
@@ -211,7 +211,7 @@ mod tests {
     fn a_flood_of_hellos_leaves_room_for_what_is_told_once() {
         let (inputs, received) = Inputs::new();
         for _ in 0..2 * QUEUE {
-            inputs.hello(&HelloNews::Local([127, 0, 0, 1].into()));
+            inputs.hello(&HelloEvent::Local([127, 0, 0, 1].into()));
         }
         (0..NOT_FOR_HELLOS).for_each(|_| inputs.input(Input::Tick));
         assert!(!received.overflowed.load(Ordering::Acquire));

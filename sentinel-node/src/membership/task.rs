@@ -21,7 +21,7 @@ use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::task::AbortHandle;
 
 use super::handle::MembersHandle;
-use super::inputs::{Inputs, News, Received};
+use super::inputs::{Inputs, Notice, Received};
 use super::proposing::propose_all;
 use super::{allowlist, facts, merging};
 use crate::actors::messages::ToSupervisor;
@@ -178,10 +178,10 @@ impl Task {
                 status.changed().await
             };
             tokio::select! {
-                news = received.queue.recv() => match news {
-                    Some(news) => {
-                        self.on_news(news);
-                        if let Some(ms) = self.core.rest_after_news_ms().filter(|_| received.queue.is_empty()) {
+                notice = received.queue.recv() => match notice {
+                    Some(notice) => {
+                        self.on_notice(notice);
+                        if let Some(ms) = self.core.rest_after_input_ms().filter(|_| received.queue.is_empty()) {
                             tokio::time::sleep(Duration::from_millis(ms)).await;
                         }
                     }
@@ -218,9 +218,9 @@ impl Task {
         }
     }
 
-    fn on_news(&mut self, news: News) {
-        match news {
-            News::Input(input) => {
+    fn on_notice(&mut self, notice: Notice) {
+        match notice {
+            Notice::Input(input) => {
                 if matches!(*input, Input::Changed(_)) {
                     // The next change is decided on the membership that this one made.
                     self.look_at_raft();
@@ -228,28 +228,30 @@ impl Task {
                 self.step(*input);
             }
             // Anybody can say so; it moves nothing unless it comes from somebody who is trusted.
-            News::DialedAs(key, address) => {
+            Notice::DialedAs(key, address) => {
                 if self.core.trusts(key, self.parts.clock.mono()) {
                     self.reached_at(address);
                 }
             }
-            News::Heard(name, server, hello) => self.step(match self.parts.view.is_foreign(&name, &server) {
-                true => Input::HeardOnForeign(name, *hello),
-                false => Input::Heard(name, *hello),
-            }),
-            News::Merge(key, message) => {
+            Notice::Heard(name, server, hello) => {
+                self.step(match self.parts.view.is_foreign(&name, &server) {
+                    true => Input::HeardOnForeign(name, *hello),
+                    false => Input::Heard(name, *hello),
+                })
+            }
+            Notice::Merge(key, message) => {
                 let is_trusted = self.core.trusts(key, self.parts.clock.mono());
                 if let Some(input) = is_trusted.then(|| merging::decode(key, message)).flatten() {
                     self.step(input);
                 }
             }
-            News::Myself(address) => self.reached_at(address),
-            News::Local(ip) => {
+            Notice::Myself(address) => self.reached_at(address),
+            Notice::Local(ip) => {
                 if self.address.local_ips.len() < MAX_ADDRESSES && self.address.local_ips.insert(ip) {
                     self.look_at_address();
                 }
             }
-            News::Ask(ask) => {
+            Notice::Ask(ask) => {
                 self.look_at_raft();
                 if let Some(input) = ask.put_to(&self.core, &self.parts.view, self.parts.clock.mono()) {
                     self.step(input);

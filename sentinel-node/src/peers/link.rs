@@ -59,7 +59,7 @@ const STATEMENT_EVERY: Duration = Duration::from_millis(50);
 /// Changes of what a peer says that are passed on at once; the sender paces itself to less.
 const NEWS: u64 = 20;
 /// One more after this long; until then the latest waits, and questions are dropped: they are repeated.
-const NEWS_EVERY_MS: u64 = 100;
+const UPDATES_EVERY_MS: u64 = 100;
 /// A connection may be silent for this many round trips more: TCP needs seven to repair a packet that was lost twice.
 const ROUND_TRIPS_TO_REPAIR: u64 = 8;
 /// Answers the requests of who is not on the roll.
@@ -384,7 +384,7 @@ impl Core {
         };
         let mut writer = tokio::spawn(writer.run(write));
         let mut core = Self {
-            allowance: Allowance::new(NEWS, NEWS_EVERY_MS, shared.clock.mono()),
+            allowance: Allowance::new(NEWS, UPDATES_EVERY_MS, shared.clock.mono()),
             pings: VecDeque::new(),
             round_trip: RoundTrip::default(),
             held_hello: None,
@@ -399,7 +399,7 @@ impl Core {
             serving: Arc::new(Semaphore::new(MAX_SERVING)),
         };
         let mut tick = crate::clock::ticks(timing.ping_every);
-        let mut release = tokio::time::interval(Duration::from_millis(NEWS_EVERY_MS));
+        let mut release = tokio::time::interval(Duration::from_millis(UPDATES_EVERY_MS));
         release.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_tick = core.shared.clock.mono();
         let why = loop {
@@ -552,13 +552,13 @@ impl Core {
             }
             PeerBody::Goodbye(reason) => return Err(format!("it says: {reason}")),
             PeerBody::Proof(_) => return Err("a proof after the handshake".to_owned()),
-            other => return self.on_news(now, other).await,
+            other => return self.on_notice(now, other).await,
         }
         Ok(())
     }
 
     /// What the roster passes on, so that all of it about one key comes in order.
-    async fn on_news(&mut self, now: MonoTime, body: PeerBody) -> Result<(), String> {
+    async fn on_notice(&mut self, now: MonoTime, body: PeerBody) -> Result<(), String> {
         let connection = self.link.id;
         let note = match body {
             PeerBody::Statement(statement) => {

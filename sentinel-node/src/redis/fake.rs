@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::hello::{HelloHeard, HelloNews, HelloPort};
+use super::hello::{HelloEvent, HelloHeard, HelloPort};
 use super::link::{LinkPorts, LinkSettings};
 use crate::net::outgoing::Outgoing;
 
@@ -103,24 +103,24 @@ impl Peer {
 /// What a link reports.
 pub(super) struct Reports {
     pub(super) inputs: mpsc::UnboundedReceiver<MonitorInput>,
-    pub(super) news: mpsc::UnboundedReceiver<HelloNews>,
+    pub(super) notice: mpsc::UnboundedReceiver<HelloEvent>,
 }
 
 impl Reports {
     pub(super) fn new() -> (LinkPorts, Self) {
         let (input, inputs) = mpsc::unbounded_channel();
-        let (one, news) = mpsc::unbounded_channel();
+        let (one, notice) = mpsc::unbounded_channel();
         let hellos = HelloPort {
             master: master(),
-            sink: Arc::new(move |news| drop(one.send(news))),
+            sink: Arc::new(move |notice| drop(one.send(notice))),
             hearing_changed: Arc::new(|| {}),
         };
-        let deliver = Arc::new(move |news| {
-            let _ = input.send(news);
+        let deliver = Arc::new(move |notice| {
+            let _ = input.send(notice);
             std::future::ready(()).boxed()
         });
         let hellos = Arc::new(hellos);
-        (LinkPorts { deliver, hellos }, Self { inputs, news })
+        (LinkPorts { deliver, hellos }, Self { inputs, notice })
     }
 
     pub(super) async fn input(&mut self) -> MonitorInput {
@@ -128,18 +128,18 @@ impl Reports {
     }
 
     /// The next one, but for those about the own address of a connection: each connection begins with one.
-    pub(super) async fn news(&mut self) -> HelloNews {
+    pub(super) async fn notice(&mut self) -> HelloEvent {
         loop {
-            match soon(self.news.recv()).await.unwrap() {
-                HelloNews::Local(_) => {}
+            match soon(self.notice.recv()).await.unwrap() {
+                HelloEvent::Local(_) => {}
                 other => return other,
             }
         }
     }
 
     pub(super) async fn heard(&mut self) -> String {
-        match self.news().await {
-            HelloNews::Heard(HelloHeard { payload, .. }) => payload,
+        match self.notice().await {
+            HelloEvent::Heard(HelloHeard { payload, .. }) => payload,
             other => panic!("{other:?}"),
         }
     }

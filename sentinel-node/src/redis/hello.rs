@@ -35,7 +35,7 @@ pub enum PublishResult {
 
 /// What links tell about hellos.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum HelloNews {
+pub enum HelloEvent {
     /// One was heard.
     Heard(HelloHeard),
     /// One that this node published.
@@ -52,7 +52,7 @@ pub enum HelloNews {
 }
 
 /// Where news of hellos go. Never blocks.
-pub type HelloSink = Arc<dyn Fn(HelloNews) + Send + Sync>;
+pub type HelloSink = Arc<dyn Fn(HelloEvent) + Send + Sync>;
 
 /// Whether the probe connection of a link hears hellos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -94,7 +94,7 @@ pub struct HelloPort {
 
 impl HelloPort {
     pub(super) fn heard(&self, on: &HostPort, payload: String) {
-        (self.sink)(HelloNews::Heard(HelloHeard {
+        (self.sink)(HelloEvent::Heard(HelloHeard {
             master: self.master.clone(),
             on: on.clone(),
             payload,
@@ -102,11 +102,11 @@ impl HelloPort {
     }
 
     pub(super) fn local(&self, ip: IpAddr) {
-        (self.sink)(HelloNews::Local(ip));
+        (self.sink)(HelloEvent::Local(ip));
     }
 
     pub(super) fn published(&self, on: &HostPort, result: PublishResult) {
-        (self.sink)(HelloNews::Published {
+        (self.sink)(HelloEvent::Published {
             master: self.master.clone(),
             on: on.clone(),
             result,

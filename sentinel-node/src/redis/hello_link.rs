@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-use super::hello::{HelloHeard, HelloNews, HelloSink, payload};
+use super::hello::{HelloEvent, HelloHeard, HelloSink, payload};
 use super::link::LinkSettings;
 use crate::net::stream::Stream;
 
@@ -54,7 +54,7 @@ impl HelloLink {
         let (with, mut told) = (settings.clone(), false);
         let task = runtime.spawn(async move {
             let heard = |payload| {
-                sink(HelloNews::Heard(HelloHeard {
+                sink(HelloEvent::Heard(HelloHeard {
                     master: master.clone(),
                     on: with.address.clone(),
                     payload,
@@ -202,7 +202,7 @@ mod tests {
             settings,
             MasterName::new("m").unwrap(),
             &Handle::current(),
-            Arc::new(move |news| sender.send(news).unwrap()),
+            Arc::new(move |notice| sender.send(notice).unwrap()),
             Arc::new(move |why| failure.send(why.to_owned()).unwrap()),
         );
         for _ in 0..2 {
@@ -232,7 +232,7 @@ mod tests {
                 on: address.clone(),
                 payload: text,
             };
-            assert_eq!(heard.recv().await, Some(HelloNews::Heard(expected)));
+            assert_eq!(heard.recv().await, Some(HelloEvent::Heard(expected)));
         }
         assert!(failures.recv().await.is_some());
         drop(link);

@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use sentinel_core::operation::{Condition, Recheck};
 
 use super::super::fake::{Fake, Reports, master, soon};
-use super::super::hello::{HelloNews, PublishResult};
+use super::super::hello::{HelloEvent, PublishResult};
 use super::*;
 use crate::redis::recheck::AT_ONCE;
 
@@ -20,8 +20,8 @@ async fn world() -> (Fake, LinkHandle, Reports) {
 }
 
 async fn published(reports: &mut Reports, fake: &Fake) -> PublishResult {
-    match reports.news().await {
-        HelloNews::Published {
+    match reports.notice().await {
+        HelloEvent::Published {
             master: of,
             on,
             result,
@@ -248,7 +248,7 @@ async fn a_hello_waits_for_everything_else_and_only_the_newest_does() {
     assert_eq!(published(&mut reports, &fake).await, PublishResult::Published);
     let operation = tokio::spawn(async move { link.operate(Operation::ResumeWrites, granted()).await });
     peer.expect(&["CLIENT", "UNPAUSE"]).await;
-    assert!(reports.news.is_empty());
+    assert!(reports.notice.is_empty());
     operation.abort();
 }
 

@@ -5,7 +5,7 @@ use sentinel_proto::role::RoleReport;
 use tokio::sync::mpsc;
 
 use super::super::fake::{Fake, Peer, Reports, pushed, soon};
-use super::super::hello::HelloNews;
+use super::super::hello::HelloEvent;
 use super::super::link::Deliver;
 use super::*;
 
@@ -173,8 +173,8 @@ async fn info_a_probe_and_a_hello_are_pipelined_on_one_connection() {
     peer.say(&format!("+PONG\r\n{ROLE}")).await;
     peer.say("-NOPERM no channel\r\n").await;
     assert_eq!(world.probed().await.0, Ok("PONG".into()));
-    match world.reports.news().await {
-        HelloNews::Published { result, .. } => {
+    match world.reports.notice().await {
+        HelloEvent::Published { result, .. } => {
             assert_eq!(result, PublishResult::Refused("NOPERM no channel".to_owned()));
         }
         other => panic!("{other:?}"),
@@ -189,8 +189,8 @@ async fn hellos_come_between_the_replies_and_are_none() {
     let mut peer = world.listening().await;
     peer.say(&pushed("a")).await;
     assert_eq!(
-        world.reports.news().await,
-        HelloNews::Heard(crate::redis::hello::HelloHeard {
+        world.reports.notice().await,
+        HelloEvent::Heard(crate::redis::hello::HelloHeard {
             master: crate::redis::fake::master(),
             on: world.fake.address(),
             payload: "a".to_owned(),

@@ -17,12 +17,12 @@ impl Complaint {
     /// A connection could not be used; the line to be logged, if that is news.
     pub(super) fn of_connect(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
         if failure == LinkFailure::OurFault {
-            return self.news(format!(
+            return self.notice(format!(
                 "is unreachable because of a fault of this host: {text}. It is not monitored, and not marked down"
             ));
         }
         if text.contains("invalid peer certificate") {
-            return self.news(format!("has a certificate that this sentinel rejects: {text}. Check tls-ca-cert-file, and the supported certificates in docs/SECURITY.md"));
+            return self.notice(format!("has a certificate that this sentinel rejects: {text}. Check tls-ca-cert-file, and the supported certificates in docs/SECURITY.md"));
         }
         let remedy = match failure {
             // With TLS 1.3 the alert arrives after the handshake.
@@ -37,14 +37,14 @@ impl Complaint {
             _ => return None,
         };
         let text = text.trim_end_matches('.');
-        self.news(format!("refuses this sentinel: {text}{remedy}"))
+        self.notice(format!("refuses this sentinel: {text}{remedy}"))
     }
 
     /// A connection was made; `refused`: what the server said against the credentials, and serves it all the same.
     pub(super) fn of_login(&mut self, refused: Option<String>) -> Option<String> {
-        let is_news = self.said_of_login.as_deref() != refused.as_deref();
+        let is_change = self.said_of_login.as_deref() != refused.as_deref();
         self.said_of_login = refused.map(Into::into);
-        let text = self.said_of_login.as_deref().filter(|_| is_news)?;
+        let text = self.said_of_login.as_deref().filter(|_| is_change)?;
         let first = text.split(". ").next().unwrap_or_default();
         Some(format!(
             "does not accept 'sentinel auth-pass', and is monitored without a password: {}",
@@ -65,15 +65,15 @@ impl Complaint {
             }
             Some(error) => {
                 let first = error.split(". ").next().unwrap_or_default();
-                self.news(format!("answers PING with an error: {first}"))
+                self.notice(format!("answers PING with an error: {first}"))
             }
         }
     }
 
-    fn news(&mut self, line: String) -> Option<String> {
-        let is_news = self.said.as_deref() != Some(&line);
+    fn notice(&mut self, line: String) -> Option<String> {
+        let is_change = self.said.as_deref() != Some(&line);
         self.said = Some(line.as_str().into());
-        is_news.then_some(line)
+        is_change.then_some(line)
     }
 }
 

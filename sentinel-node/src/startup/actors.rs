@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::actors::gateway::{Gateway, GatewayPorts};
 use crate::actors::messages::{EventSink, StateApplied, ToQuorum, ToSupervisor, Tuned};
 use crate::actors::monitor::{KillScriptPort, MonitorPorts};
-use crate::actors::peers::{PeerNews, PeersActor, PeersPorts};
+use crate::actors::peers::{PeerEvent, PeersActor, PeersPorts};
 use crate::actors::quorum::{AskFailover, ExecutePort, ProposePort, Quorum, QuorumPorts};
 use crate::actors::supervisor::{Supervisor, SupervisorParts};
 use crate::actors::why::{self, AskWhy, WhyPort};
@@ -41,7 +41,7 @@ pub(super) struct ActorParts {
     /// Everything applied since.
     pub(super) applied: mpsc::Receiver<Applied>,
     /// News of the other sentinels.
-    pub(super) news: PeerNews,
+    pub(super) notice: PeerEvent,
     /// Connections to them.
     pub(super) peers: Peers,
     /// Events.
@@ -223,6 +223,6 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
         quorum_actor: quorum_actor.clone(),
         events: parts.events,
     };
-    PeersActor::start_with(&parts.runtime, view, ports, parts.news);
+    PeersActor::start_with(&parts.runtime, view, ports, parts.notice);
     Some((quorum_actor, questions, supervisor.recipient()))
 }

@@ -24,7 +24,7 @@ use crate::dns::Resolver;
 use crate::membership::Inputs;
 use crate::net::outgoing::Outgoing;
 use crate::pubsub::Hub;
-use crate::redis::hello::{HelloHeard, HelloNews, HelloSink};
+use crate::redis::hello::{HelloEvent, HelloHeard, HelloSink};
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::survey;
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
@@ -213,9 +213,9 @@ pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
 /// about the group for which the server is watched.
 #[must_use]
 pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
-    Arc::new(move |news| {
-        members.hello(&news);
-        let HelloNews::Heard(HelloHeard { master, payload, .. }) = news else {
+    Arc::new(move |notice| {
+        members.hello(&notice);
+        let HelloEvent::Heard(HelloHeard { master, payload, .. }) = notice else {
             return;
         };
         let Ok(hello) = payload.parse() else {

@@ -86,7 +86,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let hub = Hub::start(Arc::clone(&clock));
     let scripts = start_scripts(&config, &view, &hub, &clock)?;
     let outgoing = outgoing.with_names(view.names.clone());
-    let ((bridge, news), members) = (PeerBridge::new(), Members::new());
+    let ((bridge, notice), members) = (PeerBridge::new(), Members::new());
     let settings_of_peers = peer_settings(&config, &settings, &dir, outgoing.clone())?;
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
@@ -104,7 +104,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
         raft: raft.clone(),
         recovered,
         applied,
-        news,
+        notice,
         peers: peers.clone(),
         events: ports::events(&hub, &scripts, &view.names),
         reconfigured: ports::reconfigured(scripts, view.names.clone()),

@@ -207,8 +207,8 @@ impl World {
         }
         while self.nodes[node].applied < entries {
             let of = &mut self.nodes[node];
-            let (index, is_news) = (of.applied, of.applied >= of.published);
-            of.applied = if self.schedule.snapshots && is_news && index + SNAPSHOT_FROM <= entries {
+            let (index, is_change) = (of.applied, of.applied >= of.published);
+            of.applied = if self.schedule.snapshots && is_change && index + SNAPSHOT_FROM <= entries {
                 entries
             } else {
                 index + 1

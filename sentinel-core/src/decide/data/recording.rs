@@ -15,7 +15,7 @@ const IDLE_RATE: u64 = 2;
 
 /// What the Raft log lacks.
 #[derive(Debug, Default)]
-pub(crate) struct News {
+pub(crate) struct Unrecorded {
     pub(crate) branches: Vec<Branch>,
     pub(crate) servers: Vec<(HostPort, Record)>,
 }
@@ -26,7 +26,7 @@ pub(crate) fn forks(view: &GroupView<'_>) -> Vec<Branch> {
 }
 
 /// The news about a master that may stay, and about the replicas that stream from it.
-pub(crate) fn news(view: &GroupView<'_>) -> Option<News> {
+pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
     let master = &view.group.address;
     let may_stay = view.is_master(master) && matches!(verdict(view), None | Some(Verdict::Keep));
     let snapshot = view
@@ -50,7 +50,7 @@ pub(crate) fn news(view: &GroupView<'_>) -> Option<News> {
         let is_new = is_refresh_due || view.record(server).is_none_or(|before| differs(before, &record));
         is_new.then(|| (server.clone(), record))
     });
-    Some(News {
+    Some(Unrecorded {
         branches: adopt(view, master, snapshot),
         servers: records.collect(),
     })

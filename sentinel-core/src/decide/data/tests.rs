@@ -125,12 +125,12 @@ impl World {
     }
 
     fn record(&mut self) -> &mut Self {
-        let news = recording::news(&self.view()).unwrap();
+        let unrecorded = recording::unrecorded(&self.view()).unwrap();
         let lineage = Arc::make_mut(&mut self.group.lineage);
-        for branch in news.branches {
+        for branch in unrecorded.branches {
             lineage.line.enter(branch);
         }
-        lineage.servers.extend(news.servers);
+        lineage.servers.extend(unrecorded.servers);
         self
     }
 

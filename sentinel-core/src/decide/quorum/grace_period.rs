@@ -32,7 +32,8 @@ pub(super) fn record(
         observations.held = HeldClock::default();
         return;
     }
-    let Some(held_ms) = news(group, observations, now).filter(|_| observations.proposing.busy(now).is_none())
+    let Some(held_ms) =
+        unrecorded(group, observations, now).filter(|_| observations.proposing.busy(now).is_none())
     else {
         return;
     };
@@ -47,7 +48,7 @@ pub(super) fn record(
 }
 
 /// What the log should say, if that is something else.
-fn news(group: &Group, observations: &mut GroupObservations, now: MonoTime) -> Option<u64> {
+fn unrecorded(group: &Group, observations: &mut GroupObservations, now: MonoTime) -> Option<u64> {
     let is_down = observations.odown.since().is_some();
     let holds = matches!(
         observations.hold,

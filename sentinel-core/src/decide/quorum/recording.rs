@@ -4,7 +4,7 @@ use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use crate::commit::{Command, Group, Positions};
-use crate::decide::data::recording::{News, differs, forks, news, timestamp};
+use crate::decide::data::recording::{Unrecorded, differs, forks, timestamp, unrecorded};
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect};
 use crate::model::history::Record;
 use crate::model::instance::InstanceFacts;
@@ -38,13 +38,15 @@ pub(super) fn record(
         return;
     }
     let view = observations.view(group, now, wall);
-    let News {
+    let Unrecorded {
         branches,
         mut servers,
-    } = news(&view).filter(|_| serves).unwrap_or_else(|| News {
-        branches: forks(&view),
-        servers: Vec::new(),
-    });
+    } = unrecorded(&view)
+        .filter(|_| serves)
+        .unwrap_or_else(|| Unrecorded {
+            branches: forks(&view),
+            servers: Vec::new(),
+        });
     let before = |server: &HostPort| group.lineage.servers.get(server);
     servers.extend(out_of_sync(group, observations, now));
     if branches.is_empty() && servers.is_empty() {

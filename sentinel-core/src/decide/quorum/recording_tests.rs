@@ -58,10 +58,10 @@ fn branch(id: &str, fork: Option<(&str, u64)>) -> Branch {
     }
 }
 
-type News = (Vec<Branch>, Vec<(HostPort, Record)>);
+type Unrecorded = (Vec<Branch>, Vec<(HostPort, Record)>);
 
 /// The last command, if it is a record, applied.
-fn recorded(world: &mut World) -> Option<News> {
+fn recorded(world: &mut World) -> Option<Unrecorded> {
     let command = world.proposals().into_iter().last().cloned()?;
     let index = world.state.last_applied + 1;
     assert_eq!(apply(&mut world.state, index, &command).0, Outcome::Done);

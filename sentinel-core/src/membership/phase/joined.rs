@@ -58,7 +58,7 @@ impl Joined {
             return Some(Transition::Recover);
         }
         self.absences.update(known, now);
-        let transition = departure::on_news(known, now)
+        let transition = departure::on_notice(known, now)
             .or_else(|| self.leave_if_dissolved(&known.raft, now))
             .or_else(|| departure::if_partner_is_gone(known, now))
             .or_else(|| self.succession.step(known, now))

@@ -98,7 +98,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
         node.core.is_resting()
     });
     assert_eq!(rests, [false, true, true, true, false, true]);
-    assert_eq!(node.core.rest_after_news_ms(), Some(10));
+    assert_eq!(node.core.rest_after_input_ms(), Some(10));
     spoken_of(&mut node);
     node.now = node.now.plus(HELLO_WHEN_ENABLED_MS);
     node.tell(Input::Hellos);
@@ -117,7 +117,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
         node.core.rest(0);
         node.tell(input);
         assert_eq!(node.core.is_stirred(), stirs);
-        assert!(!stirs || node.core.rest_after_news_ms().is_none());
+        assert!(!stirs || node.core.rest_after_input_ms().is_none());
         assert_eq!(node.core.rest(0).quiet_ms, if stirs { 1_000 } else { 2_500 });
     }
     assert_eq!(node.core.rest(0).quiet_ms, 1_000, "there is no raft_leader");

@@ -60,7 +60,7 @@ impl MonitorCore {
         let is_timer = matches!(input, MonitorInput::Timer);
         let before = self
             .reports
-            .may_be_news(&self.server, &input)
+            .may_change_facts(&self.server, &input)
             .then(|| self.facts().clone());
         let (evidence, progress) = (self.facts().evidence(), self.facts().progress());
         if let Some(lost_ms) = self.stalls.step_began(&self.server, is_timer, now) {
@@ -81,7 +81,7 @@ impl MonitorCore {
         self.reports.addresses.request_lookups(effects);
         let change = match before {
             Some(before) => Change::between(&before, self.facts()),
-            None if evidence != self.facts().evidence() => Change::News,
+            None if evidence != self.facts().evidence() => Change::Significant,
             None if progress != self.facts().progress() => Change::Progress,
             None => Change::None,
         };
@@ -92,7 +92,7 @@ impl MonitorCore {
     fn take(
         &mut self,
         input: MonitorInput,
-        may_be_news: bool,
+        may_change_facts: bool,
         now: MonoTime,
         effects: &mut Vec<MonitorEffect>,
     ) {
@@ -119,7 +119,7 @@ impl MonitorCore {
             } if self.link.is_open(generation) => {
                 self.take_ping(&ping, now);
                 match role {
-                    RoleAnswer::Role(role) if may_be_news => self.take_role(role, now, effects),
+                    RoleAnswer::Role(role) if may_change_facts => self.take_role(role, now, effects),
                     RoleAnswer::Role(role) => self.reports.take_offset(&mut self.server, &role, now),
                     RoleAnswer::Refused => self.schedule.set_role_refused(true),
                     RoleAnswer::NotAsked | RoleAnswer::Unusable => {}
@@ -284,7 +284,7 @@ impl MonitorCore {
         match self.told.after(change, facts.is_well(), repeat_ms, now) {
             Change::None => {}
             Change::Progress if !assignment.is_attentive() => effects.push(MonitorEffect::WentOn),
-            Change::Progress | Change::Details | Change::News => effects.push(MonitorEffect::Changed),
+            Change::Progress | Change::Details | Change::Significant => effects.push(MonitorEffect::Changed),
         }
     }
 

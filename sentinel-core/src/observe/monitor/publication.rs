@@ -13,7 +13,7 @@ pub(super) enum Change {
     /// In more, and all goes on as it did: counts of keys, rates.
     Details,
     /// An opinion may be another one for it.
-    News,
+    Significant,
 }
 
 impl Change {
@@ -21,7 +21,7 @@ impl Change {
         match facts.goes_on(before) {
             _ if facts == before => Self::None,
             true => Self::Details,
-            false => Self::News,
+            false => Self::Significant,
         }
     }
 }
@@ -50,7 +50,7 @@ impl Told {
     /// on, nothing within `repeat_ms`.
     pub(super) fn after(&mut self, change: Change, is_well: bool, repeat_ms: u64, now: MonoTime) -> Change {
         self.untold = self.untold.max(change);
-        let goes_on = is_well && self.untold < Change::News;
+        let goes_on = is_well && self.untold < Change::Significant;
         if self.untold == Change::None || goes_on && now.ms_since(self.at) < repeat_ms {
             return Change::None;
         }
@@ -58,7 +58,7 @@ impl Told {
         let repeated = std::mem::replace(&mut self.repeats_itself, goes_on);
         self.at = now;
         match (goes_on, repeated) {
-            (false, _) => Change::News,
+            (false, _) => Change::Significant,
             // News are told twice: whoever did not know the group yet has dropped them.
             (true, false) => Change::Details,
             (true, true) => untold,

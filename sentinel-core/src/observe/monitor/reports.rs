@@ -98,7 +98,7 @@ impl Reports {
     }
 
     /// Whether an input may say more than that time passes, that somebody answers, and how far a stream has come.
-    pub(super) fn may_be_news(&self, server: &Server, input: &MonitorInput) -> bool {
+    pub(super) fn may_change_facts(&self, server: &Server, input: &MonitorInput) -> bool {
         let MonitorInput::Probed { role, .. } = input else {
             return !matches!(input, MonitorInput::Timer);
         };

@@ -14,7 +14,7 @@
 //! The caller remembers [`to_lines`] once all commands were answered; a `Monitor` that is rejected as a
 //! duplicate lost a race against another node: plan again to get the warnings.
 
-use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_news};
+use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_change};
 use sentinel_core::commit::options::{OPTIONS, QUORUM, Takes};
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
 use sentinel_proto::WallTime;
@@ -68,7 +68,7 @@ pub fn plan_seeding(
                 let learned = before.is_none_or(|before| before.learned != master.learned);
                 let Learned { replicas, config_epoch, current_epoch, .. } = &master.learned;
                 let import_of = (&master.address, *config_epoch);
-                if learned && is_news(state, group, import_of, replicas.iter(), *current_epoch) {
+                if learned && is_change(state, group, import_of, replicas.iter(), *current_epoch) {
                     seeding.commands.push(import(master, now));
                 }
                 match before {
