@@ -35,7 +35,7 @@ type Ack = openraft::type_config::alias::SerdeInstantOf<TypeConfig>;
 /// The log's progress is published no more often than this.
 const PROGRESS_EVERY: Duration = Duration::from_millis(50);
 /// Silence changes the status too, so it is computed at least this often.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Computes the status of a node. Clones look at the same node.
 #[derive(Clone)]
@@ -305,7 +305,7 @@ impl Observer {
         node.send_replace(self.status());
         let mut told = self.pulse();
         let (mut published, mut looked) = (self.progress(), now());
-        let next_look = |looked, has_moved| looked + if has_moved { PROGRESS_EVERY } else { LOOK_EVERY };
+        let next_look = |looked, has_moved| looked + if has_moved { PROGRESS_EVERY } else { POLL_EVERY };
         loop {
             let look_at = next_look(looked, self.progress() != published);
             let has_ended = tokio::select! {

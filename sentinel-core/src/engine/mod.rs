@@ -83,7 +83,7 @@ impl Engine {
             executor: Executor::default(),
         };
         for name in engine.adopt(state, now) {
-            engine.core.agenda.looked_at(&name, Some(now), now);
+            engine.core.agenda.evaluated_at(&name, Some(now), now);
         }
         engine
     }
@@ -132,20 +132,20 @@ impl Engine {
         self.core.attended.many_are_away = self.core.away.are_many();
         match if moved { Touched::All } else { touched } {
             Touched::None => {}
-            Touched::One(name) => self.look(&name, now, wall, &mut changed, effects),
+            Touched::One(name) => self.evaluate(&name, now, wall, &mut changed, effects),
             Touched::Some(names) => {
                 for name in names {
-                    self.look(&name, now, wall, &mut changed, effects);
+                    self.evaluate(&name, now, wall, &mut changed, effects);
                 }
             }
             Touched::All => {
                 for name in self.core.groups.keys().cloned().collect::<Vec<_>>() {
-                    self.look(&name, now, wall, &mut changed, effects);
+                    self.evaluate(&name, now, wall, &mut changed, effects);
                 }
             }
         }
         while let Some(name) = self.core.attended.next() {
-            self.look(&name, now, wall, &mut changed, effects);
+            self.evaluate(&name, now, wall, &mut changed, effects);
         }
         if now >= self.core.refresh.due {
             self.core.away.count(&self.core.groups);
@@ -402,7 +402,7 @@ impl Engine {
     }
 
     /// Judges a group, does what is to be done for it, and notes when to do so again.
-    fn look(
+    fn evaluate(
         &mut self,
         name: &MasterName,
         now: MonoTime,
@@ -415,7 +415,7 @@ impl Engine {
             return self.core.agenda.forget(name);
         };
         self.core.judge(&group, now, wall, changed, effects);
-        let wake = self.executor.look(&mut self.core, name, (now, wall), effects);
+        let wake = self.executor.evaluate(&mut self.core, name, (now, wall), effects);
         let leads = self.core.leads();
         if let Some(observations) = self.core.groups.get(name) {
             let forgotten = next_to_forget(&group, observations, now);
@@ -423,7 +423,7 @@ impl Engine {
                 .next_look(leads, self.executor.is_at_rest(name), now)
                 .into_iter()
                 .chain(forgotten);
-            self.core.agenda.looked_at(name, next.chain(wake).min(), now);
+            self.core.agenda.evaluated_at(name, next.chain(wake).min(), now);
         }
     }
 }

@@ -56,7 +56,7 @@ pub use self::core::MembershipCore;
 pub use admission::may_speak_raft;
 pub use mutants::Mutant;
 pub use offer::Offer;
-pub use pace::{Rest, rest_after_look_ms};
+pub use pace::{Rest, rest_after_status_ms};
 pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
 pub use snapshot::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};

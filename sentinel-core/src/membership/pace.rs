@@ -32,7 +32,7 @@ pub struct Rest {
 
 /// How long the next change of Raft's status waits, if the last one took `took_ms` to process.
 #[must_use]
-pub fn rest_after_look_ms(took_ms: u64) -> u64 {
+pub fn rest_after_status_ms(took_ms: u64) -> u64 {
     took_ms.saturating_mul(REST_FACTOR).min(LONGEST_REST_MS)
 }
 
@@ -83,7 +83,7 @@ impl Pace {
             true => (names.saturating_mul(2), LONGEST_REST_MS),
             false => (names / 2, LONGEST_FORMING_REST_MS),
         };
-        let stirred_ms = rest_after_look_ms(took_ms)
+        let stirred_ms = rest_after_status_ms(took_ms)
             .max(by_names_ms)
             .clamp(TICK_MS, longest_ms);
         let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_enabled && !has_timers {

@@ -6,7 +6,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::NodeId;
 
-use super::context::{Context, Flow, LOOK_AGAIN_MS, Reply, Stop};
+use super::context::{Context, Flow, REEVALUATE_MS, Reply, Stop};
 use super::procedure::Strategy;
 use super::steps::promote::{Comparison, Promotion};
 use super::steps::{rollback, select, switch};
@@ -27,7 +27,7 @@ impl Strategy for Automatic {
         if has_recovered(cx, plan) {
             cx.close(plan, PlanOutcome::MasterReturned);
         } else if is_recovering(cx) {
-            cx.wake_in(LOOK_AGAIN_MS);
+            cx.wake_in(REEVALUATE_MS);
         } else {
             select::step(cx, plan);
         }
@@ -96,8 +96,8 @@ fn promote(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow
 /// Ends the plan for a master that has recovered, and waits for one that is recovering.
 fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_recovered: bool) -> Flow {
     match (has_recovered, may_be_promoted(cx, promotion)) {
-        (false, Some(false)) if is_recovering(cx) => cx.wait(LOOK_AGAIN_MS),
-        (true, None) => cx.wait(LOOK_AGAIN_MS),
+        (false, Some(false)) if is_recovering(cx) => cx.wait(REEVALUATE_MS),
+        (true, None) => cx.wait(REEVALUATE_MS),
         (true, Some(false)) if plan.executor_generation <= 1 => {
             cx.close(plan, PlanOutcome::MasterReturned);
             Err(Stop::Wait)

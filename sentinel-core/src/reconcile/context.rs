@@ -18,7 +18,7 @@ use crate::operation::{Crash, Guard, Operation, OperationResult, PERMITS_LAST_MS
 use crate::time::MonoTime;
 
 /// How often to look again while waiting for a monitor's report.
-pub(super) const LOOK_AGAIN_MS: u64 = 25;
+pub(super) const REEVALUATE_MS: u64 = 25;
 /// How often to repeat a question to a server.
 pub(super) const ASK_AGAIN_MS: u64 = 100;
 
@@ -26,8 +26,8 @@ pub(super) const ASK_AGAIN_MS: u64 = 100;
 #[derive(Clone, Copy)]
 pub(super) enum Input<'a> {
     /// The log, a report or the time has changed.
-    Look,
-    /// A command has ended. A `Look` follows.
+    Evaluate,
+    /// A command has ended. A `Evaluate` follows.
     Reply(&'a Reply<'a>),
 }
 
@@ -147,7 +147,7 @@ impl<'a> Context<'a> {
         ms.saturating_add(self.slack_ms)
     }
 
-    /// Asks for a `Look` at this time, or earlier.
+    /// Asks for a `Evaluate` at this time, or earlier.
     pub(super) fn wake_at(&mut self, at: MonoTime) {
         self.work.wake = Some(self.work.wake.map_or(at, |other| other.min(at)));
     }

@@ -59,17 +59,17 @@ pub(super) enum Failover<S> {
 
 impl<S: Strategy> Failover<S> {
     pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
-        if matches!(input, Input::Look) {
+        if matches!(input, Input::Evaluate) {
             *self = std::mem::take(self).follow(cx, plan);
         }
         let (mut strategy, rollback) = match std::mem::take(self) {
-            Self::Selecting if matches!(input, Input::Look) => return S::select(cx, plan),
+            Self::Selecting if matches!(input, Input::Evaluate) => return S::select(cx, plan),
             Self::Selecting => return,
             Self::Promoting(strategy) => (strategy, None),
             Self::RollingBack(strategy, outcome) => (strategy, Some(outcome)),
             Self::Reconfiguring(mut reconfiguration) => {
                 match input {
-                    Input::Look => reconfiguration.step(cx, plan),
+                    Input::Evaluate => reconfiguration.step(cx, plan),
                     Input::Reply(reply) => reconfiguration.take(cx, plan, reply),
                 }
                 *self = Self::Reconfiguring(reconfiguration);
@@ -77,7 +77,7 @@ impl<S: Strategy> Failover<S> {
             }
         };
         let rollback = match input {
-            Input::Look => strategy.act(cx, plan, rollback),
+            Input::Evaluate => strategy.act(cx, plan, rollback),
             Input::Reply(reply) => strategy.take(cx, reply, rollback),
         };
         *self = match rollback {

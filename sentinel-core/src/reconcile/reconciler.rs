@@ -96,7 +96,7 @@ impl Executor {
     }
 
     /// Does what is due for a group. Returns when to look again.
-    pub(crate) fn look(
+    pub(crate) fn evaluate(
         &mut self,
         node: &mut GroupsCore,
         name: &MasterName,
@@ -276,7 +276,7 @@ fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>
     match cx.work.tenure.closing.clone() {
         _ if has_crashed => {}
         Some(outcome) if !is_switched => cx.close(plan, outcome),
-        _ => procedure.step(cx, plan, Input::Look),
+        _ => procedure.step(cx, plan, Input::Evaluate),
     }
 }
 

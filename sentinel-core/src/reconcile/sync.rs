@@ -19,7 +19,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::context::{Context, Flow, Input, LOOK_AGAIN_MS, Reply, Stop, WAIT};
+use super::context::{Context, Flow, Input, REEVALUATE_MS, Reply, Stop, WAIT};
 use super::repair::sync::{self as repair, fence, is_due, receipts};
 use super::steps::hold;
 use super::steps::pause::{CatchUp, LONGEST_PAUSE_MS, Pause};
@@ -94,14 +94,14 @@ impl SyncFailover {
             };
         }
         match (&mut self.state, input, cx.group.ledger.as_deref()) {
-            (State::Reconfiguring(reconfiguration), Input::Look, _) => {
+            (State::Reconfiguring(reconfiguration), Input::Evaluate, _) => {
                 reconfiguration.step(cx, plan);
                 repair::maintain(cx);
             }
             (_, Input::Reply(reply), _) => self.take(cx, reply),
-            (_, Input::Look, None) => {}
-            (_, Input::Look, Some(ledger)) => {
-                cx.wake_in(LOOK_AGAIN_MS);
+            (_, Input::Evaluate, None) => {}
+            (_, Input::Evaluate, Some(ledger)) => {
+                cx.wake_in(REEVALUATE_MS);
                 match self.act(cx, plan, &repair::upgraded(cx, ledger)) {
                     // The pause is ended first, because commands for a closed plan are not sent.
                     Err(Stop::Abort(_)) if self.owes_resume => self.pause.end(cx),

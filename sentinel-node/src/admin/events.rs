@@ -25,7 +25,7 @@ use super::routes::Admin;
 /// Events answered without `limit`.
 const DEFAULT_EVENTS: usize = 100;
 /// Nobody reads faster; a look costs one message.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Where to begin, and how many.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
@@ -116,7 +116,7 @@ pub(super) async fn follow(
             while waiting.is_empty() {
                 tokio::select! {
                     () = stop.cancelled() => return None,
-                    () = tokio::time::sleep(LOOK_EVERY) => {}
+                    () = tokio::time::sleep(POLL_EVERY) => {}
                 }
                 waiting = read(&hub, Some(newest), KEPT).await.into();
                 newest = waiting.back().map_or(newest, |event| event.index);

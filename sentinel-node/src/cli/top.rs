@@ -51,7 +51,7 @@ pub(super) fn top(client: &Client) -> ExitCode {
             Ok(None) => screen.see(seen(client)),
             Ok(Some(key)) => match screen.press(key) {
                 Next::End => break Ok(()),
-                Next::Look => {}
+                Next::Refresh => {}
                 Next::Ask(asked, master) => {
                     screen.told(ask(client, asked, &master));
                     screen.see(seen(client));

@@ -9,7 +9,7 @@ use super::context::Context;
 use crate::deadlines::CONTACT;
 use crate::views::instances::sighting;
 
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 
 /// Whether `stale-reads known` should wait for a majority before it names the last committed master.
 pub(super) fn is_catching_up(context: &Context) -> bool {
@@ -31,14 +31,14 @@ fn waits(context: &Context, query: Query<'_>) -> bool {
 pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
     let caught_up = async {
         while is_catching_up(context) {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     };
     let _ = tokio::time::timeout(2 * CONTACT, caught_up).await;
     let (asked, wall) = (context.clock.mono(), context.clock.wall());
     let switched = async {
         while waits(context, Query { master, asked, wall }) {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     };
     let _ = tokio::time::timeout(CONTACT, switched).await;

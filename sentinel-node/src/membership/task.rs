@@ -12,7 +12,7 @@ use sentinel_core::commit::bootstrap::{founded, refounded};
 use sentinel_core::commit::{Command, Member, State};
 use sentinel_core::membership::{
     BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
-    recovery, rest_after_look_ms,
+    recovery, rest_after_status_ms,
 };
 use sentinel_core::model::hostnames::Names;
 use sentinel_core::time::MonoTime;
@@ -193,9 +193,9 @@ impl Task {
                     }
                     let _ = status.borrow_and_update();
                     let began = self.parts.clock.mono();
-                    self.look_at_raft();
+                    self.read_raft_status();
                     let ended = self.parts.clock.mono();
-                    self.rests_until = ended.plus(rest_after_look_ms(ended.ms_since(began)));
+                    self.rests_until = ended.plus(rest_after_status_ms(ended.ms_since(began)));
                 }
                 _ = tick.tick() => {
                     let began = self.parts.clock.mono();
@@ -223,7 +223,7 @@ impl Task {
             Notice::Input(input) => {
                 if matches!(*input, Input::Changed(_)) {
                     // The next change is decided on the membership that this one made.
-                    self.look_at_raft();
+                    self.read_raft_status();
                 }
                 self.step(*input);
             }
@@ -248,11 +248,11 @@ impl Task {
             Notice::Myself(address) => self.reached_at(address),
             Notice::Local(ip) => {
                 if self.address.local_ips.len() < MAX_ADDRESSES && self.address.local_ips.insert(ip) {
-                    self.look_at_address();
+                    self.check_address();
                 }
             }
             Notice::Ask(ask) => {
-                self.look_at_raft();
+                self.read_raft_status();
                 if let Some(input) = ask.put_to(&self.core, &self.parts.view, self.parts.clock.mono()) {
                     self.step(input);
                 }
@@ -262,7 +262,7 @@ impl Task {
 
     fn reached_at(&mut self, address: HostPort) {
         if self.address.dialed_as.len() < MAX_ADDRESSES && self.address.dialed_as.insert(address) {
-            self.look_at_address();
+            self.check_address();
         }
     }
 
@@ -277,7 +277,7 @@ impl Task {
             self.names = Arc::clone(&names);
             self.step(Input::Names(names));
         }
-        self.look_at_address();
+        self.check_address();
         self.step(Input::Measured(self.parts.view.measured.load_full()));
         if self.core.is_resting() {
             self.step(Input::Hellos);
@@ -289,7 +289,7 @@ impl Task {
         if self.core.wants_roles() {
             self.step(Input::Roles(facts::roles(&self.parts.view)));
         }
-        self.look_at_raft();
+        self.read_raft_status();
         for input in facts::replicating(&self.parts.view) {
             self.step(input);
         }
@@ -298,7 +298,7 @@ impl Task {
         self.say_reasons();
     }
 
-    fn look_at_raft(&mut self) {
+    fn read_raft_status(&mut self) {
         let Some(raft) = raft_facts(&self.parts.raft) else {
             // The end of the exchange is news again.
             return;
@@ -330,7 +330,7 @@ impl Task {
     }
 
     /// What the group has of us stays as long as it is right.
-    fn look_at_address(&mut self) {
+    fn check_address(&mut self) {
         let (announce_host, announce_port) = self.parts.peers.announced();
         self.address.announce_host = announce_host;
         self.address.announce_port = announce_port;

@@ -24,7 +24,7 @@ use crate::views::view::NodeView;
 
 /// Provisioning scripts send commands as soon as the sentinels list each other. Those wait this long for the cluster to form.
 const FORMING_WAIT: Duration = Duration::from_secs(8);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 type Result<T = ()> = std::result::Result<T, ControlError>;
 
@@ -68,7 +68,7 @@ impl Operations {
     pub(crate) async fn await_forming(&self, master: Option<&MasterName>) {
         let formed = async {
             while self.is_forming(master) {
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_EVERY).await;
             }
         };
         let _ = tokio::time::timeout(FORMING_WAIT, formed).await;

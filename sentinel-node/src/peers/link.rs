@@ -544,7 +544,7 @@ impl Core {
                 }
             }
             PeerBody::Raft(request) => self.serve_raft(id, request),
-            PeerBody::Look(targets) => self.serve_look(id, targets),
+            PeerBody::CheckReachability(targets) => self.serve_reachability(id, targets),
             reply @ (PeerBody::RaftReply(_) | PeerBody::Sight(_) | PeerBody::Refused(_)) => {
                 if let Some(waiting) = self.pending.remove(&id) {
                     let _ = waiting.send(reply);
@@ -647,7 +647,7 @@ impl Core {
         self.answer(id, || raft.serve(from, request).map(PeerBody::RaftReply));
     }
 
-    fn serve_look(&self, id: u64, targets: Targets) {
+    fn serve_reachability(&self, id: u64, targets: Targets) {
         if self.speaker().is_none() {
             self.lanes.push(id, PeerBody::Refused(STRANGER.to_owned()));
             return;

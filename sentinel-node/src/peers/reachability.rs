@@ -40,7 +40,7 @@ async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId,
     let link = shared
         .route_to(node)
         .filter(|link| link.answers() && link.version >= SIGHT_SINCE)?;
-    match link.request(PeerBody::Look(targets), STEP).await {
+    match link.request(PeerBody::CheckReachability(targets), STEP).await {
         Ok(PeerBody::Sight(sight)) => Some((node, sight)),
         Ok(_) | Err(_) => None,
     }

@@ -24,7 +24,7 @@ use super::settings::Live;
 use super::warnings::Complaints;
 
 /// How often members, s_down and snapshots are looked at without a reason.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 /// An address that led to this node itself is not dialed again for so long: by then it may be somebody else's.
 const MYSELF_FOR_MS: u64 = 60_000;
 /// Connections dialed at the same time; those to members first.
@@ -80,7 +80,7 @@ pub(super) enum Note {
     /// Another process with our key is there; the text is for the log.
     Copied(HostPort, String),
     /// Something that this task reads elsewhere may have changed.
-    Look,
+    CheckReachability,
 }
 
 /// Answer to an arrival.
@@ -141,7 +141,7 @@ impl Roster {
     }
 
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Note>) {
-        let mut look = crate::clock::ticks(LOOK_EVERY);
+        let mut look = crate::clock::ticks(POLL_EVERY);
         loop {
             let changes = tokio::select! {
                 note = inbox.recv() => match note {
@@ -218,7 +218,7 @@ impl Roster {
                 self.complain(&address, &text);
                 self.shared.ports.copied(address);
             }
-            Note::Look => return true,
+            Note::CheckReachability => return true,
         }
         false
     }

@@ -109,7 +109,7 @@ impl Shared {
 
     /// Makes the roster look at what changed. A full queue is emptied by its next turn, which looks as well.
     pub(super) fn look(&self) {
-        let _ = self.notes.try_send(Note::Look);
+        let _ = self.notes.try_send(Note::CheckReachability);
     }
 }
 

@@ -23,7 +23,7 @@ use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Retirement};
 use super::operate;
-use super::recheck::{AT_ONCE, look, look_ahead};
+use super::recheck::{AT_ONCE, look, prefetch_info};
 
 use crate::clock::Moment;
 use crate::deadlines::{CONNECT, PROBE_REPLY};
@@ -256,14 +256,14 @@ async fn carry_out(
     permit: &Permit,
 ) -> OperationResult {
     if matches!(what, Operation::PauseWrites { .. }) {
-        let _ = tokio::time::timeout(AT_ONCE, look_ahead(connection, settings)).await;
+        let _ = tokio::time::timeout(AT_ONCE, prefetch_info(connection, settings)).await;
     }
     if let Err(why) = prepare(settings, connection, what, permit).await {
         return why;
     }
     let result = operate_within(settings, connection, what).await;
     if *what == Operation::RewriteFile && !matches!(result, OperationResult::Unanswered(_)) {
-        let _ = tokio::time::timeout(AT_ONCE, look_ahead(connection, settings)).await;
+        let _ = tokio::time::timeout(AT_ONCE, prefetch_info(connection, settings)).await;
     }
     result
 }

@@ -25,7 +25,7 @@ pub(super) struct Ahead {
 }
 
 /// Looks now, for an order that is to come. Where nothing comes of it, that order looks by itself.
-pub(super) async fn look_ahead(connection: &mut Connection, settings: &LinkSettings) {
+pub(super) async fn prefetch_info(connection: &mut Connection, settings: &LinkSettings) {
     let fresh_until = Moment::now().plus(AT_ONCE);
     connection.ahead = match read_all(&mut connection.commands, settings).await {
         Ok(OperationResult::Done { report, .. }) => report.map(|snapshot| Ahead {

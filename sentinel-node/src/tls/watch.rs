@@ -13,7 +13,7 @@ use super::{Expiry, Tls, TlsError, files, trusting};
 
 /// Between two looks at the files. A change counts when it is the same at two looks, so that a certificate and its key
 /// that are replaced one after the other are loaded together.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// What a look at one file shows; `None` = it cannot be seen.
 type Look = Vec<(PathBuf, Option<(SystemTime, u64)>)>;
@@ -62,7 +62,7 @@ fn watch(
             let asked = tokio::select! {
                 () = stop.cancelled() => return,
                 signal = hangup.recv() => signal.is_some(),
-                () = tokio::time::sleep(LOOK_EVERY) => false,
+                () = tokio::time::sleep(POLL_EVERY) => false,
             };
             let now = look(paths.clone()).await;
             let changed = now != loaded && now == before;

@@ -32,7 +32,7 @@ pub const PEER_VERSION: u32 = 2;
 /// |---|---|
 /// | 2 | the first builds |
 /// | 3 | signed changes and the audit; a state may have parts that its reader does not know |
-/// | 4 | [`PeerBody::Look`]; the log is as before |
+/// | 4 | [`PeerBody::CheckReachability`]; the log is as before |
 /// | 5 | [`PeerBody::Digest`]; the log is as before |
 /// | 6 | the positions of many groups in one entry |
 /// | 7 | protected servers; Raft requests that name their receiver |
@@ -184,7 +184,7 @@ pub enum PeerBody {
     /// Closes the connection with a reason that the other side logs.
     Goodbye(String),
     /// A member asks what the other one sees.
-    Look(Targets),
+    CheckReachability(Targets),
     /// The answer.
     Sight(Sight),
     /// In place of opinions that have not changed.

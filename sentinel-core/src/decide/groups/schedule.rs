@@ -33,7 +33,7 @@ pub(crate) struct Agenda {
 
 impl Agenda {
     /// The group was looked at: next at `at`, if that is before its turn comes anyway.
-    pub(crate) fn looked_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
+    pub(crate) fn evaluated_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
         let between = |(least, most): (u64, u64)| {
             now.plus(most.saturating_sub(spread(name, most.saturating_sub(least))))
         };
@@ -85,17 +85,17 @@ mod tests {
     fn each_group_is_due_once_at_its_latest_time() {
         let [a, b, c] = ["a", "b", "c"].map(|name| MasterName::new(name).unwrap());
         let (mut agenda, now) = (Agenda::default(), MonoTime(0));
-        agenda.looked_at(&a, Some(MonoTime(5)), now);
-        agenda.looked_at(&b, Some(MonoTime(3)), now);
-        agenda.looked_at(&c, Some(MonoTime(4)), now);
-        agenda.looked_at(&b, Some(MonoTime(7)), now);
+        agenda.evaluated_at(&a, Some(MonoTime(5)), now);
+        agenda.evaluated_at(&b, Some(MonoTime(3)), now);
+        agenda.evaluated_at(&c, Some(MonoTime(4)), now);
+        agenda.evaluated_at(&b, Some(MonoTime(7)), now);
         agenda.forget(&c);
         assert_eq!(agenda.next(), Some(MonoTime(5)));
         assert_eq!(agenda.due(MonoTime(4)), []);
         assert_eq!(agenda.due(MonoTime(6)), std::slice::from_ref(&a));
-        agenda.looked_at(&a, None, MonoTime(6));
+        agenda.evaluated_at(&a, None, MonoTime(6));
         assert_eq!(agenda.due(MonoTime(7)), std::slice::from_ref(&b));
-        agenda.looked_at(&b, None, MonoTime(7));
+        agenda.evaluated_at(&b, None, MonoTime(7));
         let turn = agenda.next().unwrap();
         let soonest = 6 + CALM_MS - CALM_MS / SPREAD;
         assert!(
@@ -113,7 +113,7 @@ mod tests {
         ] {
             let mut agenda = Agenda::default();
             for number in (0..count).chain(0..count) {
-                agenda.looked_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
+                agenda.evaluated_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
             }
             assert!(agenda.next() > Some(MonoTime(calm_ms / 2)), "{count}");
             assert_eq!(agenda.due(MonoTime(calm_ms)).len(), count);

@@ -13,7 +13,7 @@ use crate::decide::data::gate::RoleChange;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Reply, Stop, WAIT};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, REEVALUATE_MS, Reply, Stop, WAIT};
 use crate::reconcile::work::{Origin, Sent};
 use crate::time::MonoTime;
 
@@ -203,7 +203,7 @@ impl Promotion {
                     && cx.now.ms_since(f.class_since) < cx.allow(IDENTIFY_MS)
             })
         {
-            return cx.wait(LOOK_AGAIN_MS);
+            return cx.wait(REEVALUATE_MS);
         }
         if may_choose(plan)
             && is_unrelated(&cx.view(), &self.replica)

@@ -18,7 +18,7 @@ use crate::decide::groups::GroupObservations;
 use crate::decide::groups::candidates::{Candidate, FRESH_REPORT_MS};
 use crate::model::instance::{InstanceFacts, ServerSnapshot};
 use crate::operation::Operation;
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, LOOK_AGAIN_MS, Stop, WAIT};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, REEVALUATE_MS, Stop, WAIT};
 use crate::time::MonoTime;
 
 /// On a local network, a choice waits this long for a replica's reply if another replica qualifies.
@@ -154,7 +154,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
         || selection.chosen.is_none() && waited_ms < cx.allow(patience_ms)
         || selection.is_early(&cx.view())
     {
-        cx.wake_in(LOOK_AGAIN_MS);
+        cx.wake_in(REEVALUATE_MS);
         return false;
     }
     let Some((replica, refused)) = cx.observations.for_the_plan(cx.group, selection) else {

@@ -34,7 +34,7 @@ pub(super) enum Asked {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Next {
     End,
-    Look,
+    Refresh,
     Ask(Asked, String),
 }
 
@@ -108,7 +108,7 @@ impl Screen {
             (KeyCode::Char('r'), _) => self.ask(Asked::Resume),
             _ => {}
         }
-        Next::Look
+        Next::Refresh
     }
 
     fn ask(&mut self, asked: Asked) {

@@ -56,7 +56,7 @@ fn trouble_comes_first_with_its_remedy_and_the_cursor_stays_with_its_master() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    assert_eq!(press(&mut screen, 'j'), Next::Look);
+    assert_eq!(press(&mut screen, 'j'), Next::Refresh);
     assert!(shown(&screen).contains("> calm"));
     screen.see(Ok(seen(vec![
         why("calm", "down", Some("backoff")),
@@ -69,13 +69,13 @@ fn trouble_comes_first_with_its_remedy_and_the_cursor_stays_with_its_master() {
 fn nothing_is_done_without_a_second_key() {
     let mut screen = Screen::default();
     screen.see(Ok(seen(vec![why("m", "healthy", None)])));
-    assert_eq!(press(&mut screen, 'f'), Next::Look);
+    assert_eq!(press(&mut screen, 'f'), Next::Refresh);
     assert!(shown(&screen).contains("Replace the master of m with 10.0.0.2:6379?"));
-    assert_eq!(press(&mut screen, 'q'), Next::Look, "no, and not the end");
+    assert_eq!(press(&mut screen, 'q'), Next::Refresh, "no, and not the end");
     assert!(shown(&screen).contains("Nothing was done."));
     press(&mut screen, 'p');
     assert_eq!(press(&mut screen, 'y'), Next::Ask(Asked::Pause, "m".to_owned()));
-    assert_eq!(press(&mut screen, 'y'), Next::Look, "once");
+    assert_eq!(press(&mut screen, 'y'), Next::Refresh, "once");
     assert_eq!(press(&mut screen, 'q'), Next::End);
 }
 
