@@ -252,7 +252,7 @@ impl Shared {
                 LeftBecause::Dissolved | LeftBecause::HalfMade => {
                     Some(carried_over(dir.unjoined_settings(&base)?, &held.state))
                 }
-                LeftBecause::SuccessorMet => Some(departed(
+                LeftBecause::SuccessorSeen => Some(departed(
                     dir.unjoined_settings(&base)?,
                     (&held.state, held.applied),
                 )),
@@ -299,7 +299,7 @@ impl Shared {
         let (rank, why) = match is_automatic {
             true => (
                 member.generation.rank.saturating_add(1),
-                LeftBecause::SuccessorMet,
+                LeftBecause::SuccessorSeen,
             ),
             false => (member.generation.rank, LeftBecause::Refounded),
         };

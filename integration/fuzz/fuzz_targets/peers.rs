@@ -8,7 +8,7 @@ use raft_store::recode_rpc;
 use sentinel_fuzz::{decode_all, offer_seeds, split_seed, within};
 use sentinel_node::peers::{FrameDecoder, FrameError};
 use sentinel_proto::peer::{
-    GroupStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, MetGroup, NameStatement,
+    GroupStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, KnownCluster, NameStatement,
     Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
@@ -118,7 +118,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         enable_in_log: true,
         dissolved: false,
         predecessors: vec![6],
-        met: vec![MetGroup {
+        met: vec![KnownCluster {
             joinable: false,
             rank: 2,
             cluster_id: 6,

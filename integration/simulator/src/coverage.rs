@@ -139,7 +139,7 @@ fn left(why: LeftBecause) -> &'static str {
         LeftBecause::Dissolved => "left dissolved",
         LeftBecause::HalfMade => "left half-made",
         LeftBecause::Refounded => "left refounded",
-        LeftBecause::SuccessorMet => "left successor-met",
+        LeftBecause::SuccessorSeen => "left successor-met",
         LeftBecause::Removed => "left removed",
         LeftBecause::Upgraded => "left upgraded",
     }

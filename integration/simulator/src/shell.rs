@@ -113,7 +113,7 @@ impl Node {
     /// A note for the invariants if `effect` leaves a working cluster for its successor.
     fn desertion(&self, effect: &Effect, memory: &Memory, cx: &Context<'_>) -> Option<Note> {
         let Effect::Leave {
-            why: LeftBecause::SuccessorMet,
+            why: LeftBecause::SuccessorSeen,
             ..
         } = effect
         else {
@@ -397,7 +397,7 @@ impl Node {
                 self.begin(cluster_id, rank, raft_id, None, cx);
             }
             Effect::Leave { why, others } => {
-                if why == LeftBecause::SuccessorMet {
+                if why == LeftBecause::SuccessorSeen {
                     let (settings, held) = (
                         State::clone(&self.storage.disk.settings),
                         self.with_tail(applied, cx).0,
@@ -449,7 +449,7 @@ impl Node {
             self.rng.next() | 1,
         );
         let (rank, why) = match cause {
-            RebuildCause::Automatic => (self.storage.disk.rank + 1, LeftBecause::SuccessorMet),
+            RebuildCause::Automatic => (self.storage.disk.rank + 1, LeftBecause::SuccessorSeen),
             RebuildCause::Operator | RebuildCause::PartnerGone => {
                 (self.storage.disk.rank, LeftBecause::Refounded)
             }

@@ -21,7 +21,7 @@ pub(crate) fn input(input: &Input) -> String {
             facts.state.membership.enabled,
             facts.state.membership.dissolved,
         ),
-        Input::Met(met) => format!(
+        Input::PeerConnected(met) => format!(
             "met {:?} at {} gid {:x}",
             met.key,
             met.address,

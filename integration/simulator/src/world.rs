@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::membership::{Dialled, Input, Met};
+use sentinel_core::membership::{Dialled, Input, PeerConnected};
 use sentinel_proto::hello::GroupHello;
 use sentinel_proto::peer::Statement;
 
@@ -590,7 +590,7 @@ impl World {
         link.said = Some((number, Arc::clone(&said)));
         let (key, boot) = (link.key, link.boot);
         let input = if first {
-            Input::Met(Box::new(Met {
+            Input::PeerConnected(Box::new(PeerConnected {
                 key,
                 boot,
                 address,

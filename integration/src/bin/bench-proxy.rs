@@ -217,15 +217,15 @@ struct Verdicts(u32);
 
 impl Verdicts {
     fn judge(&mut self, value: f64, sign: &str, budget: f64) -> String {
-        let is_met = if sign == "<=" {
+        let is_connected = if sign == "<=" {
             value <= budget
         } else {
             value >= budget
         };
-        self.0 += u32::from(!is_met);
+        self.0 += u32::from(!is_connected);
         format!(
             "{value:.2} ({sign} {budget}: {})",
-            if is_met { "met" } else { "MISSED" }
+            if is_connected { "met" } else { "MISSED" }
         )
     }
 }

@@ -316,9 +316,9 @@ impl Cluster {
     }
 
     pub(crate) async fn wait(&self, what: &str, deadline: Duration, condition: impl Fn() -> bool) {
-        let is_met = becomes_true(deadline, || std::future::ready(condition())).await;
+        let is_connected = becomes_true(deadline, || std::future::ready(condition())).await;
         let statuses: Vec<_> = self.nodes.iter().map(|node| node.handle.status()).collect();
-        assert!(is_met, "not within {deadline:?}: {what}: {statuses:?}");
+        assert!(is_connected, "not within {deadline:?}: {what}: {statuses:?}");
     }
 
     /// Stops all nodes and opens them again.

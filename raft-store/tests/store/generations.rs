@@ -544,7 +544,7 @@ async fn proposals_and_statuses_survive_every_exchange() {
         tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
         some_more(&mut accepted).await;
         node.handle
-            .leave(LeftBecause::SuccessorMet, Vec::new())
+            .leave(LeftBecause::SuccessorSeen, Vec::new())
             .await
             .unwrap();
         let shown = statuses.wait_for(|s| s.role == RaftRole::Unjoined);

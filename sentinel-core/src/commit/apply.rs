@@ -47,7 +47,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::SetMember { .. }
         | Command::Admit { .. }
         | Command::Expect { .. }
-        | Command::Met { .. }
+        | Command::PeerConnected { .. }
         | Command::EnableFailover { .. }
         | Command::Suspend { .. }
         | Command::Resume { .. }

@@ -18,7 +18,7 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
         }
         Command::Admit { node, member } => Ok(admit(state, *node, member)),
         Command::Expect { sentinels } => Ok(expect(state, sentinels)),
-        Command::Met { sentinels } => {
+        Command::PeerConnected { sentinels } => {
             let met: BTreeSet<&Expected> = sentinels.iter().collect();
             stop_expecting(state, |e| met.contains(e));
             Ok(Vec::new())

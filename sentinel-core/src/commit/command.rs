@@ -190,7 +190,7 @@ pub enum Command {
         sentinels: Vec<Expected>,
     },
     /// Expected sentinels that turned out to be members under other addresses.
-    Met {
+    PeerConnected {
         /// As they were expected.
         sentinels: Vec<Expected>,
     },

@@ -105,7 +105,7 @@ impl MembershipCore {
                 self.pending.expire(now);
             }
             Input::Raft(raft) => return self.record_raft(*raft, now, effects),
-            Input::Met(met) => {
+            Input::PeerConnected(met) => {
                 known.refusals.reconnected(&met.address);
                 known.peers.connect(*met, now);
             }
@@ -211,7 +211,7 @@ impl MembershipCore {
             Input::Tick
             | Input::Raft(_)
             | Input::HeardOnForeign(..)
-            | Input::Met(_)
+            | Input::PeerConnected(_)
             | Input::Stated(..)
             | Input::Offered(..)
             | Input::Taken(..)

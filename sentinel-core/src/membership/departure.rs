@@ -60,7 +60,7 @@ pub(super) fn on_notice(known: &Knowledge, now: MonoTime) -> Option<Transition> 
         let is_successor = succeeds(statement, raft.cluster_id)
             && (statement.rank <= raft.rank || !raft.has_log && !fellow_has_leader(known, now));
         if is_successor || has_left(LeftBecause::Refounded) {
-            return Some(LeftBecause::SuccessorMet);
+            return Some(LeftBecause::SuccessorSeen);
         }
         (has_left(LeftBecause::Dissolved) && raft.state.membership.dissolved.is_none())
             .then_some(LeftBecause::Dissolved)

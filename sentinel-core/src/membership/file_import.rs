@@ -53,7 +53,7 @@ impl FileImport {
                 .cloned()
                 .collect();
             if !sentinels.is_empty() {
-                out.propose(Topic::File, vec![Command::Met { sentinels }]);
+                out.propose(Topic::File, vec![Command::PeerConnected { sentinels }]);
             }
         } else if !out.is_proposing(&Topic::File) {
             self.import(known, out);

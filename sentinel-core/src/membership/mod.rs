@@ -61,7 +61,7 @@ pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
 pub use snapshot::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
 pub use types::{
-    BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, Met, Published, RaftFacts,
+    BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, PeerConnected, Published, RaftFacts,
     RebuildCause, Request, Topic,
 };
 

@@ -7,7 +7,7 @@ use sentinel_proto::peer::{Backing, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 
 use super::offer::{Offer, REPEAT_MS};
-use super::types::{Dialled, Met};
+use super::types::{Dialled, PeerConnected};
 use super::{GONE_MS, HEARD_MS};
 use crate::time::MonoTime;
 
@@ -70,7 +70,7 @@ impl Peers {
         self.iter().find(|(key, _)| key.fingerprint() == hash)
     }
 
-    pub(super) fn connect(&mut self, met: Met, now: MonoTime) {
+    pub(super) fn connect(&mut self, met: PeerConnected, now: MonoTime) {
         self.hear(met.key.fingerprint(), now);
         match self.connected.get_mut(&met.key) {
             // A further connection to the same process.

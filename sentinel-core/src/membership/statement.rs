@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{GroupStatement, LOG_VERSION, MetGroup, NameStatement, Statement};
+use sentinel_proto::peer::{GroupStatement, KnownCluster, LOG_VERSION, NameStatement, Statement};
 use sentinel_proto::types::{KeyHash, MasterName};
 
 use super::RECENT_MS;
@@ -101,7 +101,7 @@ fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
 ///
 /// One without a Raft leader has no precedence, because it can neither act nor admit anybody. It counts only if it may have enabled
 /// failover and is not a branch of ours, so that a cluster which is still forming dissolves and helps it to recover.
-fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
+fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
     let members = known.trusted(now).filter(|(key, peer)| {
         let statement = &peer.statement;
         let is_alive = statement.group.as_ref().is_some_and(|cluster| {
@@ -123,7 +123,7 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<MetGroup> {
             .names
             .iter()
             .filter(|(name, _)| !known.is_enabled(name) || conflicts(name));
-        MetGroup {
+        KnownCluster {
             joinable: known.is_related_by_file(key, peer)
                 && !known.refusals.is_refused_by(statement.cluster_id, now),
             rank: statement.rank,

@@ -87,7 +87,7 @@ impl Succession {
         let is_stranded =
             self.stranded.has_lasted(has_lost_majority, now) || known.mutants.has(Mutant::SuccessorDisplaces);
         if yields(known, is_stranded, now) {
-            Some(Transition::Leave(LeftBecause::SuccessorMet))
+            Some(Transition::Leave(LeftBecause::SuccessorSeen))
         } else if self
             .backed
             .has_lasted(has_lost_majority && may_recover(known, now), now)

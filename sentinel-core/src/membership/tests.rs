@@ -134,14 +134,14 @@ impl Node {
     }
 
     fn meet(&mut self, n: u8, secret: bool, statement: Statement) {
-        let met = Met {
+        let met = PeerConnected {
             key: key(n),
             boot: 1,
             address: at(26_380 + u16::from(n)),
             secret,
             statement: Arc::new(statement),
         };
-        self.tell(Input::Met(Box::new(met)));
+        self.tell(Input::PeerConnected(Box::new(met)));
     }
 
     fn founds(&self) -> Option<BootstrapCause> {

@@ -141,7 +141,7 @@ pub enum Dialled {
 
 /// A new connection on which both sides have proved their keys and sent their statements.
 #[derive(Debug, Clone)]
-pub struct Met {
+pub struct PeerConnected {
     /// The peer's key.
     pub key: PublicKey,
     /// A random number that identifies the peer's process.
@@ -194,7 +194,7 @@ pub enum Input {
     /// The supposed master (the first address) replicates from another server (the second).
     Replicates(MasterName, HostPort, HostPort),
     /// A peer has connected.
-    Met(Box<Met>),
+    PeerConnected(Box<PeerConnected>),
     /// A peer has sent a new statement.
     Stated(PublicKey, Arc<Statement>),
     /// The last connection to a peer has closed.

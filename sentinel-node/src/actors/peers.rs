@@ -25,7 +25,7 @@ use tokio::runtime;
 use tokio::sync::{mpsc, watch};
 
 use super::messages::{EventSink, ToQuorum};
-use crate::peers::{LineIs, Met, PeerPorts};
+use crate::peers::{LineIs, PeerConnected, PeerPorts};
 use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 use sentinel_core::clients::events;
@@ -92,7 +92,7 @@ impl PeerBridge {
 
 impl PeerPorts for PeerBridge {
     // Who belongs to whom is no business of the actors.
-    fn met(&self, _: Met) {}
+    fn met(&self, _: PeerConnected) {}
 
     fn stated(&self, _: PublicKey, _: Arc<Statement>) {}
 

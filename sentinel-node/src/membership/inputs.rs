@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use sentinel_core::membership::{Dialled, Input, Met, Published};
+use sentinel_core::membership::{Dialled, Input, PeerConnected, Published};
 use sentinel_proto::hello::{GroupHello, Hello};
 use sentinel_proto::peer::{Digest, JoinAnswer, MergeMessage, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
@@ -130,11 +130,11 @@ impl Listener {
 }
 
 impl PeerPorts for Listener {
-    fn met(&self, met: peers::Met) {
+    fn met(&self, met: peers::PeerConnected) {
         if let Some(ip) = met.local_ip {
             self.inputs.tell(Notice::Local(ip));
         }
-        self.inputs.input(Input::Met(Box::new(Met {
+        self.inputs.input(Input::PeerConnected(Box::new(PeerConnected {
             key: met.key,
             boot: met.boot,
             address: met.address,

@@ -461,7 +461,7 @@ impl Task {
         let text = match why {
             LeftBecause::Dissolved => "it merged into another cluster",
             LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
-            LeftBecause::Refounded | LeftBecause::SuccessorMet => "another cluster has taken its place",
+            LeftBecause::Refounded | LeftBecause::SuccessorSeen => "another cluster has taken its place",
             LeftBecause::Removed if self.core.raft().is_reverted => {
                 "this sentinel's log went backwards, so it keeps the old files and rejoins"
             }

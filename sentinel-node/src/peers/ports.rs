@@ -10,7 +10,7 @@ use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 
 /// Somebody proved a key on a connection and said its statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Met {
+pub struct PeerConnected {
     /// The key.
     pub key: PublicKey,
     /// Which run of its process.
@@ -47,7 +47,7 @@ pub enum LineIs {
 /// the order in which it happened.
 pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// A connection was made, or the other side announces another address.
-    fn met(&self, met: Met);
+    fn met(&self, met: PeerConnected);
     /// It says something else.
     fn stated(&self, key: PublicKey, statement: Arc<Statement>);
     /// The last connection of that key ended.

@@ -17,7 +17,7 @@ use sentinel_core::observe::infrastructure::{Infrastructure, Measured, Measureme
 use super::dial::Dialer;
 use super::eviction::one_too_many;
 use super::link::{Link, Via};
-use super::ports::{LineIs, Met};
+use super::ports::{LineIs, PeerConnected};
 use super::rate_limit::Allowance;
 use super::service::{Routes, Shared};
 use super::settings::Live;
@@ -308,7 +308,7 @@ impl Roster {
             return;
         };
         let is_dialed = link.via.dialed().is_some();
-        self.shared.ports.met(Met {
+        self.shared.ports.met(PeerConnected {
             key: link.key,
             boot: link.boot,
             address: link.via.address(hello),

@@ -18,7 +18,7 @@ use super::instances::Reader;
 enum Other<'a> {
     Member(NodeId, &'a Member),
     Expected(&'a SentinelId, &'a HostPort),
-    Met(&'a SentinelId, &'a HostPort),
+    PeerConnected(&'a SentinelId, &'a HostPort),
 }
 
 impl Reader<'_> {
@@ -34,9 +34,9 @@ impl Reader<'_> {
         let members = members.filter(move |(node, _)| state.watches(**node, name));
         let expected = state.membership.expected_for(name);
         let met: &[_] = self.unjoined_peers.get(name).map_or(&[], Vec::as_slice);
-        let is_met = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
+        let is_connected = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
         let expected = expected.filter_map(move |e| {
-            let id = e.myid.as_ref().filter(|id| *id != myid && !is_met(id))?;
+            let id = e.myid.as_ref().filter(|id| *id != myid && !is_connected(id))?;
             Some(Other::Expected(id, &e.address))
         });
         // They may have become members since that was written.
@@ -45,7 +45,7 @@ impl Reader<'_> {
         members
             .map(|(node, member)| Other::Member(*node, member))
             .chain(expected)
-            .chain(met.map(|(id, address)| Other::Met(id, address)))
+            .chain(met.map(|(id, address)| Other::PeerConnected(id, address)))
     }
 
     /// Sentinels of the name other than this node, those that are expected among them.
@@ -58,7 +58,7 @@ impl Reader<'_> {
         let usable = |other: &Other<'_>| match other {
             Other::Member(node, _) => self.is_up(*node) && !self.view.is_stalled(*node),
             Other::Expected(..) => false,
-            Other::Met(..) => true,
+            Other::PeerConnected(..) => true,
         };
         let others = self.others(group).filter(usable).count();
         others.saturating_add(usize::from(self.watches(group) && !self.view.is_stalled(self.me)))
@@ -87,7 +87,7 @@ impl Reader<'_> {
                     let never_ms = Some(self.age(MonoTime::default()));
                     self.stranger(group, id, address, never_ms)
                 }
-                Other::Met(id, address) => self.stranger(group, id, address, None),
+                Other::PeerConnected(id, address) => self.stranger(group, id, address, None),
             })
             .collect()
     }

@@ -19,7 +19,7 @@ mod statement;
 
 pub use reachability::{SIGHT_SINCE, Seen, Sight, Targets};
 pub use statement::{
-    GroupStatement, JoinAnswer, JoinRefusal, Left, LeftBecause, MetGroup, NameStatement, Statement,
+    GroupStatement, JoinAnswer, JoinRefusal, KnownCluster, Left, LeftBecause, NameStatement, Statement,
 };
 
 /// Version spoken by this build; carried in `SENTINEL PEER <version> ...`.

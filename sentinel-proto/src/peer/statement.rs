@@ -32,7 +32,7 @@ pub enum LeftBecause {
     /// This node made the group anew, alone, with all that it held.
     Refounded,
     /// Another cluster took this one's place, through a rebuild or an automatic recovery.
-    SuccessorMet,
+    SuccessorSeen,
     /// An operator removed this node, or its store was damaged or rolled back.
     Removed,
     /// The files of an earlier build were taken over.
@@ -128,12 +128,12 @@ pub struct GroupStatement {
     /// Groups that this one was made anew from.
     pub predecessors: Vec<u64>,
     /// Other groups that the speaker met and trusts.
-    pub met: Vec<MetGroup>,
+    pub met: Vec<KnownCluster>,
 }
 
 /// A group that a member met.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct MetGroup {
+pub struct KnownCluster {
     /// Its rank.
     pub rank: u64,
     /// The group.

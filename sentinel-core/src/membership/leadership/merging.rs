@@ -113,7 +113,7 @@ fn leaving_cluster(known: &Knowledge, peer: &Peer) -> Option<u64> {
         let left = statement
             .left
             .last()
-            .filter(|left| left.why == LeftBecause::SuccessorMet);
+            .filter(|left| left.why == LeftBecause::SuccessorSeen);
         return left.map(|left| left.cluster_id);
     }
     let yields =

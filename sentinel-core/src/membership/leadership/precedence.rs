@@ -1,6 +1,6 @@
 //! R6 and R8: when two clusters meet, one yields.
 
-use sentinel_proto::peer::MetGroup;
+use sentinel_proto::peer::KnownCluster;
 use sentinel_proto::types::MasterName;
 
 use super::reports::Reports;
@@ -58,7 +58,7 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
 }
 
 /// The cluster with precedence that manages a master.
-fn manager<'a>(known: &Knowledge, reports: &'a Reports, master: &MasterName) -> Option<&'a MetGroup> {
+fn manager<'a>(known: &Knowledge, reports: &'a Reports, master: &MasterName) -> Option<&'a KnownCluster> {
     let mut clusters = reports.clusters.iter();
     clusters.find(|other| other.names.get(master) == Some(&true) && has_precedence(known, other))
 }
@@ -97,14 +97,14 @@ impl Resumption {
     }
 }
 
-fn has_precedence(known: &Knowledge, other: &MetGroup) -> bool {
+fn has_precedence(known: &Knowledge, other: &KnownCluster) -> bool {
     let raft = &known.raft;
     let wins_tie = other.cluster_id < raft.cluster_id && !known.mutants.has(Mutant::RankAlone);
     other.rank < raft.rank || other.rank == raft.rank && wins_tie || known.mutants.has(Mutant::NoOrder)
 }
 
 /// A cluster without masters was related by its `peer` lines.
-fn shares_a_master(known: &Knowledge, other: &MetGroup) -> bool {
+fn shares_a_master(known: &Knowledge, other: &KnownCluster) -> bool {
     let mut names = known
         .raft
         .state

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{MetGroup, Statement};
+use sentinel_proto::peer::{KnownCluster, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 
 use crate::membership::admission::objection;
@@ -16,7 +16,7 @@ pub(super) struct Reports {
     /// The connected members, including this node.
     pub(super) connected: BTreeSet<NodeId>,
     /// The other clusters that members are connected to.
-    pub(super) clusters: BTreeSet<MetGroup>,
+    pub(super) clusters: BTreeSet<KnownCluster>,
     /// The connected members whose file is not imported yet.
     pub(super) not_imported: BTreeSet<NodeId>,
     /// One report for each master that is not settled.
@@ -57,11 +57,11 @@ impl Reports {
         }
         reports.add_admitted(known, now);
         // A predecessor has ended, unless an automatic recovery left it its precedence.
-        let has_ended = |other: &MetGroup| {
+        let has_ended = |other: &KnownCluster| {
             raft.state.membership.predecessors.contains(&other.cluster_id) && other.rank >= raft.rank
         };
         // While the cluster forms, only the Raft leader knows whom it has refused.
-        let is_unrelated = |other: &MetGroup| {
+        let is_unrelated = |other: &KnownCluster| {
             let mut statements = known.peers.statements();
             !raft.enable_in_log
                 && statements.any(|statement| {

@@ -1,6 +1,6 @@
 //! What members report counts as what the raft_leader sees itself: R4, R6, R8.
 
-use sentinel_proto::peer::MetGroup;
+use sentinel_proto::peer::KnownCluster;
 
 use super::*;
 
@@ -8,7 +8,7 @@ use super::*;
 fn met(cluster_id: u64, enabled: bool) -> Statement {
     let mut statement = said(3, 50);
     if let Some(group) = &mut statement.group {
-        group.met = vec![MetGroup {
+        group.met = vec![KnownCluster {
             rank: cluster_id,
             cluster_id,
             names: BTreeMap::from([(name(), enabled)]),

@@ -19,7 +19,10 @@ async fn a_member_at_a_new_address_is_reached_before_anything_is_committed() {
         let shown = peers
             .get(&NodeId(2))
             .is_some_and(|p| p.address == addresses[2] && p.connected);
-        shown && one.last_met(2).is_some_and(|met| met.address == addresses[2])
+        shown
+            && one
+                .last_connected(2)
+                .is_some_and(|met| met.address == addresses[2])
     })
     .await;
     one.is_served_by(2).await;
@@ -52,7 +55,7 @@ async fn a_member_that_announces_an_unreachable_address_stays_connected() {
         })
         .await;
         assert_eq!(one.view.peers.load()[&NodeId(2)].address, nowhere);
-        assert_eq!(one.last_met(2).unwrap().address, nowhere);
+        assert_eq!(one.last_connected(2).unwrap().address, nowhere);
         if !again {
             one.peers.close(key(2), "by the test");
             wait_for("that ended", || one.seen.borrow().lost.len() == 1).await;
@@ -73,7 +76,7 @@ async fn a_new_announced_address_is_told_to_peers_that_are_connected() {
         ..Default::default()
     };
     let shown = |stack: &Stack| stack.view.peers.load()[&NodeId(2)].address.clone();
-    let told = |stack: &Stack| stack.last_met(2).map(|met| met.address);
+    let told = |stack: &Stack| stack.last_connected(2).map(|met| met.address);
     stacks[1].peers.reconfigure(&parameters);
     let announced = HostPort::new("127.0.0.9", addresses[1].port);
     for stack in [&stacks[0], &stacks[2]] {
@@ -105,7 +108,10 @@ async fn our_own_address_is_told_once_and_left_alone() {
     .await;
     // A changed set of targets is no reason to dial ourselves again.
     one.dial(&addresses[..1]);
-    wait_for("only ourselves are left", || !one.is_met(2) && !two.is_met(1)).await;
+    wait_for("only ourselves are left", || {
+        !one.is_connected(2) && !two.is_connected(1)
+    })
+    .await;
     assert_eq!(one.seen.borrow().line_count, 2);
     // But who asks again is told again.
     one.seen.send_modify(|seen| seen.lines.clear());

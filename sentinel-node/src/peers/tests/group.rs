@@ -85,7 +85,7 @@ async fn statements_arrive_each_time_they_change_and_the_last_one_always() {
         seen.stated.last().is_some_and(|(_, said)| said.rank == 300)
     })
     .await;
-    assert!(one.is_met(2), "and that was not too much");
+    assert!(one.is_connected(2), "and that was not too much");
     assert!(one.seen.borrow().stated.len() < 100);
 }
 
@@ -104,7 +104,7 @@ async fn a_statement_of_hundreds_of_kilobytes_arrives_first_and_later() {
     two.peers.say(large(1));
     two.dial(&addresses[..1]);
     wait_for("at first", || {
-        one.last_met(2).is_some_and(|met| met.statement == large(1))
+        one.last_connected(2).is_some_and(|met| met.statement == large(1))
     })
     .await;
     two.peers.say(large(2));
@@ -142,13 +142,13 @@ async fn a_closed_connection_says_why_and_is_made_again() {
         lost.is_some_and(|(by, why)| *by == key(1) && why.contains("because of this"))
     })
     .await;
-    wait_for("and made again", || one.is_met(2) && two.is_met(1)).await;
+    wait_for("and made again", || one.is_connected(2) && two.is_connected(1)).await;
     two.peers.close_all("all of them");
     wait_for("both lost it", || {
         one.seen.borrow().lost.len() == 2 && two.seen.borrow().lost.len() == 2
     })
     .await;
-    wait_for("and met again", || one.is_met(2) && two.is_met(1)).await;
+    wait_for("and met again", || one.is_connected(2) && two.is_connected(1)).await;
 }
 
 #[tokio::test]
@@ -165,7 +165,7 @@ async fn who_asks_all_the_time_is_heard_now_and_then_and_stays_connected() {
     assert!(asked <= 20 + 1 + took / 100, "{asked} in {took} ms");
     // What it says is not lost over that.
     statement_arrives(&two, &one, 0, 5).await;
-    assert!(one.is_met(2) && one.seen.borrow().lost.is_empty());
+    assert!(one.is_connected(2) && one.seen.borrow().lost.is_empty());
 }
 
 #[tokio::test]

@@ -122,12 +122,12 @@ async fn hello_proof_and_statement_make_a_connection() {
     let (one, address) = node().await;
     let mut raw = Raw::start(&address).await;
     raw.greets(2).await;
-    wait_for("met", || one.last_met(2).is_some()).await;
-    let met = one.last_met(2).unwrap();
+    wait_for("met", || one.last_connected(2).is_some()).await;
+    let met = one.last_connected(2).unwrap();
     assert_eq!((met.boot, met.secret, met.dialed), (12345, false, None));
     assert_eq!(met.address, HostPort::new("127.0.0.1", 26379));
     assert_eq!(met.local_ip, Some("127.0.0.1".parse().unwrap()));
-    assert!(!one.is_met(2), "no ping was answered");
+    assert!(!one.is_connected(2), "no ping was answered");
     let own = raw.hello.key;
     let Some(PeerBody::Proof(proof)) = raw.hear().await else {
         panic!("no proof")
@@ -137,7 +137,7 @@ async fn hello_proof_and_statement_make_a_connection() {
     assert!(matches!(raw.hear().await, Some(PeerBody::Statement(said)) if *said == statement(1, 0)));
     while !matches!(raw.hear().await, Some(PeerBody::Ping)) {}
     raw.say(PeerBody::Pong).await;
-    wait_for("connected", || one.is_met(2)).await;
+    wait_for("connected", || one.is_connected(2)).await;
     drop(raw);
     wait_for("lost", || one.seen.borrow().lost.len() == 1).await;
 }
@@ -193,7 +193,7 @@ async fn recorded_frames_are_worth_nothing_on_another_connection() {
     let (mut doors, addresses) = listeners(1).await;
     let two = start(2, settings(2, addresses[0].port), 0, doors.remove(0));
     two.dial(std::slice::from_ref(&recorder));
-    wait_for("met by way of the recorder", || one.is_met(2)).await;
+    wait_for("met by way of the recorder", || one.is_connected(2)).await;
     drop(two);
     wait_for("lost", || one.seen.borrow().lost.len() == 1).await;
     let recorded = record.await.unwrap();
@@ -290,7 +290,7 @@ async fn a_node_that_has_said_nothing_yet_lets_others_wait() {
     })
     .await;
     silent.peers.say(Arc::new(statement(1, 0)));
-    wait_for("now it speaks", || two.is_met(1) && silent.is_met(2)).await;
+    wait_for("now it speaks", || two.is_connected(1) && silent.is_connected(2)).await;
 }
 
 #[tokio::test]
@@ -312,7 +312,7 @@ async fn another_nodes_id_under_another_key_is_refused_and_said() {
     assert!(one.seen.borrow().met.is_empty());
     // The same when it comes later.
     two.peers.say(Arc::new(statement(2, 0)));
-    wait_for("another id is welcome", || one.is_met(2)).await;
+    wait_for("another id is welcome", || one.is_connected(2)).await;
     two.peers.say(Arc::new(same));
     wait_for("until it is ours again", || {
         let seen = one.seen.borrow();
@@ -352,14 +352,14 @@ async fn two_places_under_one_key_do_not_take_each_others_connections() {
     let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     two.dial(&addresses[..1]);
-    wait_for("the first one", || one.is_met(2)).await;
+    wait_for("the first one", || one.is_connected(2)).await;
     let copy = start(2, settings(2, addresses[2].port), 0, doors.remove(0));
     copy.dial(&addresses[..1]);
     wait_for("the second one is refused", || {
         copy.problem(&addresses[0]).contains("is in use at")
     })
     .await;
-    assert!(one.is_met(2) && one.seen.borrow().lost.is_empty());
+    assert!(one.is_connected(2) && one.seen.borrow().lost.is_empty());
 }
 
 /// Opens handshakes and leaves them half open, as fast as it can.
@@ -387,7 +387,7 @@ async fn a_flood_of_half_open_handshakes_keeps_nobody_out() {
     for again in 0..5 {
         let two = start(2, settings(2, addresses[0].port), 0, doors.remove(0));
         two.dial(std::slice::from_ref(&address));
-        wait_for("it gets in", || one.is_met(2) && two.is_met(1)).await;
+        wait_for("it gets in", || one.is_connected(2) && two.is_connected(1)).await;
         drop(two);
         wait_for("lost again", || one.seen.borrow().lost.len() == again + 1).await;
         doors.push(rebind(&addresses[0]).await);
@@ -407,7 +407,7 @@ async fn invented_keys_keep_no_member_out_and_go_when_there_are_too_many() {
         let mut raw = Raw::start(&address).await;
         raw.greets(n).await;
         invented.push(raw);
-        wait_for("met", || one.last_met(n).is_some()).await;
+        wait_for("met", || one.last_connected(n).is_some()).await;
     }
     wait_for("the first ones had to go", || {
         one.seen.borrow().lost.len() == 100 - 64

@@ -27,7 +27,7 @@ async fn three_nodes_meet_recognise_themselves_and_answer_requests() {
                 continue;
             }
             stack.is_served_by(n).await;
-            let met = stack.last_met(n).unwrap();
+            let met = stack.last_connected(n).unwrap();
             assert_eq!(met.statement.myid, id(n));
             assert_eq!(met.address, addresses[usize::from(n) - 1]);
             wait_for("each dials each", || {
@@ -71,9 +71,9 @@ async fn two_nodes_that_dial_each_other_have_both_connections_and_lose_each_othe
 async fn an_address_that_is_not_to_be_dialed_any_more_is_left() {
     let (one, two, addresses) = two(0, 0).await;
     two.dial(&[]);
-    wait_for("left", || !one.is_met(2) && !two.is_met(1)).await;
+    wait_for("left", || !one.is_connected(2) && !two.is_connected(1)).await;
     two.dial(&addresses[..1]);
-    wait_for("and dialed again", || one.is_met(2) && two.is_met(1)).await;
+    wait_for("and dialed again", || one.is_connected(2) && two.is_connected(1)).await;
 }
 
 #[tokio::test]

@@ -86,7 +86,7 @@ fn parse(buf: &mut BytesMut) -> Option<Vec<Bytes>> {
 /// What the ports were told.
 #[derive(Debug, Default)]
 struct Seen {
-    met: Vec<Met>,
+    met: Vec<PeerConnected>,
     stated: Vec<(PublicKey, Arc<Statement>)>,
     lost: Vec<(PublicKey, String)>,
     lines: BTreeMap<HostPort, LineIs>,
@@ -102,7 +102,7 @@ struct Seen {
 struct Recorder(Arc<watch::Sender<Seen>>);
 
 impl PeerPorts for Recorder {
-    fn met(&self, met: Met) {
+    fn met(&self, met: PeerConnected) {
         self.0.send_modify(|seen| seen.met.push(met));
     }
     fn stated(&self, key: PublicKey, statement: Arc<Statement>) {
@@ -307,14 +307,14 @@ impl Stack {
     }
 
     /// Somebody is connected, on the roll or not.
-    fn is_met(&self, n: u8) -> bool {
+    fn is_connected(&self, n: u8) -> bool {
         self.peers
             .shared
             .route(&key(n))
             .is_some_and(|link| link.answers())
     }
 
-    fn last_met(&self, n: u8) -> Option<Met> {
+    fn last_connected(&self, n: u8) -> Option<PeerConnected> {
         let seen = self.seen.borrow();
         seen.met.iter().rev().find(|met| met.key == key(n)).cloned()
     }
@@ -397,6 +397,6 @@ async fn two(first_cluster_id: u64, second_cluster_id: u64) -> (Stack, Stack, Ve
         doors.remove(0),
     );
     two.dial(&addresses[..1]);
-    wait_for("both met", || one.is_met(2) && two.is_met(1)).await;
+    wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;
     (one, two, addresses)
 }

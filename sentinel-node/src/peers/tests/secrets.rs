@@ -15,8 +15,8 @@ fn with_pass(n: u8, port: u16, user: Option<&str>, pass: Option<&str>) -> PeerSe
 #[tokio::test]
 async fn without_a_secret_everybody_may_prove_a_key_and_nothing_else() {
     let (one, two, _) = two(0, 0).await;
-    assert!(!one.last_met(2).unwrap().secret);
-    assert!(!two.last_met(1).unwrap().secret);
+    assert!(!one.last_connected(2).unwrap().secret);
+    assert!(!two.last_connected(1).unwrap().secret);
 }
 
 #[tokio::test]
@@ -32,14 +32,17 @@ async fn with_a_secret_it_is_needed_and_whoever_presented_it_is_marked() {
     let two = start(2, Some("right"));
     let wrong = start(3, Some("wrong"));
     let none = start(4, None);
-    wait_for("the right one gets in", || one.is_met(2) && two.is_met(1)).await;
-    assert!(one.last_met(2).unwrap().secret);
+    wait_for("the right one gets in", || {
+        one.is_connected(2) && two.is_connected(1)
+    })
+    .await;
+    assert!(one.last_connected(2).unwrap().secret);
     assert!(
-        !two.last_met(1).unwrap().secret,
+        !two.last_connected(1).unwrap().secret,
         "who was only dialed has presented nothing"
     );
     one.dial(&addresses[1..2]);
-    wait_for("both dialed", || two.last_met(1).unwrap().secret).await;
+    wait_for("both dialed", || two.last_connected(1).unwrap().secret).await;
     wait_for("the wrong one is told", || {
         wrong.problem(&addresses[0]).contains("WRONGPASS")
     })
@@ -49,7 +52,7 @@ async fn with_a_secret_it_is_needed_and_whoever_presented_it_is_marked() {
     })
     .await;
     assert!(none.problem(&addresses[0]).contains("set the same requirepass"));
-    assert!(one.last_met(3).is_none() && one.last_met(4).is_none());
+    assert!(one.last_connected(3).is_none() && one.last_connected(4).is_none());
 }
 
 #[tokio::test]
@@ -90,8 +93,8 @@ async fn only_a_user_that_may_be_a_peer_is_one() {
         others.push(stack);
     }
     for n in [2, 7] {
-        wait_for("who may be a peer gets in", || one.is_met(n)).await;
-        assert!(one.last_met(n).unwrap().secret);
+        wait_for("who may be a peer gets in", || one.is_connected(n)).await;
+        assert!(one.last_connected(n).unwrap().secret);
     }
     for (at, text) in [
         (1, "WRONGPASS"),
@@ -105,6 +108,6 @@ async fn only_a_user_that_may_be_a_peer_is_one() {
         .await;
     }
     for n in 3..=6 {
-        assert!(one.last_met(n).is_none(), "{n}");
+        assert!(one.last_connected(n).is_none(), "{n}");
     }
 }

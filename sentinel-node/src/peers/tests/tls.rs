@@ -73,8 +73,8 @@ async fn certificates_of_both_sides_stand_for_a_secret() {
     let one = start_in_tls(1, tls("one"), true, doors.remove(0));
     let two = start_in_tls(2, tls("two"), true, doors.remove(0));
     two.dial(&addresses);
-    wait_for("both met", || one.is_met(2) && two.is_met(1)).await;
-    assert!(one.last_met(2).unwrap().secret && two.last_met(1).unwrap().secret);
+    wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;
+    assert!(one.last_connected(2).unwrap().secret && two.last_connected(1).unwrap().secret);
     wait_for("our own address in TLS", || {
         two.line(&addresses[1]) == Some(LineIs::Myself)
     })
@@ -90,8 +90,8 @@ async fn where_clients_show_no_certificate_tls_proves_nothing() {
     let one = start_in_tls(1, one, false, doors.remove(0));
     let two = start_in_tls(2, two, true, doors.remove(0));
     one.dial(&addresses[1..]);
-    wait_for("both met", || one.is_met(2) && two.is_met(1)).await;
-    assert!(!one.last_met(2).unwrap().secret && !two.last_met(1).unwrap().secret);
+    wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;
+    assert!(!one.last_connected(2).unwrap().secret && !two.last_connected(1).unwrap().secret);
 }
 
 #[tokio::test]
