@@ -32,7 +32,7 @@ use crate::decide::groups::probe_level::Attended;
 use crate::decide::groups::proposal::{Proposer, Proposing};
 use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
-use crate::decide::groups::unreachable::Away;
+use crate::decide::groups::unreachable::Unreachable;
 use crate::decide::groups::{GroupObservations, GroupsEffect, GroupsInput, Times};
 use crate::decide::quorum::{heard, next_to_forget};
 use crate::model::instance::{InstanceFacts, Progress};
@@ -76,7 +76,7 @@ impl Engine {
             refresh: Refresh::default(),
             gathered: Gathered::default(),
             agenda: Agenda::default(),
-            away: Away::default(),
+            unreachable: Unreachable::default(),
         };
         let mut engine = Self {
             core,
@@ -114,7 +114,7 @@ impl Engine {
             in_tilt: self.core.tilt.is_on(),
             is_sparing: is_overloaded || is_starting,
             is_crowded: all > CROWD,
-            many_are_away: self.core.away.are_many(),
+            many_are_unreachable: self.core.unreachable.are_many(),
         }
     }
 
@@ -129,7 +129,7 @@ impl Engine {
         let mut changed = Vec::new();
         let moved = self.core.tilt.watch(self.core.times.tilt, now, effects);
         let touched = self.take((now, wall), input, effects);
-        self.core.attended.many_are_away = self.core.away.are_many();
+        self.core.attended.many_are_unreachable = self.core.unreachable.are_many();
         match if moved { Touched::All } else { touched } {
             Touched::None => {}
             Touched::One(name) => self.evaluate(&name, now, wall, &mut changed, effects),
@@ -148,7 +148,7 @@ impl Engine {
             self.evaluate(&name, now, wall, &mut changed, effects);
         }
         if now >= self.core.refresh.due {
-            self.core.away.count(&self.core.groups);
+            self.core.unreachable.count(&self.core.groups);
             self.core.refresh(now, &mut changed, effects);
             self.core.gathered.send(effects);
         }
@@ -304,7 +304,7 @@ impl Engine {
             observations.chronicle.look_for_write(&facts, wall);
         }
         self.core
-            .away
+            .unreachable
             .note(observations.instances.get(&facts.address), &facts);
         match observations.take_facts(facts) || observations.is_attended() || !self.executor.is_at_rest(&name)
         {

@@ -176,9 +176,9 @@ fn why_cluster_is_idle(known: &Knowledge, now: MonoTime) -> Option<Reason> {
     } else if !raft.has_log {
         Some(refusal.map_or(Reason::NoLog, refused))
     } else if is_leaderless(known, now) {
-        let away = known.addresses(raft.config.voters().difference(&known.connected_members()));
+        let unreachable = known.addresses(raft.config.voters().difference(&known.connected_members()));
         let banned = refusal.filter(|refusal| refusal.why == JoinRefusal::Removed);
-        Some(banned.map_or(Reason::NoRaftLeader(away), refused))
+        Some(banned.map_or(Reason::NoRaftLeader(unreachable), refused))
     } else {
         None
     }

@@ -87,7 +87,7 @@ pub enum Reason {
         /// The number of connected members.
         connected: usize,
         /// The members that are not connected.
-        away: Vec<HostPort>,
+        unreachable: Vec<HostPort>,
         /// The expected sentinels that have not joined.
         expected: Vec<HostPort>,
         /// The number of Redis Sentinels.
@@ -151,7 +151,7 @@ impl Reason {
     fn who_is_missing(&self) -> String {
         let Self::NoMajorityOfSentinels {
             connected,
-            away,
+            unreachable,
             expected,
             classic,
         } = self
@@ -160,10 +160,10 @@ impl Reason {
         };
         let mut text =
             format!("{connected} sentinel(s) are connected, which is not more than half of those expected");
-        if !away.is_empty() {
+        if !unreachable.is_empty() {
             text += &format!(
                 "; not connected: {} (start them, or run SENTINEL RAFT REMOVE)",
-                list(away)
+                list(unreachable)
             );
         }
         if !expected.is_empty() {
@@ -242,8 +242,8 @@ impl fmt::Display for Reason {
                 f,
                 "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME <name>"
             ),
-            Self::NoRaftLeader(away) if away.is_empty() => f.write_str("no Raft leader at the moment"),
-            Self::NoRaftLeader(away) => write!(f, "no majority; not connected: {}; {NO_MAJORITY_REMEDY}", list(away)),
+            Self::NoRaftLeader(unreachable) if unreachable.is_empty() => f.write_str("no Raft leader at the moment"),
+            Self::NoRaftLeader(unreachable) => write!(f, "no majority; not connected: {}; {NO_MAJORITY_REMEDY}", list(unreachable)),
             Self::Infrastructure(trouble) => write!(f, "cannot commit, because {trouble}: {}", trouble.remedy()),
             Self::NoLog => f.write_str("joined, waiting for the cluster's log"),
             Self::Dissolving => f.write_str("the cluster is merging into another one"),

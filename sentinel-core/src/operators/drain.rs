@@ -31,7 +31,7 @@ pub enum Drained {
     /// It is the only server.
     OnlyServer,
     /// It is a replica, and the master does not answer: it may be needed.
-    MasterAway,
+    MasterUnreachable,
     /// It is a replica, and none of the others could take over yet.
     NoOther,
 }
@@ -53,7 +53,7 @@ impl Drained {
             Self::FailingOver => "failing-over",
             Self::NoSuccessor => "no-successor",
             Self::OnlyServer => "only-server",
-            Self::MasterAway => "master-away",
+            Self::MasterUnreachable => "master-away",
             Self::NoOther => "no-other-replica",
         }
     }
@@ -70,7 +70,7 @@ impl fmt::Display for Drained {
                 "it is the master and no replica can take over, or all are draining: start one, or run 'sentinel-node why'"
             }
             Self::OnlyServer => "it is the only server, so stopping it causes an outage: add a replica first",
-            Self::MasterAway => {
+            Self::MasterUnreachable => {
                 "the master does not answer, so this replica may be needed: see 'sentinel-node why'"
             }
             Self::NoOther => {
@@ -167,7 +167,7 @@ pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> 
         true if successor => Drained::HandOver,
         true if others => Drained::NoSuccessor,
         true => Drained::OnlyServer,
-        false if !seen.master => Drained::MasterAway,
+        false if !seen.master => Drained::MasterUnreachable,
         // A stopped sync replica blocks failovers, and without any replica nothing is confirmed.
         false if successor && group.ledger.is_some() => Drained::Alone,
         false if successor => Drained::Yes,
@@ -201,7 +201,12 @@ mod tests {
             (&three, 6379, seen(true, &[]), Drained::NoSuccessor),
             (&three, 6380, seen(true, &[6380, 6381]), Drained::Yes),
             (&three, 6380, seen(true, &[6380]), Drained::NoOther),
-            (&three, 6380, seen(false, &[6380, 6381]), Drained::MasterAway),
+            (
+                &three,
+                6380,
+                seen(false, &[6380, 6381]),
+                Drained::MasterUnreachable,
+            ),
             (&two, 6380, seen(true, &[6380]), Drained::Alone),
             (&two, 6379, seen(true, &[6380]), Drained::HandOver),
             (&one, 6379, seen(true, &[]), Drained::OnlyServer),

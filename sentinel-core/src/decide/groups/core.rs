@@ -6,7 +6,7 @@ use crate::decide::groups::position_batch::Gathered;
 use crate::decide::groups::probe_level::Attended;
 use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
-use crate::decide::groups::unreachable::Away;
+use crate::decide::groups::unreachable::Unreachable;
 use crate::decide::groups::{GroupObservations, Times};
 use crate::observe::repair_delay::Presence;
 use crate::operation::Crash;
@@ -38,7 +38,7 @@ pub struct GroupsCore {
     pub(crate) refresh: Refresh,
     pub(crate) gathered: Gathered,
     pub(crate) agenda: Agenda,
-    pub(crate) away: Away,
+    pub(crate) unreachable: Unreachable,
 }
 
 impl GroupsCore {

@@ -51,7 +51,7 @@ pub(crate) struct Attended {
     waiting: BTreeMap<MasterName, Rank>,
     queue: BTreeSet<(Rank, MasterName)>,
     /// See [`super::unreachable`].
-    pub(crate) many_are_away: bool,
+    pub(crate) many_are_unreachable: bool,
 }
 
 impl Attended {
@@ -72,7 +72,7 @@ impl Attended {
                     .told
                     .keys()
                     .filter(|other| *other != name && !self.turns.contains_key(*other));
-                let room = if self.many_are_away {
+                let room = if self.many_are_unreachable {
                     AT_ONCE_IN_AN_OUTAGE
                 } else {
                     AT_ONCE

@@ -66,7 +66,7 @@ fn who_is_calm_again_makes_room() {
 #[test]
 fn in_an_outage_suspicions_give_their_places_up() {
     let mut attended = full_of_suspicions();
-    attended.many_are_away = true;
+    attended.many_are_unreachable = true;
     let calmed = (0..AT_ONCE).filter(|n| attended.suspects(*n) == CALM).count();
     assert_eq!(calmed, AT_ONCE - AT_ONCE_IN_AN_OUTAGE);
 }

@@ -13,18 +13,18 @@ const MANY: usize = 32;
 
 /// Who goes is counted at once, who comes back with the next count of all.
 #[derive(Debug, Default)]
-pub(crate) struct Away {
+pub(crate) struct Unreachable {
     servers: usize,
     are_many: bool,
 }
 
-impl Away {
+impl Unreachable {
     pub(crate) fn are_many(&self) -> bool {
         self.are_many
     }
 
     pub(crate) fn note(&mut self, before: Option<&InstanceFacts>, now: &InstanceFacts) {
-        if is_away(now) && !before.is_some_and(is_away) {
+        if is_unreachable(now) && !before.is_some_and(is_unreachable) {
             self.servers = self.servers.saturating_add(1);
             self.are_many |= self.servers > MANY;
         }
@@ -35,13 +35,13 @@ impl Away {
             let all = groups
                 .values()
                 .flat_map(|observations| observations.instances.values());
-            self.servers = all.filter(|facts| is_away(facts)).count();
+            self.servers = all.filter(|facts| is_unreachable(facts)).count();
             self.are_many &= self.servers > MANY / 2;
         }
     }
 }
 
-fn is_away(facts: &InstanceFacts) -> bool {
+fn is_unreachable(facts: &InstanceFacts) -> bool {
     !facts.connected && matches!(facts.class, EvidenceClass::Refused | EvidenceClass::Unreachable)
 }
 
@@ -60,21 +60,21 @@ mod tests {
 
     #[test]
     fn they_are_many_at_once_and_until_half_of_them_are_back() {
-        let mut away = Away::default();
+        let mut unreachable = Unreachable::default();
         for port in 0..32 {
-            away.note(None, &refusing(port));
-            away.note(Some(&refusing(port)), &refusing(port));
+            unreachable.note(None, &refusing(port));
+            unreachable.note(Some(&refusing(port)), &refusing(port));
         }
-        away.note(None, &InstanceFacts::new(at(99), MonoTime(1)));
-        assert!(!away.are_many(), "not yet asked, as at a start");
-        away.note(None, &refusing(32));
+        unreachable.note(None, &InstanceFacts::new(at(99), MonoTime(1)));
+        assert!(!unreachable.are_many(), "not yet asked, as at a start");
+        unreachable.note(None, &refusing(32));
         for (left, are_many) in [(17, true), (16, false)] {
             let observations = GroupObservations {
                 instances: (0..left).map(refusing).collect(),
                 ..GroupObservations::default()
             };
-            away.count(&[(name(), Box::new(observations))].into());
-            assert_eq!(away.are_many(), are_many);
+            unreachable.count(&[(name(), Box::new(observations))].into());
+            assert_eq!(unreachable.are_many(), are_many);
         }
     }
 }

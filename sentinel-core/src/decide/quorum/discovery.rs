@@ -86,13 +86,13 @@ fn gone<'a>(group: &'a Group, observations: &GroupObservations, now: MonoTime) -
     ) else {
         return Vec::new();
     };
-    let away = away(group, observations)
+    let unreachable = unreachable(group, observations)
         .filter(|(replica, until)| *until <= now && !listing.replicas.contains(replica));
-    away.map(|(replica, _)| replica).collect()
+    unreachable.map(|(replica, _)| replica).collect()
 }
 
 /// Replicas that are down, and when each is to be forgotten.
-fn away<'a>(
+fn unreachable<'a>(
     group: &'a Group,
     observations: &GroupObservations,
 ) -> impl Iterator<Item = (&'a HostPort, MonoTime)> {
@@ -113,7 +113,7 @@ pub(crate) fn next_to_forget(
     observations: &GroupObservations,
     now: MonoTime,
 ) -> Option<MonoTime> {
-    away(group, observations)
+    unreachable(group, observations)
         .map(|(_, at)| at)
         .filter(|at| *at > now)
         .min()

@@ -31,7 +31,7 @@ pub(super) fn record(
     let master = observations.instances.get(&group.address).filter(|m| m.is_well());
     let serves =
         observations.odown.since().is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
-    note_away(group, observations, records && serves, now);
+    note_unreachable(group, observations, records && serves, now);
     let since = observations.recording.behind_since.take().unwrap_or(now);
     // A failover that is about to be proposed goes first.
     if !records || observations.odown.since().is_some() && observations.hold.is_none() {
@@ -122,7 +122,7 @@ pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
 }
 
 /// Notes since when each in-sync replica has been without a link to a master that `serves`.
-fn note_away(group: &Group, observations: &mut GroupObservations, serves: bool, now: MonoTime) {
+fn note_unreachable(group: &Group, observations: &mut GroupObservations, serves: bool, now: MonoTime) {
     let is_linked = |facts: &InstanceFacts| {
         let snapshot = facts
             .snapshot
@@ -130,13 +130,13 @@ fn note_away(group: &Group, observations: &mut GroupObservations, serves: bool, 
             .filter(|_| facts.connected && facts.has_current_snapshot);
         snapshot.is_some_and(|s| s.is_linked && s.follows.as_ref().is_some_and(|f| group.has_server(f)))
     };
-    let away = group.lineage.servers.iter().filter(|(server, record)| {
+    let unreachable = group.lineage.servers.iter().filter(|(server, record)| {
         serves
             && record.in_sync
             && **server != group.address
             && !observations.instances.get(server).is_some_and(is_linked)
     });
-    observations.recording.unlinked = away
+    observations.recording.unlinked = unreachable
         .map(|(server, _)| {
             (
                 server.clone(),

@@ -95,8 +95,8 @@ impl EnableWaits {
         let connected = &watchers & &reports.connected;
         check_odown_quorum(known, group.options.odown_quorum, &connected, report)?;
         let (expected, classic) = (still_expected(known, name, report), report.classic.len());
-        let away = known.addresses(watchers.difference(&connected));
-        let outsiders = outsiders(known, name, away.iter().chain(&expected), now);
+        let unreachable = known.addresses(watchers.difference(&connected));
+        let outsiders = outsiders(known, name, unreachable.iter().chain(&expected), now);
         let all = watchers.len() + expected.len() + classic + outsiders.len();
         if connected.len().saturating_mul(2) <= all {
             if !outsiders.is_empty() {
@@ -107,7 +107,7 @@ impl EnableWaits {
             }
             return Err(Reason::NoMajorityOfSentinels {
                 connected: connected.len(),
-                away,
+                unreachable,
                 expected,
                 classic,
             });

@@ -64,7 +64,7 @@ pub struct Conditions {
     pub is_crowded: bool,
     /// Dozens of servers take no connection: those of groups that are not looked at closely are tried once a second, as Sentinel does,
     /// and replicas that wait for one of them are asked for INFO no more often than others.
-    pub many_are_away: bool,
+    pub many_are_unreachable: bool,
 }
 
 impl Conditions {

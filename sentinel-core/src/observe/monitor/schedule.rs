@@ -156,7 +156,7 @@ impl Schedule {
                 .snapshot
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
-        let link_down = link_down && !(server.assignment.conditions.many_are_away && has_said_where);
+        let link_down = link_down && !(server.assignment.conditions.many_are_unreachable && has_said_where);
         if server.assignment.is_attentive() && replica
             || server.assignment.attention == Attention::Coordinated
         {

@@ -45,7 +45,7 @@ impl Stalls {
         let gap = now.ms_since(self.expected_wake.filter(|at| is_timer || *at < now)?);
         let was_stopped = gap >= assignment.down_after_ms / 2;
         // A refusal is a reply, however late it is read. Otherwise hundreds of SDOWN states would flap with this node's load.
-        let has_replied = assignment.conditions.many_are_away && facts.class == EvidenceClass::Refused;
+        let has_replied = assignment.conditions.many_are_unreachable && facts.class == EvidenceClass::Refused;
         let is_late = gap >= STALL_MS.max(assignment.period_ms() / 4) && (was_stopped || !has_replied);
         let lag = if is_late && !was_stopped { gap } else { 0 };
         self.lag_ms = lag.max(self.lag_ms / 2);

@@ -602,9 +602,9 @@ fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_it
 
 #[test]
 fn where_many_are_away_a_dead_master_is_called_down_as_ever_and_tried_once_a_second() {
-    let end_of_one = |many_are_away| {
+    let end_of_one = |many_are_unreachable| {
         let mut world = World::new(assignment(2_000));
-        world.under(|node| node.many_are_away = many_are_away);
+        world.under(|node| node.many_are_unreachable = many_are_unreachable);
         world.mode = Mode::Dead;
         let generation = world.core.generation();
         let failure = LinkFailure::Closed;

@@ -169,10 +169,10 @@ mod tests {
         let missed = |[_, other]: &mut [Observer; 2]| other.servers = sight(6379, EvidenceClass::Refused);
         assert_eq!(found(Access::Open, missed), ["unreachable-from"]);
         assert_eq!(found(Access::Failed(String::new()), missed), [""; 0]);
-        let away = found(Access::Open, |[own, other]| {
+        let unreachable = found(Access::Open, |[own, other]| {
             own.sentinels = sight(2, EvidenceClass::Unreachable);
             (other.servers, other.sentinels) = (None, None);
         });
-        assert_eq!(away, ["sentinel-silent"]);
+        assert_eq!(unreachable, ["sentinel-silent"]);
     }
 }
