@@ -38,7 +38,7 @@ use crate::decide::quorum::{heard, next_to_forget};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{CROWD, Conditions, Periods};
 use crate::observe::repair_delay::Presence;
-use crate::operation::Wish;
+use crate::operation::FailoverRequest;
 use crate::operators::Explanation;
 use crate::reconcile::Executor;
 use crate::time::MonoTime;
@@ -228,7 +228,7 @@ impl Engine {
                 );
                 Touched::One(guard.master)
             }
-            GroupsInput::Ask { number, wish } => self.take_wish(number, wish, effects),
+            GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
             GroupsInput::Surveyed(name, on, found) => {
                 self.tell(name, |observations| observations.surveyed = (on, found))
             }
@@ -259,9 +259,14 @@ impl Engine {
         Touched::One(name)
     }
 
-    fn take_wish(&mut self, number: u64, wish: Wish, effects: &mut Vec<GroupsEffect>) -> Touched {
-        let name = wish.master.clone();
-        if self.executor.ask(&self.core, number, wish, effects) {
+    fn take_request(
+        &mut self,
+        number: u64,
+        requested: FailoverRequest,
+        effects: &mut Vec<GroupsEffect>,
+    ) -> Touched {
+        let name = requested.master.clone();
+        if self.executor.ask(&self.core, number, requested, effects) {
             Touched::One(name)
         } else {
             Touched::None

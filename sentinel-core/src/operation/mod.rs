@@ -314,7 +314,7 @@ impl PlanMark {
 
 /// The failover that a client wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct FailoverRequest {
     /// Group.
     pub master: MasterName,
     /// The replica that it names; `None` = the best one.
@@ -327,7 +327,7 @@ pub struct Wish {
 
 /// How a failover that a client wants would begin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Prospect {
+pub struct FailoverPreview {
     /// Who would execute it.
     pub executor: NodeId,
     /// Whom it would promote at this moment; `None` = that is for another node to say.

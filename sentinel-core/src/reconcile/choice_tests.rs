@@ -5,13 +5,13 @@ use super::*;
 impl World {
     fn ask(&mut self, target: Option<HostPort>, accept_loss: bool) -> Result<HostPort, NoChoice> {
         let number = self.answers.len() as u64;
-        let wish = Wish {
+        let requested = FailoverRequest {
             master: name(),
             target,
             accept_loss,
             coordinated: false,
         };
-        self.input(GroupsInput::Ask { number, wish });
+        self.input(GroupsInput::Ask { number, requested });
         self.answers[&number].clone()
     }
 
@@ -58,7 +58,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
     assert_eq!(world.ask(None, false), Err(NoChoice::PlanOpen));
     world.run(2_000);
     assert_eq!(world.group().history[0].outcome, PlanOutcome::NoGoodReplica);
-    let other = Wish {
+    let other = FailoverRequest {
         master: MasterName::new("other").unwrap(),
         target: None,
         accept_loss: false,
@@ -66,7 +66,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
     };
     world.input(GroupsInput::Ask {
         number: 99,
-        wish: other,
+        requested: other,
     });
     assert_eq!(world.answers[&99], Err(NoChoice::NotWatched));
 }
@@ -75,7 +75,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
 fn who_does_not_answer_is_waited_for_only_for_a_moment() {
     let mut world = World::new();
     world.probe();
-    let wish = Wish {
+    let requested = FailoverRequest {
         master: name(),
         target: None,
         accept_loss: false,
@@ -86,7 +86,7 @@ fn who_does_not_answer_is_waited_for_only_for_a_moment() {
     world.core.step(
         now,
         WallTime(1),
-        GroupsInput::Ask { number: 1, wish },
+        GroupsInput::Ask { number: 1, requested },
         &mut effects,
     );
     let asked = |e: &GroupsEffect| {
@@ -107,7 +107,7 @@ fn who_does_not_answer_is_waited_for_only_for_a_moment() {
         .step(now.plus(200), WallTime(1), GroupsInput::Timer, &mut effects);
     let answer = GroupsEffect::Answer {
         number: 1,
-        answer: Ok(crate::operation::Prospect {
+        answer: Ok(crate::operation::FailoverPreview {
             executor: ME,
             target: Some(at(6380)),
         }),
@@ -283,13 +283,14 @@ fn a_slowly_committed_switchover_is_aborted_if_its_replica_dies_unpromoted() {
         if was_asked_here {
             assert_eq!(world.ask(Some(at(6380)), false), Ok(at(6380)));
         }
-        let wish = Wish {
+        let requested = FailoverRequest {
             master: name(),
             target: Some(at(6380)),
             accept_loss: false,
             coordinated: false,
         };
-        let open = crate::reconcile::request::open(&world.state, &wish, ME, WallTime(world.now.0)).unwrap();
+        let open =
+            crate::reconcile::request::open(&world.state, &requested, ME, WallTime(world.now.0)).unwrap();
         world.run(500);
         world.server(6380).up = false;
         assert!(world.commit(&open));

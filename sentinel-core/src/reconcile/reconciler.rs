@@ -17,7 +17,7 @@ use crate::commit::{Group, Phase, Plan, PlanCause};
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{Executing, GroupObservations, GroupsCore, GroupsEffect};
 use crate::observe::delegation::watches_here;
-use crate::operation::{Crash, Guard, Operation, OperationResult, Wish};
+use crate::operation::{Crash, FailoverRequest, Guard, Operation, OperationResult};
 use crate::time::MonoTime;
 
 /// Longer than the node takes for any command, including its time in the queue.
@@ -162,11 +162,11 @@ impl Executor {
         &mut self,
         node: &GroupsCore,
         number: u64,
-        wish: Wish,
+        requested: FailoverRequest,
         effects: &mut Vec<GroupsEffect>,
     ) -> bool {
-        let questions = self.get(&wish.master).map(|group| &mut group.work.questions);
-        let answer = request::ask(node, questions, number, wish);
+        let questions = self.get(&requested.master).map(|group| &mut group.work.questions);
+        let answer = request::ask(node, questions, number, requested);
         let waits = answer.is_none();
         effects.extend(answer.map(|answer| GroupsEffect::Answer { number, answer }));
         waits

@@ -16,7 +16,7 @@ use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
 use crate::observe::delegation::{best_sighted, counts, watches_here};
-use crate::operation::{NoChoice, Prospect, Wish};
+use crate::operation::{FailoverPreview, FailoverRequest, NoChoice};
 
 /// Clients that may wait for one group.
 const MAX_QUESTIONS: usize = 16;
@@ -25,7 +25,7 @@ const MAX_QUESTIONS: usize = 16;
 #[derive(Debug)]
 pub(super) struct Question {
     number: u64,
-    wish: Wish,
+    requested: FailoverRequest,
 }
 
 /// What the log alone says against a failover. It is asked first: the answer then waits for no actor, however busy that is.
@@ -68,19 +68,19 @@ pub(super) fn ask(
     node: &GroupsCore,
     queue: Option<&mut Vec<Question>>,
     number: u64,
-    wish: Wish,
-) -> Option<Result<Prospect, NoChoice>> {
-    Some(match (executor_for(node, &wish.master), queue) {
+    requested: FailoverRequest,
+) -> Option<Result<FailoverPreview, NoChoice>> {
+    Some(match (executor_for(node, &requested.master), queue) {
         (Err(why), _) => Err(why),
         (Ok(executor), Some(queue)) if executor == node.me => {
             if queue.len() < MAX_QUESTIONS {
-                queue.push(Question { number, wish });
+                queue.push(Question { number, requested });
                 return None;
             }
             Err(NoChoice::Busy)
         }
-        (Ok(executor), _) if executor != node.me && wish.target.is_none() && !wish.accept_loss => {
-            Ok(Prospect {
+        (Ok(executor), _) if executor != node.me && requested.target.is_none() && !requested.accept_loss => {
+            Ok(FailoverPreview {
                 executor,
                 target: None,
             })
@@ -95,8 +95,8 @@ pub(super) fn answer_questions(cx: &mut Context<'_>) {
     if cx.work.questions.is_empty() || cx.group.plan.is_none() && select::refresh_reports(cx).is_err() {
         return;
     }
-    for Question { number, wish } in std::mem::take(&mut cx.work.questions) {
-        let answer = target(cx, &wish).map(|target| Prospect {
+    for Question { number, requested } in std::mem::take(&mut cx.work.questions) {
+        let answer = target(cx, &requested).map(|target| FailoverPreview {
             executor: cx.node.me,
             target,
         });
@@ -106,21 +106,21 @@ pub(super) fn answer_questions(cx: &mut Context<'_>) {
 }
 
 /// `None` if the plan must first wait for a slow replica.
-fn target(cx: &Context<'_>, wish: &Wish) -> Result<Option<HostPort>, NoChoice> {
+fn target(cx: &Context<'_>, requested: &FailoverRequest) -> Result<Option<HostPort>, NoChoice> {
     if cx.group.plan.is_some() {
         return Err(NoChoice::PlanOpen);
     }
     if let Some(ledger) = &cx.group.ledger {
-        let may_wait = !wish.accept_loss && ledger.replicas.keys().any(|server| cx.is_slow(server));
-        return match crate::decide::data::sync::requested(&cx.view(), ledger, wish) {
-            Err(NoChoice::Unproven(_) | NoChoice::Unreachable(_)) if may_wait => Ok(wish.target.clone()),
+        let may_wait = !requested.accept_loss && ledger.replicas.keys().any(|server| cx.is_slow(server));
+        return match crate::decide::data::sync::requested(&cx.view(), ledger, requested) {
+            Err(NoChoice::Unproven(_) | NoChoice::Unreachable(_)) if may_wait => Ok(requested.target.clone()),
             chosen => chosen.map(Some),
         };
     }
-    if let Some(named) = &wish.target {
-        return check_named(cx, named, wish.accept_loss).map(|()| Some(named.clone()));
+    if let Some(named) = &requested.target {
+        return check_named(cx, named, requested.accept_loss).map(|()| Some(named.clone()));
     }
-    if wish.coordinated && is_unrelated(&cx.view(), &cx.group.address) {
+    if requested.coordinated && is_unrelated(&cx.view(), &cx.group.address) {
         return Err(NoChoice::ForeignMaster(cx.group.address.clone()));
     }
     // The replies count for as long as their inquiry is reused.
@@ -168,32 +168,40 @@ fn check_named(cx: &Context<'_>, named: &HostPort, accept_loss: bool) -> Result<
 ///
 /// # Errors
 /// Why there is none.
-pub fn open(state: &State, wish: &Wish, executor: NodeId, at: WallTime) -> Result<Command, NoChoice> {
-    let group = state.groups.get(&wish.master).ok_or(NoChoice::NoSuchMaster)?;
+pub fn open(
+    state: &State,
+    requested: &FailoverRequest,
+    executor: NodeId,
+    at: WallTime,
+) -> Result<Command, NoChoice> {
+    let group = state
+        .groups
+        .get(&requested.master)
+        .ok_or(NoChoice::NoSuchMaster)?;
     if group.plan.is_some() {
         return Err(NoChoice::PlanOpen);
     }
-    if wish.coordinated && group.ledger.is_some() {
+    if requested.coordinated && group.ledger.is_some() {
         return Err(NoChoice::Coordinated);
     }
     if group.replicas.is_empty() && group.ledger.is_none() {
         return Err(NoChoice::NoGoodReplica);
     }
     let named = |replica: &HostPort| (replica.clone(), Vec::new());
-    let accept_loss = wish.accept_loss;
+    let accept_loss = requested.accept_loss;
     Ok(Command::OpenFailover {
-        master: wish.master.clone(),
+        master: requested.master.clone(),
         config_epoch: group.config_epoch,
         failover_epoch: state.current_epoch.saturating_add(1),
         executor,
-        cause: match (&wish.target, wish.coordinated) {
+        cause: match (&requested.target, requested.coordinated) {
             (Some(_), _) => PlanCause::Named { accept_loss },
             (None, true) => PlanCause::Coordinated,
             (None, false) => PlanCause::Forced,
         },
         evidence: Vec::new(),
         before: Vec::new(),
-        choice: wish
+        choice: requested
             .target
             .as_ref()
             .filter(|target| group.ledger.is_none() || **target != group.address)

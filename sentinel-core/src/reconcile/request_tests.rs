@@ -9,7 +9,7 @@ use super::*;
 use crate::commit::{GroupOptions, Member, Membership, Outcome, apply};
 use crate::decide::groups::{GroupsEffect, GroupsInput};
 use crate::engine::Engine;
-use crate::operation::Prospect;
+use crate::operation::FailoverPreview;
 use crate::time::MonoTime;
 
 const ME: NodeId = NodeId(1);
@@ -72,8 +72,8 @@ fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> Engine 
 }
 
 /// What a client is told at once.
-fn ask(mut core: Engine, target: Option<HostPort>) -> Result<Prospect, NoChoice> {
-    let wish = Wish {
+fn ask(mut core: Engine, target: Option<HostPort>) -> Result<FailoverPreview, NoChoice> {
+    let requested = FailoverRequest {
         master: name(),
         target,
         accept_loss: false,
@@ -83,7 +83,7 @@ fn ask(mut core: Engine, target: Option<HostPort>) -> Result<Prospect, NoChoice>
     core.step(
         MonoTime(2),
         WallTime(2),
-        GroupsInput::Ask { number: 1, wish },
+        GroupsInput::Ask { number: 1, requested },
         &mut effects,
     );
     let answer = |effect| match effect {
@@ -104,7 +104,7 @@ fn the_sentinel_that_was_asked_executes_what_it_watches() {
 #[test]
 fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
     let leading = |heard| core(state(&[2, 3]), Some(1), heard);
-    let left_to_3 = Prospect {
+    let left_to_3 = FailoverPreview {
         executor: NodeId(3),
         target: None,
     };

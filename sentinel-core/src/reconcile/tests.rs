@@ -236,7 +236,7 @@ impl World {
                 | GroupsEffect::Tilt(_) => {}
                 GroupsEffect::Answer { number, answer } => {
                     self.answers
-                        .insert(number, answer.map(|prospect| prospect.target.unwrap()));
+                        .insert(number, answer.map(|preview| preview.target.unwrap()));
                 }
             }
         }

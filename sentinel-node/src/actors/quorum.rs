@@ -18,7 +18,7 @@ use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{Attention, Conditions, Periods};
 use sentinel_core::observe::overload::Load;
 use sentinel_core::operation::{
-    Crash, Guard, NoChoice, Operation, OperationResult, Prospect, REHEARSAL_MS, Wish,
+    Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult, REHEARSAL_MS,
 };
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
@@ -65,7 +65,7 @@ pub struct QuorumPorts {
 /// A client wants a failover: who would promote whom? Who does not wait any more need not be answered.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<Prospect, NoChoice>")]
-pub struct AskFailover(pub Wish);
+pub struct AskFailover(pub FailoverRequest);
 
 /// The actor.
 pub struct Quorum {
@@ -83,7 +83,7 @@ pub struct Quorum {
     untold: BTreeMap<MasterName, Attention>,
     load: Load,
     /// Clients that wait for whether somebody could be promoted.
-    asked: BTreeMap<u64, oneshot::Sender<Result<Prospect, NoChoice>>>,
+    asked: BTreeMap<u64, oneshot::Sender<Result<FailoverPreview, NoChoice>>>,
     questions: u64,
     /// Groups in the view.
     snapshot: usize,
@@ -375,15 +375,15 @@ impl Handler<AskWhy> for Quorum {
 }
 
 impl Handler<AskFailover> for Quorum {
-    type Result = ResponseFuture<Result<Prospect, NoChoice>>;
+    type Result = ResponseFuture<Result<FailoverPreview, NoChoice>>;
 
     fn handle(&mut self, message: AskFailover, ctx: &mut Context<Self>) -> Self::Result {
         let (asker, answer) = oneshot::channel();
         self.asked.retain(|_, asker| !asker.is_closed());
         self.questions = self.questions.saturating_add(1);
-        let (number, wish) = (self.questions, message.0);
+        let (number, requested) = (self.questions, message.0);
         self.asked.insert(number, asker);
-        self.input(GroupsInput::Ask { number, wish }, ctx);
+        self.input(GroupsInput::Ask { number, requested }, ctx);
         Box::pin(async move { answer.await.unwrap_or(Err(NoChoice::Busy)) })
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle, RaftStatus};
 use sentinel_core::commit::{Command, Rejection, Signature, State};
-use sentinel_core::operation::Wish;
+use sentinel_core::operation::FailoverRequest;
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
@@ -42,13 +42,13 @@ pub struct ForcedChoice {
     /// Who executes.
     pub executor: NodeId,
     /// What was asked for, with the replica as the group spells it.
-    pub wish: Wish,
+    pub requested: FailoverRequest,
     /// Whom it would promote at this moment; `None` = that is for another node to say.
     pub target: Option<HostPort>,
 }
 
 /// Chooses the executor of a forced failover, and says whether there is anybody to promote.
-pub type ForcedChoicePort = Arc<dyn Fn(Wish) -> Answer<ForcedChoice> + Send + Sync>;
+pub type ForcedChoicePort = Arc<dyn Fn(FailoverRequest) -> Answer<ForcedChoice> + Send + Sync>;
 
 /// Takes the crashes armed by `SENTINEL SIMULATE-FAILURE`.
 pub type SimulatePort = Arc<dyn Fn(Vec<SimulatedFailure>) + Send + Sync>;
@@ -180,7 +180,7 @@ impl Proposals {
             }
             // Answered at once: a sentinel that is to crash (SIMULATE-FAILURE) does so when the plan is shown.
             Write::Failover(master, kind) => {
-                within(TASK, self.failover(by, wish(master, kind))).await?;
+                within(TASK, self.failover(by, requested(master, kind))).await?;
                 return Ok(words);
             }
             Write::Override(master, target) => {
@@ -226,14 +226,16 @@ impl Proposals {
         Ok(())
     }
 
-    async fn failover(&self, by: Signature, wish: Wish) -> Result<(), ControlError> {
-        let ForcedChoice { executor, wish, .. } = (self.forced_choice)(wish).await?;
+    async fn failover(&self, by: Signature, requested: FailoverRequest) -> Result<(), ControlError> {
+        let ForcedChoice {
+            executor, requested, ..
+        } = (self.forced_choice)(requested).await?;
         for attempt in 0..EPOCH_ATTEMPTS {
             let (state, at) = (self.raft.state(), self.clock.wall());
-            let command = request::open(&state, &wish, executor, at).map_err(ControlError::from)?;
+            let command = request::open(&state, &requested, executor, at).map_err(ControlError::from)?;
             if attempt == 0 {
                 // Sentinel's log line for this command: after the checks, before the events.
-                tracing::info!("Executing user requested FAILOVER of '{}'", wish.master);
+                tracing::info!("Executing user requested FAILOVER of '{}'", requested.master);
             }
             match ask(&self.raft, signed(&state, by.clone(), command)).await {
                 // Another failover took the epoch, or the group was switched: look again.
@@ -247,21 +249,21 @@ impl Proposals {
     }
 
     /// The checks of a failover without the failover: those of its opening, too.
-    async fn try_dry(self, wish: Wish) -> Result<Option<HostPort>, ControlError> {
-        let chosen = (self.forced_choice)(wish).await?;
+    async fn try_dry(self, requested: FailoverRequest) -> Result<Option<HostPort>, ControlError> {
+        let chosen = (self.forced_choice)(requested).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
-        request::open(&state, &chosen.wish, chosen.executor, at).map_err(ControlError::from)?;
+        request::open(&state, &chosen.requested, chosen.executor, at).map_err(ControlError::from)?;
         Ok(chosen.target)
     }
 }
 
-fn wish(master: MasterName, kind: FailoverKind) -> Wish {
+fn requested(master: MasterName, kind: FailoverKind) -> FailoverRequest {
     let coordinated = kind == FailoverKind::Coordinated;
     let (target, accept_loss) = match kind {
         FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
         FailoverKind::Plain | FailoverKind::Coordinated => (None, false),
     };
-    Wish {
+    FailoverRequest {
         master,
         target,
         accept_loss,
@@ -269,8 +271,8 @@ fn wish(master: MasterName, kind: FailoverKind) -> Wish {
     }
 }
 
-fn overriding(master: MasterName, target: Option<HostPort>) -> Wish {
-    Wish {
+fn overriding(master: MasterName, target: Option<HostPort>) -> FailoverRequest {
+    FailoverRequest {
         master,
         target,
         accept_loss: true,
@@ -284,7 +286,7 @@ impl Control for Proposals {
     }
 
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {
-        self.on_main(self.clone().try_dry(wish(master, kind)))
+        self.on_main(self.clone().try_dry(requested(master, kind)))
     }
 
     fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>> {

@@ -81,13 +81,13 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
 }
 
 fn choosing(executor: NodeId, target: Option<HostPort>) -> ForcedChoicePort {
-    Arc::new(move |mut wish| {
-        wish.target.clone_from(&target);
+    Arc::new(move |mut requested| {
+        requested.target.clone_from(&target);
         let target = target.clone();
         Box::pin(async move {
             Ok(ForcedChoice {
                 executor,
-                wish,
+                requested,
                 target,
             })
         })

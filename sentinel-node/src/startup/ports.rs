@@ -7,7 +7,9 @@ use actix::Recipient;
 use futures::FutureExt as _;
 use sentinel_core::commit::disabled::standstill;
 use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
+use sentinel_core::operation::{
+    Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
+};
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::SimulatedFailure;
 use sentinel_proto::{HostPort, MasterName};
@@ -232,22 +234,22 @@ pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> Hell
 /// that was asked executes it, and asks the replicas before it says OK; one that does not watch the master names another.
 #[must_use]
 pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFailover>) -> ForcedChoicePort {
-    Arc::new(move |mut wish: Wish| {
-        wish.target = wish
+    Arc::new(move |mut requested: FailoverRequest| {
+        requested.target = requested
             .target
-            .map(|target| spelled_as_known(&view, &wish.master, target));
-        let checked = request::check(&view.state.load(), &wish.master);
-        let asked = checked.map(|()| quorum_actor.send(AskFailover(wish.clone())));
+            .map(|target| spelled_as_known(&view, &requested.master, target));
+        let checked = request::check(&view.state.load(), &requested.master);
+        let asked = checked.map(|()| quorum_actor.send(AskFailover(requested.clone())));
         async move {
             let answer = tokio::time::timeout(crate::deadlines::STEP, asked?).await;
             let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
-            let Prospect { executor, target } = answer?;
-            if wish.accept_loss {
-                wish.target = wish.target.or(target.clone());
+            let FailoverPreview { executor, target } = answer?;
+            if requested.accept_loss {
+                requested.target = requested.target.or(target.clone());
             }
             Ok(ForcedChoice {
                 executor,
-                wish,
+                requested,
                 target,
             })
         }

@@ -2,7 +2,7 @@
 
 use sentinel_core::commit::{Command, OptionChange};
 use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::operation::{NoChoice, Prospect, Wish};
+use sentinel_core::operation::{FailoverPreview, FailoverRequest, NoChoice};
 use sentinel_core::reconcile::request;
 use sentinel_proto::types::NodeId;
 
@@ -352,14 +352,14 @@ impl World {
 
     fn failover_by_hand(&mut self, node: usize, coordinated: bool) {
         if self.nodes[node].runs(self.now) {
-            let wish = self.wish(coordinated);
-            self.ask_failover(node, wish);
+            let requested = self.requested(coordinated);
+            self.ask_failover(node, requested);
         }
     }
 
     /// `SENTINEL FAILOVER` at a node: refused at once, or put to whoever would choose.
-    pub(crate) fn ask_failover(&mut self, node: usize, wish: Wish) {
-        let checked = request::check(&self.log.states[self.nodes[node].applied], &wish.master);
+    pub(crate) fn ask_failover(&mut self, node: usize, requested: FailoverRequest) {
+        let checked = request::check(&self.log.states[self.nodes[node].applied], &requested.master);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
@@ -369,20 +369,20 @@ impl World {
         self.number += 1;
         let (number, since) = (self.number, self.now);
         let asking = Asking {
-            wish: wish.clone(),
+            requested: requested.clone(),
             since,
         };
         memory.asked.insert(number, asking);
-        let input = GroupsInput::Ask { number, wish };
+        let input = GroupsInput::Ask { number, requested };
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
     /// Some operators name the replica, and some of these say that loss does not matter.
-    fn wish(&mut self, coordinated: bool) -> Wish {
+    fn requested(&mut self, coordinated: bool) -> FailoverRequest {
         // Scenarios say what they mean.
         let named = !coordinated && self.told.is_none() && self.rng.chance(2_500);
         let server = self.rng.index(self.servers.list.len());
-        Wish {
+        FailoverRequest {
             master: self.master.clone(),
             target: named.then(|| self.servers.list[server].address.clone()),
             accept_loss: named && self.rng.chance(3_000) && !self.is_sync(),
@@ -391,27 +391,32 @@ impl World {
     }
 
     /// The core says whom it would promote, to a client that may not wait any more.
-    pub(crate) fn failover_answered(&mut self, node: usize, number: u64, answer: Result<Prospect, NoChoice>) {
+    pub(crate) fn failover_answered(
+        &mut self,
+        node: usize,
+        number: u64,
+        answer: Result<FailoverPreview, NoChoice>,
+    ) {
         let memory = self.nodes[node].memory.as_mut();
         let Some(asking) = memory.and_then(|m| m.asked.remove(&number)) else {
             return;
         };
         match answer {
-            Ok(prospect) if self.now - asking.since <= CHOICE_WITHIN_MS => {
-                let mut wish = asking.wish;
-                if wish.accept_loss {
-                    wish.target = wish.target.or(prospect.target);
+            Ok(preview) if self.now - asking.since <= CHOICE_WITHIN_MS => {
+                let mut requested = asking.requested;
+                if requested.accept_loss {
+                    requested.target = requested.target.or(preview.target);
                 }
-                self.open_by_hand(node, &wish, prospect.executor);
+                self.open_by_hand(node, &requested, preview.executor);
             }
             Ok(_) | Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
         }
     }
 
-    fn open_by_hand(&mut self, node: usize, wish: &Wish, executor: NodeId) {
+    fn open_by_hand(&mut self, node: usize, requested: &FailoverRequest, executor: NodeId) {
         let state = std::sync::Arc::clone(&self.log.states[self.nodes[node].applied]);
         let wall = self.nodes[node].wall(self.now);
-        match request::open(&state, wish, executor, wall) {
+        match request::open(&state, requested, executor, wall) {
             Ok(command) => {
                 self.coverage.note("SENTINEL FAILOVER taken");
                 self.propose(node, None, command);

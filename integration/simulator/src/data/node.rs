@@ -6,7 +6,7 @@ use std::ops::Range;
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{Assignment, Attention, MonitorCore, MonitorInput};
-use sentinel_core::operation::{Guard, Operation, OperationResult, Wish};
+use sentinel_core::operation::{FailoverRequest, Guard, Operation, OperationResult};
 use sentinel_core::time::{MonoTime, WallTime};
 
 use sentinel_proto::types::NodeId;
@@ -87,7 +87,7 @@ pub(crate) struct Memory {
 /// `SENTINEL FAILOVER` under way.
 #[derive(Debug)]
 pub(crate) struct Asking {
-    pub(crate) wish: Wish,
+    pub(crate) requested: FailoverRequest,
     pub(crate) since: u64,
 }
 

@@ -3,7 +3,7 @@
 
 use sentinel_core::commit::Command;
 use sentinel_core::model::history::Truth;
-use sentinel_core::operation::Wish;
+use sentinel_core::operation::FailoverRequest;
 use sentinel_proto::info::InstanceReport;
 
 use super::redis::By;
@@ -45,13 +45,13 @@ impl World {
                 .map(|p| self.servers.history.step(p.data).writes)
         };
         if writes(server) > writes(master) {
-            let wish = Wish {
+            let requested = FailoverRequest {
                 master: self.master.clone(),
                 target: Some(remark.server),
                 accept_loss: true,
                 coordinated: false,
             };
-            self.ask_failover(node, wish);
+            self.ask_failover(node, requested);
         } else if server != master && remark.name() == "foreign-instance" {
             self.servers.follow(server, master, By::Hand);
         } else {

@@ -4,7 +4,7 @@ use sentinel_core::commit::{Command, LedgerChange};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::model::durability::{Ledger, Receipt};
 use sentinel_core::observe::preflight::{Access, Surveyed};
-use sentinel_core::operation::Wish;
+use sentinel_core::operation::FailoverRequest;
 use sentinel_core::operators::Explanation;
 use sentinel_core::operators::requests;
 use sentinel_proto::info::InstanceReport;
@@ -180,13 +180,13 @@ impl World {
     pub(super) fn override_hold(&mut self, node: usize) {
         self.meter.sums.interventions += 1;
         self.say(|| format!("-- accept-loss at n{node}"));
-        let wish = Wish {
+        let requested = FailoverRequest {
             master: self.master.clone(),
             target: None,
             accept_loss: true,
             coordinated: false,
         };
-        self.ask_failover(node, wish);
+        self.ask_failover(node, requested);
     }
 
     pub(super) fn why(&self, node: usize) -> Option<Explanation> {

@@ -10,7 +10,7 @@ use sentinel_proto::types::HostPort;
 use crate::commit::{Refusal, RefusalReason};
 use crate::model::durability::{Blocker, Ledger, Receipt, Receipts};
 use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
-use crate::operation::{NoChoice, Wish};
+use crate::operation::{FailoverRequest, NoChoice};
 
 use super::GroupView;
 use super::selection::Selection;
@@ -209,25 +209,35 @@ pub(super) fn selection(view: &GroupView<'_>, ledger: &Ledger) -> Selection {
 }
 
 /// The server that a requested failover would promote.
-pub(crate) fn requested(view: &GroupView<'_>, ledger: &Ledger, wish: &Wish) -> Result<HostPort, NoChoice> {
+pub(crate) fn requested(
+    view: &GroupView<'_>,
+    ledger: &Ledger,
+    requested: &FailoverRequest,
+) -> Result<HostPort, NoChoice> {
     let (servers, master) = (reported(view), &view.group.address);
     let is_planned = is_serving(view, ledger);
-    match &wish.target {
-        _ if wish.coordinated => return Err(NoChoice::Coordinated),
-        Some(target) if !view.group.has_server(target) || target == master && !wish.accept_loss => {
+    match &requested.target {
+        _ if requested.coordinated => return Err(NoChoice::Coordinated),
+        Some(target) if !view.group.has_server(target) || target == master && !requested.accept_loss => {
             return Err(NoChoice::NotAReplica(target.clone()));
         }
         Some(target) if !servers.contains_key(target) => return Err(NoChoice::Unreachable(target.clone())),
-        target if wish.accept_loss && is_planned && target.as_ref().is_none_or(|target| target == master) => {
+        target
+            if requested.accept_loss
+                && is_planned
+                && target.as_ref().is_none_or(|target| target == master) =>
+        {
             return Err(NoChoice::NothingHeld);
         }
         Some(target) if servers[target].has_failed_load => return Err(NoChoice::NoGoodReplica),
-        Some(target) if wish.accept_loss => return Ok(target.clone()),
-        None if wish.accept_loss => return fullest(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica),
+        Some(target) if requested.accept_loss => return Ok(target.clone()),
+        None if requested.accept_loss => {
+            return fullest(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica);
+        }
         _ => {}
     }
     let released = ledger.released(&servers, false).map_err(NoChoice::Unproven)?;
-    let allowed = |server: &HostPort| match &wish.target {
+    let allowed = |server: &HostPort| match &requested.target {
         Some(target) => server == target,
         None => exclusion(view, &servers, server).is_none() && !(is_planned && server == master),
     };

@@ -13,7 +13,9 @@ use super::tilt::TiltTimes;
 use crate::commit::{Command, State};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{Attention, Listing};
-use crate::operation::{Crash, Guard, NoChoice, Operation, OperationResult, Prospect, Wish};
+use crate::operation::{
+    Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
+};
 use crate::time::MonoTime;
 
 /// What the core is told.
@@ -66,7 +68,7 @@ pub enum GroupsInput {
         /// Number to be repeated in the answer.
         number: u64,
         /// What it wants.
-        wish: Wish,
+        requested: FailoverRequest,
     },
     /// The proxies have drained for the [`GroupsEffect::Hold`] with this failover epoch.
     Drained(MasterName, u64),
@@ -137,7 +139,7 @@ pub enum GroupsEffect {
         /// Its number.
         number: u64,
         /// Who would promote whom now.
-        answer: Result<Prospect, NoChoice>,
+        answer: Result<FailoverPreview, NoChoice>,
     },
     /// Ask the master's proxies to hold their clients; answer with `Drained` if they all do.
     Hold {
