@@ -12,7 +12,7 @@ pub enum Fate {
     /// It copied the master that it was started with.
     CopiedUnasked,
     /// It copied a master after a `REPLICAOF`.
-    CopiedByOrder,
+    CopiedByCommand,
 }
 
 impl Fate {
@@ -25,7 +25,7 @@ impl Fate {
         let last_process = log.rsplit(" is starting ").next().unwrap_or(log);
         match last_process.split_once("Flushing old data") {
             None => Self::Kept,
-            Some((before, _)) if before.contains(" enabled (user request") => Self::CopiedByOrder,
+            Some((before, _)) if before.contains(" enabled (user request") => Self::CopiedByCommand,
             Some(_) => Self::CopiedUnasked,
         }
     }

@@ -65,7 +65,7 @@ fn stays_calm(d: &Topology) -> Result<()> {
     let look = |sentinel| {
         let (status, body) = d.http(sentinel, "/readyz")?;
         ensure!(status == 200, "sentinel {sentinel}: {body}");
-        d.order(sentinel, "CKQUORUM", &[])?;
+        d.sentinel_command(sentinel, "CKQUORUM", &[])?;
         Ok((
             d.raft_status(sentinel)?["term"].clone(),
             d.network.master_at(sentinel)?,
@@ -139,7 +139,7 @@ fn a_hung_disk_is_reported_and_its_sentinel_gives_up_the_lead() -> Result<()> {
 
         d.kill_sentinels(&[other]);
         d.wait("the last healthy sentinel says that it cannot commit", || {
-            ensure!(d.http(one, "/readyz")?.0 == 503 && d.order(one, "CKQUORUM", &[]).is_err());
+            ensure!(d.http(one, "/readyz")?.0 == 503 && d.sentinel_command(one, "CKQUORUM", &[]).is_err());
             let why = d.cli(one, &["why"], 2)?;
             ensure!(why.contains("has stalled"), "{why}");
             Ok(())
@@ -202,7 +202,7 @@ fn a_planned_failover_keeps_the_writes_that_a_stalled_master_accepts() -> Result
 pub(super) const PARKED: &str = "replicaof 127.0.0.1 0\n";
 
 pub(super) fn enable_sync(d: &mut Topology) -> Result<()> {
-    d.order(0, "SET", &["durability", "sync"])?;
+    d.sentinel_command(0, "SET", &["durability", "sync"])?;
     await_sync(d)
 }
 

@@ -22,7 +22,7 @@ use crate::harness::wait::holds_for;
 fn detecting(setup: Setup, steps: impl FnOnce(&mut Topology, &Firewall) -> Result<()>) -> Result<()> {
     let firewall = Firewall::enter()?;
     deployed(setup, |d| {
-        d.order(
+        d.sentinel_command(
             0,
             "SET",
             &[
@@ -47,7 +47,7 @@ fn why(d: &Topology) -> Result<serde_json::Value> {
 
 fn container_crashes(durability: &str) -> Result<()> {
     detecting(setup("tls")?, |d, firewall| {
-        d.order(0, "SET", &["durability", durability])?;
+        d.sentinel_command(0, "SET", &["durability", durability])?;
         d.wait("why forecasts both times", || {
             let why = why(d)?;
             ensure!(
@@ -211,7 +211,7 @@ fn a_thousand_tls_clients_at_a_new_master_are_no_crash() -> Result<()> {
                 .stdout(Stdio::piped())
                 .spawn()?;
             std::io::Read::read_exact(clients.stdout.as_mut().context("no output")?, &mut [0])?;
-            d.order(0, "FAILOVER", &["TO", &d.network.ip(new), &d.network.port()])?;
+            d.sentinel_command(0, "FAILOVER", &["TO", &d.network.ip(new), &d.network.port()])?;
             ensure!(clients.wait()?.success() && d.await_failover(old));
             d.await_stable();
             ensure!(

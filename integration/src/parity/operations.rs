@@ -139,7 +139,7 @@ pub(super) fn rerun_playbook(d: &mut Topology) -> Result<()> {
 /// Asks a follower if there is one, because it needs more round trips than the Raft leader.
 pub(super) fn request_failover(d: &Topology) -> Result<()> {
     d.wait("the failover is accepted", || {
-        d.order(d.follower()?, "FAILOVER", &[])
+        d.sentinel_command(d.follower()?, "FAILOVER", &[])
     })
 }
 
@@ -156,7 +156,7 @@ fn failover_while_stalled(d: &mut Topology, servers: &[usize]) -> Result<()> {
     servers
         .iter()
         .try_for_each(|server| stall(&d.network, *server, 3_000))?;
-    d.order(d.follower()?, "FAILOVER", &[])?;
+    d.sentinel_command(d.follower()?, "FAILOVER", &[])?;
     d.await_failover(master);
     Ok(())
 }

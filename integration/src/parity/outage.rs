@@ -70,7 +70,7 @@ impl Contender {
         let d = Topology::start(setup, &self.program)?;
         d.await_voters()?;
         if self.crash_down_after_ms > 0 {
-            d.order(
+            d.sentinel_command(
                 0,
                 "SET",
                 &[

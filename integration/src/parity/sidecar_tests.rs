@@ -82,7 +82,7 @@ fn lose_two_directories(d: &mut Topology) -> Result<()> {
 #[test]
 fn an_automatic_recovery_keeps_the_settings_and_is_reported() -> Result<()> {
     deployed(quick()?, |d| {
-        d.order(0, "SET", &["parallel-syncs", "7"])?;
+        d.sentinel_command(0, "SET", &["parallel-syncs", "7"])?;
         lose_two_directories(d)?;
         d.await_voters()?;
         ensure!(d.network.ask(2, "MASTER", &[])?.pairs()?["parallel-syncs"] == "7");
@@ -133,7 +133,7 @@ fn sync_is_degraded_until_every_voter_has_it_and_prevents_a_recovery() -> Result
         let absent = d.follower()?;
         d.stop_sentinel(absent)?;
         let other = d.raft_leader();
-        d.order(other, "SET", &["durability", "sync"])?;
+        d.sentinel_command(other, "SET", &["durability", "sync"])?;
         d.wait("why names the cause", || {
             let why = d.http(other, "/v1/why")?.1;
             ensure!(
@@ -240,7 +240,7 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
         let (template, file) = (text(d, 0)?, d.file("sentinel", 0, "conf"));
         d.start_sentinel(0)?;
         d.await_voters()?;
-        d.order(
+        d.sentinel_command(
             1,
             "SET",
             &["parallel-syncs", "7", "down-after-milliseconds", "2500"],
@@ -268,7 +268,7 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
         d.await_voters()?;
         d.network.sentinel(0)?.command(&["SENTINEL", "FLUSHCONFIG"])?;
         std::fs::write(&file, &template)?;
-        d.order(1, "SET", &["parallel-syncs", "8"])?;
+        d.sentinel_command(1, "SET", &["parallel-syncs", "8"])?;
         is_rewritten(d, &format!("parallel-syncs {GROUP} 8"))?;
         d.stop_sentinel(0)?;
         std::fs::write(&file, template.replace("10000", "12000"))?;
@@ -376,14 +376,16 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     protected.with_context(|| d.logs())?;
     d.cli(0, &["why"], 2)?;
     d.wait("the order is accepted", || {
-        d.order(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])
+        d.sentinel_command(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])
     })?;
     d.wait("the first master has the chosen copy", || {
         ensure!(ledger.lost(&mut d.connect(0)?)?.len() == 0);
         Ok(())
     })?;
     // Server 2 restarted with a new replication ID, so nothing shows that the chosen copy includes its data.
-    d.wait("the other copy is given up", || d.order(0, "ACCEPT-LOSS", &[]))?;
+    d.wait("the other copy is given up", || {
+        d.sentinel_command(0, "ACCEPT-LOSS", &[])
+    })?;
     d.start_client();
     d.await_stable();
     ensure!(
@@ -457,7 +459,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
     }
     d.start_client();
     d.await_stable();
-    d.order(0, "SET", &["quorum", "1"])?;
+    d.sentinel_command(0, "SET", &["quorum", "1"])?;
     let check = d.cli(1, &["check"], 2)?;
     ensure!(check.contains("sentinel-node token admin NAME"), "{check}");
     d.has_token = true;
@@ -467,7 +469,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
     ensure!(!d.cli(1, &["check"], 2)?.contains("admin token"));
     d.kill_sentinels(&[0]);
     d.kill(0)?;
-    ensure!(d.order(1, "FAILOVER", &[]).is_err());
+    ensure!(d.sentinel_command(1, "FAILOVER", &[]).is_err());
     d.cli(1, &["recover", "--yes"], 0)?;
     ensure!(d.await_failover(0), "{}", d.logs());
     Ok(())

@@ -29,7 +29,7 @@ fn only_closes(d: &mut Topology, kind: &[&str]) -> Result<()> {
     let errors = errors_during(d, |d| {
         loses_nothing(d, |d| {
             let old = d.master()?;
-            d.order(0, "FAILOVER", kind)?;
+            d.sentinel_command(0, "FAILOVER", kind)?;
             ensure!(d.await_failover(old));
             Ok(())
         })
@@ -65,7 +65,7 @@ fn grace_precedes(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()
         let mut client = d.connect(old)?;
         let ordered = crate::harness::time::now();
         let ms = || crate::harness::time::ms_since(ordered);
-        d.order(0, "FAILOVER", kind)?;
+        d.sentinel_command(0, "FAILOVER", kind)?;
         while let Ok(calls) = client.command(&["INFO", "commandstats"]) {
             if calls.text()?.contains(statistic) {
                 break;
@@ -96,7 +96,7 @@ fn every_planned_failover_lets_short_requests_finish() -> Result<()> {
 fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
     let old = d.master()?;
     d.tell(old, &["CONFIG", "RESETSTAT"])?;
-    d.order(0, "FAILOVER", kind)?;
+    d.sentinel_command(0, "FAILOVER", kind)?;
     d.wait("writes are paused", || {
         let calls = d.connect(old)?.observe(&["INFO", "commandstats"])?.text()?;
         ensure!(calls.contains(statistic));
@@ -164,7 +164,7 @@ fn address_queries_are_answered_while_a_failover_waits_for_stalled_replicas() ->
                     ensure!(d.master()? == old);
                     Ok(())
                 })?;
-                d.order(0, "FAILOVER", kind)?;
+                d.sentinel_command(0, "FAILOVER", kind)?;
                 // If each query waited to its limit, the failover would give up before the replicas continue.
                 for sentinel in ALL.into_iter().cycle().take(5) {
                     ensure!(d.network.master_at(sentinel)? == old);
@@ -198,7 +198,7 @@ fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
     d.start_sentinels()?;
     let has_quorum = || {
         ALL.into_iter()
-            .try_for_each(|sentinel| d.order(sentinel, "CKQUORUM", &[]))
+            .try_for_each(|sentinel| d.sentinel_command(sentinel, "CKQUORUM", &[]))
     };
     at_all(&d, "ACL SETUSER peer resetpass >other")?;
     holds_for(
@@ -216,7 +216,10 @@ fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
         revocation.iter().try_for_each(|command| at_all(&d, command))?;
         d.wait("no sentinel has a quorum, and each says why", || {
             ALL.into_iter().try_for_each(|sentinel| {
-                ensure!(d.order(sentinel, "CKQUORUM", &[]).is_err(), "{revocation:?}");
+                ensure!(
+                    d.sentinel_command(sentinel, "CKQUORUM", &[]).is_err(),
+                    "{revocation:?}"
+                );
                 let why = d.cli(sentinel, &["why"], 2)?;
                 ensure!(why.contains("as user 'peer'"), "{why}");
                 Ok(())
@@ -248,7 +251,7 @@ fn edit_and_restart_at_once(conditions: &str) -> Result<()> {
         std::fs::write(&file, std::fs::read_to_string(&file)?.replace(" 10000", " 12345"))?;
         d.stop_sentinel(sentinel)?;
         d.start_sentinel(sentinel)?;
-        d.wait("it answers", || d.order(sentinel, "MASTER", &[]))?;
+        d.wait("it answers", || d.sentinel_command(sentinel, "MASTER", &[]))?;
     }
     d.await_stable();
     d.await_voters()?;
@@ -339,7 +342,9 @@ fn an_edit_before_joining_is_brought_along() -> Result<()> {
     }
     d.start_fresh(0, 0)?;
     d.start_fresh(1, 0)?;
-    d.wait("the others have a cluster", || d.order(0, "CKQUORUM", &[]))?;
+    d.wait("the others have a cluster", || {
+        d.sentinel_command(0, "CKQUORUM", &[])
+    })?;
     d.start_sentinel(2)?;
     keeps_the_edit(&d).with_context(|| d.logs())
 }
@@ -347,7 +352,7 @@ fn an_edit_before_joining_is_brought_along() -> Result<()> {
 #[test]
 fn check_names_a_failed_save() -> Result<()> {
     deployed(setup("none")?, |d| {
-        d.order(0, "SET", &["down-after-milliseconds", "90000"])?;
+        d.sentinel_command(0, "SET", &["down-after-milliseconds", "90000"])?;
         let master = d.master()?;
         let snapshot = d.dir(master).join("dump.rdb");
         let _ = std::fs::remove_file(&snapshot);

@@ -46,7 +46,7 @@ fn c481cb4_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
             d.await_voters()?;
             restart_as(d, sentinel, program)?;
             fail_over(d)?;
-            d.order(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
+            d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
             has_syncs(d, &format!("{stage}"))?;
         }
         ensure!(status_by_name(d, d.network.admin_port.number(), "/metrics")? == "403");
@@ -115,7 +115,7 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             }
             sentinel_failover(d)?;
             d.await_stable();
-            d.order(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
+            d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
             has_syncs(d, &format!("{stage}"))?;
             let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
             let parks_anew = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
@@ -200,7 +200,7 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
         d.program = old;
         d.start_sentinel(0)?;
         d.await_stable();
-        d.order(1, "SET", &["parallel-syncs", "7"])?;
+        d.sentinel_command(1, "SET", &["parallel-syncs", "7"])?;
         has_syncs(d, "7")?;
         let master = d.master()?;
         ALL.into_iter()

@@ -34,7 +34,9 @@ impl Topology {
             .find(|slot| !self.deployment.nodes[*slot].is_started())
             .context("no free slot")?;
         self.start_fresh(slot, master)?;
-        self.wait("the new sentinel is ready", || self.order(slot, "CKQUORUM", &[]))
+        self.wait("the new sentinel is ready", || {
+            self.sentinel_command(slot, "CKQUORUM", &[])
+        })
     }
 
     pub(super) fn stop_sentinel(&mut self, sentinel: usize) -> Result<()> {
@@ -44,7 +46,7 @@ impl Topology {
     }
 
     /// Sends a command that must succeed.
-    pub(super) fn order(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<()> {
+    pub(super) fn sentinel_command(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<()> {
         let reply = self.network.ask(sentinel, verb, rest)?;
         ensure!(reply.error().is_none(), "{verb} on sentinel {sentinel}: {reply}");
         Ok(())
@@ -52,7 +54,7 @@ impl Topology {
 
     pub(super) fn reset_all(&self) -> Result<()> {
         self.running_sentinels()
-            .try_for_each(|sentinel| self.order(sentinel, "RESET", &[]))
+            .try_for_each(|sentinel| self.sentinel_command(sentinel, "RESET", &[]))
     }
 
     /// Waits until the running sentinels, and no others, are voters of one cluster.
@@ -290,7 +292,7 @@ pub(super) fn provision(d: &mut Topology) -> Result<()> {
         std::fs::write(d.file("sentinel", sentinel, "conf"), "")?;
         d.start_sentinel(sentinel)?;
         d.wait("it monitors", || {
-            d.order(sentinel, "MONITOR", &[&host, &port, "2"])
+            d.sentinel_command(sentinel, "MONITOR", &[&host, &port, "2"])
         })?;
     }
     for sentinel in 0..SLOTS {
@@ -302,6 +304,7 @@ pub(super) fn provision(d: &mut Topology) -> Result<()> {
             Ok(())
         })?;
     }
-    (0..SLOTS).try_for_each(|sentinel| d.order(sentinel, "SET", &["down-after-milliseconds", "2000"]))?;
-    (0..SLOTS).try_for_each(|sentinel| d.order(sentinel, "CKQUORUM", &[]))
+    (0..SLOTS)
+        .try_for_each(|sentinel| d.sentinel_command(sentinel, "SET", &["down-after-milliseconds", "2000"]))?;
+    (0..SLOTS).try_for_each(|sentinel| d.sentinel_command(sentinel, "CKQUORUM", &[]))
 }

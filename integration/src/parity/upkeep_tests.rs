@@ -29,7 +29,7 @@ fn survives(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     with_servers(|d| {
         d.start_sentinels()?;
         d.await_voters()?;
-        d.order(0, "SET", &["parallel-syncs", "7"])?;
+        d.sentinel_command(0, "SET", &["parallel-syncs", "7"])?;
         steps(d)?;
         fail_over(d)?;
         has_syncs(d, "7")
@@ -135,7 +135,7 @@ fn the_cluster_scales_from_one_to_five_and_back_to_three() -> Result<()> {
         d.start_fresh(0, 0)?;
         d.wait("it is founded", || d.cli(0, &["found"], 0).map(drop))?;
         for quorum in ["1", "2"] {
-            d.order(0, "SET", &["quorum", quorum])?;
+            d.sentinel_command(0, "SET", &["quorum", quorum])?;
             fail_over(d)?;
             d.add_sentinel(0)?;
             d.add_sentinel(0)?;
@@ -232,7 +232,7 @@ fn all_say(d: &Topology, remedy: &str) -> Result<()> {
             let text = d.cli(0, &[verb], 2)?;
             ensure!(text.contains(remedy), "{verb}: {text}");
         }
-        ensure!(d.order(0, "CKQUORUM", &[]).is_err());
+        ensure!(d.sentinel_command(0, "CKQUORUM", &[]).is_err());
         Ok(())
     })
 }
@@ -242,13 +242,13 @@ fn all_commands_agree_and_their_remedies_work() -> Result<()> {
     survives(|d| {
         d.cli(0, &["pause", GROUP], 0)?;
         all_say(d, &format!("SENTINEL RESUME {GROUP}"))?;
-        d.order(0, "RESUME", &[])?;
+        d.sentinel_command(0, "RESUME", &[])?;
         d.cli(0, &["auto", "off", GROUP], 0)?;
         all_say(d, &format!("SENTINEL SET {GROUP} auto-failover yes"))?;
-        d.order(0, "SET", &["auto-failover", "yes"])?;
+        d.sentinel_command(0, "SET", &["auto-failover", "yes"])?;
         ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 0)?.contains("Warning"));
         all_say(d, &format!("SENTINEL SET {GROUP} quorum N"))?;
-        d.order(0, "SET", &["quorum", "2"])?;
+        d.sentinel_command(0, "SET", &["quorum", "2"])?;
         d.kill_sentinels(&[1, 2]);
         all_say(d, "start the missing sentinels")?;
         d.start_sentinel(1)?;
@@ -363,11 +363,11 @@ fn settings_made_before_joining_are_merged() -> Result<()> {
     with_servers(|d| {
         d.start_fresh(3, 0)?;
         d.wait("it is set", || {
-            d.order(3, "SET", &["parallel-syncs", "7", "failover-timeout", "11000"])
+            d.sentinel_command(3, "SET", &["parallel-syncs", "7", "failover-timeout", "11000"])
         })?;
         d.stop_sentinel(3)?;
         d.start_sentinels()?;
-        d.order(0, "SET", &["failover-timeout", "12000"])?;
+        d.sentinel_command(0, "SET", &["failover-timeout", "12000"])?;
         d.start_sentinel(3)?;
         has_syncs(d, "7")?;
         ensure!(d.network.ask(3, "MASTER", &[])?.pairs()?["failover-timeout"] == "12000");
@@ -389,7 +389,7 @@ fn a_single_sentinel_needs_no_hellos() -> Result<()> {
         d.start_client();
         d.lines = "sentinel alone yes\n".to_owned();
         d.start_fresh(0, 0)?;
-        d.wait("it is set", || d.order(0, "SET", &["quorum", "1"]))?;
+        d.wait("it is set", || d.sentinel_command(0, "SET", &["quorum", "1"]))?;
         fail_over(d)
     })
 }
@@ -398,7 +398,7 @@ fn a_single_sentinel_needs_no_hellos() -> Result<()> {
 fn an_export_is_a_backup_and_a_file_of_redis_sentinel() -> Result<()> {
     survives(|d| {
         fail_over(d)?;
-        d.order(0, "SET", &["data-grace", "12345", "auth-pass", "open sesame"])?;
+        d.sentinel_command(0, "SET", &["data-grace", "12345", "auth-pass", "open sesame"])?;
         ensure!(d.cli(0, &["export"], 0)?.contains("open sesame"));
         ensure!(!d.cli(0, &["export", "--token", "none"], 0)?.contains("sesame"));
         let (master, ours) = (d.master()?, d.program.clone());

@@ -208,7 +208,7 @@ fn judge_loss(
     let (mut is_wiped, mut was_watched) = (false, false);
     for (port, had) in better {
         match fate(cluster, port, had)? {
-            Fate::CopiedByOrder => anyhow::bail!("{port} lost its data by an order"),
+            Fate::CopiedByCommand => anyhow::bail!("{port} lost its data by an order"),
             Fate::Kept => ensure!(waits == Waits::Briefly, "{port} was not waited for"),
             Fate::CopiedUnasked => {
                 is_wiped = true;
@@ -582,7 +582,7 @@ fn the_log_of_a_server_tells_an_order_from_a_copy_of_its_own_accord() {
         tell(cluster, master, &["SET", "lost", "1"])?;
         tell(cluster, master, &["REPLICAOF", "127.0.0.1", &replica.to_string()])?;
         holds(cluster, master, 1)?;
-        ensure!(fate(cluster, master)? == Fate::CopiedByOrder);
+        ensure!(fate(cluster, master)? == Fate::CopiedByCommand);
         Ok(())
     });
 }

@@ -24,7 +24,7 @@ const ORDERS: [&str; 8] = [
     "failover",
 ];
 
-fn nothing_was_ordered(world: &Deployment) -> Result<()> {
+fn no_command_was_sent(world: &Deployment) -> Result<()> {
     for server in &world.servers {
         for order in ORDERS {
             let calls = server.calls(order)?;
@@ -67,7 +67,7 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
         Ok(())
     })?;
     let quiet = Duration::from_secs(u64::try_from(runs(12, 300))?);
-    holds_for("nothing is ordered", quiet, || nothing_was_ordered(world))?;
+    holds_for("nothing is ordered", quiet, || no_command_was_sent(world))?;
 
     let reply = world.nodes[node].command(&["SENTINEL", "FAILOVER", NAME])?;
     let text = reply.error().unwrap_or_default();
@@ -75,14 +75,14 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
     holds_for(
         "nothing is ordered after FAILOVER",
         Duration::from_secs(3),
-        || nothing_was_ordered(world),
+        || no_command_was_sent(world),
     )?;
 
     world.nodes[node].do_it(&["SENTINEL", "SET", NAME, "quorum", "1"])?;
     let reply = world.nodes[node].command(&["SENTINEL", "FAILOVER", NAME])?;
     ensure!(reply.error().is_some(), "FAILOVER was answered {reply}");
     holds_for("nothing is ordered with quorum 1", quiet / 2, || {
-        nothing_was_ordered(world)
+        no_command_was_sent(world)
     })?;
     let members = world.nodes[node].members()?;
     ensure!(members.cluster_id.is_none(), "it founded a group: {members:?}");

@@ -226,7 +226,7 @@ impl Plan {
 
     /// Whether it went on without a replica that may have been told to be the master.
     #[must_use]
-    pub fn may_have_ordered(&self, replica: &HostPort) -> bool {
+    pub fn may_have_sent(&self, replica: &HostPort) -> bool {
         let is_untold = |r: &Refusal| r.replica == *replica && r.reason == RefusalReason::RankedLower;
         self.failed.contains(replica) && !self.refused.iter().any(is_untold)
     }

@@ -315,7 +315,7 @@ impl Handler<Assign> for Monitor {
             self.probe.request(ProbeRequest::Disconnect);
             self.input(MonitorInput::Disconnected, ctx);
         }
-        if message.assignment.expects_orders() {
+        if message.assignment.expects_commands() {
             self.link.prepare();
         }
         self.input(MonitorInput::Assigned(message.assignment), ctx);

@@ -567,11 +567,11 @@ impl World {
                 self.node_cut_at[server][former] = self.now;
             }
         }
-        self.before_order((node, server), what, guard, number);
+        self.before_command((node, server), what, guard, number);
         let was_replica = self.servers.process(server).is_some_and(|p| !p.is_master());
         let came = self.operate(server, what, guard, sending);
         self.servers.ordered_at(server, number, sent.at);
-        self.after_order((server, was_replica), what, sent, &came);
+        self.after_command((server, was_replica), what, sent, &came);
         self.say(|| format!("n{node} -> R{server}: {what:?} {came:?}"));
         self.order(node, server, what);
         match came {

@@ -146,7 +146,7 @@ impl Servers {
             Operation::RewriteFile => answer(NOTHING),
             Operation::ReadRole => answer(self.read_role(server)),
             Operation::ReadReplication => answer(self.read_replication(server)),
-            Operation::HandOver { to, ms } => self.order_hand_over(server, to, *ms),
+            Operation::HandOver { to, ms } => self.request_hand_over(server, to, *ms),
             Operation::CallOff => {
                 if let Some(process) = self.process_mut(server) {
                     process.handing_over = None;
@@ -353,7 +353,7 @@ impl Servers {
         }
     }
 
-    fn order_hand_over(&mut self, server: usize, to: &HostPort, ms: u64) -> Came {
+    fn request_hand_over(&mut self, server: usize, to: &HostPort, ms: u64) -> Came {
         if let Some(error) = self.error_to(server, Asked::Failover) {
             return refused(error);
         }

@@ -35,7 +35,7 @@ pub(crate) struct Invariants {
     nothing_lost: nothing_lost::NothingLost,
     majority_kept: majority_kept::MajorityKept,
     one_settles: one_enables::OneEnables,
-    order: precedence::OrderOfGroups,
+    order: precedence::Precedence,
     one_acts: one_acts::OneActs,
     pub(crate) succession: succession::Succession,
     pub(crate) merged: merged::Merged,

@@ -11,11 +11,11 @@ use crate::raft_log::Payload;
 use crate::raft_model::Applied;
 
 #[derive(Debug, Default)]
-pub(crate) struct OrderOfGroups {
+pub(crate) struct Precedence {
     ranks: BTreeMap<u64, u64>,
 }
 
-impl OrderOfGroups {
+impl Precedence {
     pub(crate) fn enters(&mut self, cluster_id: u64, rank: u64) {
         self.ranks.insert(cluster_id, rank);
     }

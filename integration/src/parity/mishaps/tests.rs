@@ -66,7 +66,7 @@ impl Case {
         step.apply(&mut self.site, &mut self.after)
     }
 
-    fn order(&self, sentinel: usize, line: &str) -> Result<()> {
+    fn sentinel_command(&self, sentinel: usize, line: &str) -> Result<()> {
         let words: Vec<&str> = ["SENTINEL"].into_iter().chain(line.split(' ')).collect();
         self.site.deployment.nodes[sentinel].do_it(&words)
     }
@@ -154,7 +154,7 @@ fn failovers_go_on_while_all_disks_are_full() -> Result<()> {
         let (full, began) = (Step::Shortage(vec![0, 1, 2], Shortage::FullDisk), now());
         case.apply(&full)?;
         for count in 1..=25 {
-            case.order(count % 3, &format!("SET {GROUP} parallel-syncs {count}"))?;
+            case.sentinel_command(count % 3, &format!("SET {GROUP} parallel-syncs {count}"))?;
         }
         for _ in 0..runs(3, 20) {
             case.apply(&full)?;
@@ -183,7 +183,10 @@ fn sentinels_vote_again_once_their_disks_are_repaired() -> Result<()> {
     running(APART, |case| {
         for fault in ["read-only", "eio"] {
             (0..3).try_for_each(|disk| case.site.disks.set_fault(disk, Some(fault)))?;
-            ensure!(case.order(0, &format!("SET {GROUP} parallel-syncs 2")).is_err());
+            ensure!(
+                case.sentinel_command(0, &format!("SET {GROUP} parallel-syncs 2"))
+                    .is_err()
+            );
             case.await_why(1, "obstacle", "disk")?;
             (0..3).try_for_each(|disk| case.site.disks.set_fault(disk, None))?;
             case.await_ready()?;
@@ -381,8 +384,8 @@ fn retired_sentinels_take_over_the_changes_that_they_missed() -> Result<()> {
         case.await_ready()?;
         let other = case.site.add_team(1, 0, true)?.servers[0];
         let address = Hosts::ip(case.site.servers[other].host);
-        case.order(0, &format!("MONITOR other {address} {SERVER_PORT} 2"))?;
-        case.order(0, &format!("SET {GROUP} parallel-syncs 7"))?;
+        case.sentinel_command(0, &format!("MONITOR other {address} {SERVER_PORT} 2"))?;
+        case.sentinel_command(0, &format!("SET {GROUP} parallel-syncs 7"))?;
         case.fail_over_and_back()?;
         let config_epoch = case.site.deployment.nodes[0].master_number(GROUP, "config-epoch")?;
         case.apply(&Step::Return)?;
@@ -425,7 +428,7 @@ fn a_survivor_recovers_with_sentinels_beside_new_replicas() -> Result<()> {
 fn sync_is_degraded_while_replicas_accept_no_new_connections() -> Result<()> {
     running(APART, |case| {
         wait("sync is enabled", || {
-            case.order(0, &format!("SET {GROUP} durability sync"))
+            case.sentinel_command(0, &format!("SET {GROUP} durability sync"))
         })?;
         case.await_why(0, "durability", "healthy")?;
         case.apply(&Step::ClosePort(vec![0, 1, 2], Target::Replicas, Block::DropNew))?;
@@ -442,7 +445,7 @@ fn a_failover_needs_no_new_connection() -> Result<()> {
     for durability in ["async", "sync"] {
         running(APART, |case| {
             wait("the durability is set", || {
-                case.order(0, &format!("SET {GROUP} durability {durability}"))
+                case.sentinel_command(0, &format!("SET {GROUP} durability {durability}"))
             })?;
             if durability == "sync" {
                 case.await_why(0, "durability", "healthy")?;
@@ -482,7 +485,7 @@ fn an_old_master_is_demoted_although_the_raft_leader_cannot_reach_it() -> Result
 fn fenced_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> Result<()> {
     running(APART, |case| {
         wait("sync is enabled", || {
-            case.order(0, &format!("SET {GROUP} durability sync"))
+            case.sentinel_command(0, &format!("SET {GROUP} durability sync"))
         })?;
         case.await_why(0, "durability", "healthy")?;
         case.cut_raft_leader_from(&[0, 1, 2])?;

@@ -144,7 +144,7 @@ pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> b
     };
     let closed = view.group.history.iter().map(|closed| &closed.plan);
     let mut plans = view.group.plan.as_deref().into_iter().chain(closed);
-    let was_ordered = record.is_none_or(|r| r.was_master) && plans.any(|plan| plan.may_have_ordered(server));
+    let was_ordered = record.is_none_or(|r| r.was_master) && plans.any(|plan| plan.may_have_sent(server));
     was_replica && *server != view.group.address && !was_ordered && !is_committed()
 }
 

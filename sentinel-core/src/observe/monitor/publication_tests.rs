@@ -108,7 +108,7 @@ fn in_a_crowd_a_suspicion_is_worth_no_second_connection() {
     let expects = |attention, is_crowded| {
         let mut assignment = assignment(1_000);
         (assignment.attention, assignment.conditions.is_crowded) = (attention, is_crowded);
-        assignment.expects_orders()
+        assignment.expects_commands()
     };
     assert!(expects(Attention::Suspect, false) && expects(Attention::Agreed, true));
     assert!(!expects(Attention::Suspect, true) && !expects(Attention::Calm, false));

@@ -77,7 +77,7 @@ impl Assignment {
     /// Whether the connection for orders is to be made before there is one. In a crowd a busy moment makes hundreds suspect, one
     /// after the other, and each connection would stay for half a minute.
     #[must_use]
-    pub fn expects_orders(&self) -> bool {
+    pub fn expects_commands(&self) -> bool {
         match self.attention {
             Attention::Calm => false,
             Attention::Suspect | Attention::Coordinated => !self.conditions.is_crowded,

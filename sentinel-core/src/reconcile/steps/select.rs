@@ -136,7 +136,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     let untouched = replaced
         .filter(|_| is_own && !cx.work.tenure.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
     for Refusal { replica, reason } in &mut selection.refused {
-        let was_untouched = plan.failed.contains(replica) && !plan.may_have_ordered(replica);
+        let was_untouched = plan.failed.contains(replica) && !plan.may_have_sent(replica);
         if *reason == RefusalReason::PromotionFailed && (was_untouched || untouched == Some(replica)) {
             *reason = RefusalReason::RankedLower;
         }

@@ -182,7 +182,7 @@ fn changes_state(what: &Operation) -> bool {
 
 impl World {
     /// An operation reaches its server, and is about to be done.
-    pub(crate) fn before_order(
+    pub(crate) fn before_command(
         &mut self,
         (node, server): (usize, usize),
         what: &Operation,
@@ -203,7 +203,7 @@ impl World {
     }
 
     /// It was done.
-    pub(crate) fn after_order(
+    pub(crate) fn after_command(
         &mut self,
         (server, was_replica): (usize, bool),
         what: &Operation,

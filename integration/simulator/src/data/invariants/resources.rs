@@ -11,7 +11,7 @@ use super::Kind;
 const WINDOW_MS: u64 = 10_000;
 /// In one window, for one group: a failover takes some ten of each, and the shortest pause between two tries is 100 ms.
 const MOST_ENTRIES: usize = 100;
-const MOST_ORDERS: usize = 200;
+const MAX_COMMANDS: usize = 200;
 /// One INFO and one operation, and one that was given up.
 const MOST_WAITING: usize = 3;
 
@@ -41,7 +41,7 @@ impl World {
         let before = &self.invariants.resources;
         for (what, count, most) in [
             ("entries in ten seconds", entries - before.entries, MOST_ENTRIES),
-            ("orders in ten seconds", orders - before.orders, MOST_ORDERS),
+            ("orders in ten seconds", orders - before.orders, MAX_COMMANDS),
             (
                 "requests wait for a connection",
                 waiting.unwrap_or(0),
