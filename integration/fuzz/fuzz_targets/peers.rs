@@ -105,7 +105,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         hears_group: false,
         hears_anybody: true,
         meets_unjoined: false,
-        classic: [(SentinelId::from_bytes([8; 20]), address.clone())].into(),
+        redis_sentinel: [(SentinelId::from_bytes([8; 20]), address.clone())].into(),
     };
     let group = GroupStatement {
         term: 4,

@@ -99,7 +99,7 @@ impl World {
             Chaos::NetOk => self.net.connect_all(),
             Chaos::Servers { cut_off } => self.net.cut_off = cut_off,
             Chaos::ServersOk => self.net.join_servers(),
-            Chaos::Classic { running } => self.classic = running,
+            Chaos::RedisSentinel { running } => self.redis_sentinel = running,
             Chaos::Crash { node, .. }
             | Chaos::Die { node }
             | Chaos::Wipe { node, .. }
@@ -194,8 +194,8 @@ impl World {
         self.chaotic = false;
         self.healed_at = Some(self.now);
         self.net.heal();
-        if !self.schedule.classic_stays {
-            self.classic = 0;
+        if !self.schedule.redis_sentinel_stays {
+            self.redis_sentinel = 0;
         }
         for i in 0..self.nodes.len() {
             self.nodes[i].disk_full_until = 0;
@@ -204,18 +204,18 @@ impl World {
         }
     }
 
-    fn classics(&self, name: usize) -> impl Iterator<Item = u8> {
-        let running = self.classic >> (name * 4);
-        (0..self.schedule.classic[name]).filter(move |number| running >> number & 1 == 1)
+    fn redis_sentinels(&self, name: usize) -> impl Iterator<Item = u8> {
+        let running = self.redis_sentinel >> (name * 4);
+        (0..self.schedule.redis_sentinel[name]).filter(move |number| running >> number & 1 == 1)
     }
 
-    pub(crate) fn runs_classic(&self, name: usize) -> bool {
-        self.classics(name).next().is_some()
+    pub(crate) fn runs_redis_sentinel(&self, name: usize) -> bool {
+        self.redis_sentinels(name).next().is_some()
     }
 
-    pub(crate) fn classic_hello(&self, name: usize, number: u8) -> Input {
+    pub(crate) fn redis_sentinel_hello(&self, name: usize, number: u8) -> Input {
         let master_name = self.directory.names[name].clone();
-        Input::Classic(
+        Input::RedisSentinel(
             master_name.clone(),
             Hello {
                 address: HostPort::new(format!("10.2.{name}.{number}"), 26379),
@@ -228,13 +228,13 @@ impl World {
         )
     }
 
-    pub(crate) fn classic_speak(&mut self) {
+    pub(crate) fn redis_sentinel_speak(&mut self) {
         for name in 0..self.schedule.names {
-            let numbers: Vec<u8> = self.classics(name).collect();
+            let numbers: Vec<u8> = self.redis_sentinels(name).collect();
             for number in numbers {
                 for node in self.listeners(name) {
                     let (at, boot) = (self.now + self.rng.range(1, 20), self.nodes[node].boot);
-                    let event = Event::ClassicHello {
+                    let event = Event::RedisSentinelHello {
                         node,
                         boot,
                         name,
@@ -244,7 +244,7 @@ impl World {
                 }
             }
         }
-        self.push(self.now + 2_000, Event::Classic);
+        self.push(self.now + 2_000, Event::RedisSentinel);
     }
 
     /// Whoever may publish says something about nobody, or in the name of somebody's key.

@@ -208,10 +208,11 @@ impl World {
             .nodes
             .iter()
             .any(|node| node.file.master != schedule.nodes[0].file.master);
-        let classic = schedule.classic.iter().any(|count| *count > 0);
+        let redis_sentinel = schedule.redis_sentinel.iter().any(|count| *count > 0);
         let first = &schedule.nodes[0].file;
         let overlap = schedule.nodes.iter().any(|node| node.file.watch != first.watch);
-        let plain = schedule.kind == Kind::Clean && !odd && !overlap && !classic && schedule.refused == 0;
+        let plain =
+            schedule.kind == Kind::Clean && !odd && !overlap && !redis_sentinel && schedule.refused == 0;
         let enough = (0..schedule.names).all(|name| self.watchers(name) >= self.quorum(name));
         let bound = match schedule.files {
             Files::Peers if schedule.nodes.len() > 1 => ACTS_COMPLETE_MS,
@@ -317,7 +318,7 @@ impl World {
         if self.nodes.iter().any(|node| node.file.master[name].0 == 9) {
             return Some("end: other data");
         }
-        if self.runs_classic(name) {
+        if self.runs_redis_sentinel(name) {
             return Some("end: classic sentinels");
         }
         if live
@@ -481,7 +482,7 @@ impl World {
             || !overlap
             || self.schedule.refused != 0
             || files && !self.schedule.operator
-            || (0..self.schedule.names).any(|name| self.runs_classic(name));
+            || (0..self.schedule.names).any(|name| self.runs_redis_sentinel(name));
         let near = |node: &&Node| {
             self.up()
                 .any(|other| other.number != node.number && other.file.watch & node.file.watch != 0)

@@ -116,7 +116,7 @@ pub(crate) enum Chaos {
         ms: u64,
     },
     /// Classic sentinels that run.
-    Classic {
+    RedisSentinel {
         running: Bits,
     },
     Reset {
@@ -153,8 +153,8 @@ pub(crate) struct Schedule {
     /// Names whose servers refuse PUBLISH.
     pub(crate) refused: Bits,
     /// Classic sentinels by name.
-    pub(crate) classic: [u8; NAMES],
-    pub(crate) classic_stays: bool,
+    pub(crate) redis_sentinel: [u8; NAMES],
+    pub(crate) redis_sentinel_stays: bool,
     pub(crate) forged: bool,
     /// The servers are reached so long after a start, by everybody.
     pub(crate) late_servers: u64,
@@ -226,8 +226,8 @@ impl Schedule {
             slow: 0,
             crash: 0,
             refused: 0,
-            classic: [0; NAMES],
-            classic_stays: true,
+            redis_sentinel: [0; NAMES],
+            redis_sentinel_stays: true,
             forged: false,
             late_servers: 0,
             sluggish: false,
@@ -351,14 +351,14 @@ impl Schedule {
 
     fn draw_surroundings(&mut self, rng: &mut Rng) {
         if rng.chance(1_000) {
-            self.classic = std::array::from_fn(|n| {
+            self.redis_sentinel = std::array::from_fn(|n| {
                 if n < self.names {
                     u8::try_from(rng.range(1, 4)).unwrap_or(1)
                 } else {
                     0
                 }
             });
-            self.classic_stays = self.kind == Kind::Clean || rng.chance(4_000);
+            self.redis_sentinel_stays = self.kind == Kind::Clean || rng.chance(4_000);
         }
         if rng.chance(500) {
             self.refused = if rng.chance(5_000) { 0b11 } else { 1 };
@@ -478,7 +478,7 @@ impl Schedule {
                     down_ms: rng.range(100, 5_000),
                 }
             }
-            83..86 => Chaos::Classic {
+            83..86 => Chaos::RedisSentinel {
                 running: bits(rng, 5_000),
             },
             86..90 => Chaos::Reset { node },

@@ -121,7 +121,7 @@ pub(crate) fn plain(seed: u64, count: u64, events: Vec<(u64, Chaos)>, heals_at: 
         slow: 0,
         crash: 0,
         refused: 0,
-        classic: [0; NAMES],
+        redis_sentinel: [0; NAMES],
         forged: false,
         late_servers: 0,
         sluggish: false,

@@ -54,7 +54,7 @@ pub(crate) enum Event {
         boot: u64,
         hello: Rc<GroupHello>,
     },
-    ClassicHello {
+    RedisSentinelHello {
         node: usize,
         boot: u64,
         name: usize,
@@ -63,7 +63,7 @@ pub(crate) enum Event {
     Chaos(usize),
     Heal,
     Check,
-    Classic,
+    RedisSentinel,
     Forge,
 }
 
@@ -87,7 +87,7 @@ pub(crate) struct World {
     /// Between the start and healing.
     pub(crate) chaotic: bool,
     pub(crate) healed_at: Option<u64>,
-    pub(crate) classic: u16,
+    pub(crate) redis_sentinel: u16,
     pub(crate) coverage: Coverage,
     pub(crate) digest: Digest,
     pub(crate) invariants: Invariants,
@@ -117,7 +117,7 @@ impl World {
             trace,
             chaotic: schedule.kind != super::schedule::Kind::Clean,
             healed_at: None,
-            classic: u16::MAX,
+            redis_sentinel: u16::MAX,
             coverage: Coverage::default(),
             digest: Digest(schedule.seed),
             invariants: Invariants::default(),
@@ -139,8 +139,8 @@ impl World {
         }
         world.push(world.schedule.heals_at, Event::Heal);
         world.push(CHECK_MS, Event::Check);
-        if world.schedule.classic.iter().any(|count| *count > 0) {
-            world.push(100, Event::Classic);
+        if world.schedule.redis_sentinel.iter().any(|count| *count > 0) {
+            world.push(100, Event::RedisSentinel);
         }
         if world.schedule.forged {
             world.push(500, Event::Forge);
@@ -218,21 +218,21 @@ impl World {
                     self.with(node, |node, cx| node.step([heard], cx));
                 }
             }
-            Event::ClassicHello {
+            Event::RedisSentinelHello {
                 node,
                 boot,
                 name,
                 number,
             } => {
                 if self.nodes[node].boot == boot {
-                    let input = self.classic_hello(name, number);
+                    let input = self.redis_sentinel_hello(name, number);
                     self.with(node, |node, cx| node.step([input], cx));
                 }
             }
             Event::Chaos(index) => self.chaos(index),
             Event::Heal => self.heal(),
             Event::Check => self.check(),
-            Event::Classic => self.classic_speak(),
+            Event::RedisSentinel => self.redis_sentinel_speak(),
             Event::Forge => self.forge(),
         }
     }
@@ -244,7 +244,7 @@ impl World {
             | Event::Exchanged(node, _)
             | Event::Propose(node, _)
             | Event::Hello { node, .. }
-            | Event::ClassicHello { node, .. }
+            | Event::RedisSentinelHello { node, .. }
             | Event::Dialled { node, .. }
             | Event::Wire { to: node, .. } => *node,
             _ => return None,

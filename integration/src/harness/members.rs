@@ -29,7 +29,7 @@ pub struct NameSeen {
     /// The group in favour of which this one does not act; empty = none.
     pub suspended_for: String,
     /// Classic sentinels that were heard.
-    pub classic: i64,
+    pub redis_sentinel: i64,
     /// Why nothing acts on it.
     pub reason: String,
 }
@@ -69,7 +69,7 @@ impl Members {
             let seen = NameSeen {
                 enabled: name.yes("settled")?,
                 suspended_for: name.text("suspended-for")?,
-                classic: name.number("classic-sentinels")?,
+                redis_sentinel: name.number("classic-sentinels")?,
                 reason: name.text("reason")?,
             };
             names.insert(name.text("name")?, seen);

@@ -13,7 +13,7 @@ use integration::harness::{Cluster, ClusterOptions, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn classic() -> ClusterOptions {
+fn redis_sentinel() -> ClusterOptions {
     ClusterOptions {
         program: Some(Program::Stock),
         ..ClusterOptions::default()
@@ -118,7 +118,7 @@ fn files(cluster: &Cluster) -> Result<Vec<String>> {
 fn our_nodes_go_on_where_classic_sentinels_stopped() {
     let name = "our_nodes_go_on_where_classic_sentinels_stopped";
     require("redis-sentinel");
-    scenario(name, classic(), |cluster| {
+    scenario(name, redis_sentinel(), |cluster| {
         let (old, _) = fail_over(cluster)?;
         cluster.server_at_mut(old)?.restart()?;
         cluster.wait_ready()?;
@@ -184,7 +184,7 @@ fn our_nodes_go_on_where_classic_sentinels_stopped() {
 fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
     let name = "the_newest_of_the_files_wins_and_a_dead_replica_is_remembered";
     require("redis-sentinel");
-    scenario(name, classic(), |cluster| {
+    scenario(name, redis_sentinel(), |cluster| {
         flush(cluster)?;
         let stale = std::fs::read(cluster.node(0)?.file())?;
         let (old, new) = fail_over(cluster)?;

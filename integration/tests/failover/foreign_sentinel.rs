@@ -36,7 +36,7 @@ fn a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed() {
         scenario(
             "a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed",
             options,
-            |cluster| classic_beside_us(cluster, access),
+            |cluster| redis_sentinel_beside_us(cluster, access),
         );
     }
 }
@@ -50,14 +50,14 @@ fn a_failover_by_a_classic_sentinel_is_followed() {
         |cluster| {
             cluster.recorded()?;
             let old = cluster.master_port()?;
-            let mut classic = Daemon::sentinel(9, &Program::Stock, &cluster.base().join("classic"))?;
-            classic.write_config(old, &[], Access::Open, &cluster.options().settings)?;
-            classic.start()?;
+            let mut redis_sentinel = Daemon::sentinel(9, &Program::Stock, &cluster.base().join("classic"))?;
+            redis_sentinel.write_config(old, &[], Access::Open, &cluster.options().settings)?;
+            redis_sentinel.start()?;
             wait_for("it accepts a failover", PATIENCE, || {
-                classic.do_it(&["SENTINEL", "FAILOVER", GROUP])
+                redis_sentinel.do_it(&["SENTINEL", "FAILOVER", GROUP])
             })?;
             let new = wait_for("it names another master", PATIENCE, || {
-                let named = classic.master_port()?;
+                let named = redis_sentinel.master_port()?;
                 ensure!(named != old, "not yet");
                 Ok(named)
             })?;
@@ -136,24 +136,24 @@ fn its_failover_is_followed_while_a_member_is_absent() {
     follows_before_down_after("its_failover_is_followed_while_a_member_is_absent", 2, &[2]);
 }
 
-fn classic_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
+fn redis_sentinel_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
     let master = cluster.master_port()?;
     let before = view(cluster)?;
     let mut events = cluster.events()?;
     let folder = cluster.base().join("classic");
-    let mut classic = Daemon::sentinel(9, &Program::Stock, &folder)?;
+    let mut redis_sentinel = Daemon::sentinel(9, &Program::Stock, &folder)?;
     let settings = Settings {
         odown_quorum: 1,
         extra: vec![format!("sentinel config-epoch {GROUP} 1000")],
         ..cluster.options().settings.clone()
     };
-    classic.write_config(master, &[], access, &settings)?;
-    classic.start()?;
-    let id = classic.myid()?;
+    redis_sentinel.write_config(master, &[], access, &settings)?;
+    redis_sentinel.start()?;
+    let id = redis_sentinel.myid()?;
     let warning = events.wait("+foreign-sentinel", PATIENCE, |e| e.name == "+foreign-sentinel")?;
     let expected = format!(
         "sentinel {id} 127.0.0.1 {} @ {GROUP} 127.0.0.1 {master} #",
-        classic.port()
+        redis_sentinel.port()
     );
     ensure!(
         warning.payload.starts_with(&expected),
@@ -175,7 +175,7 @@ fn classic_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
     )?;
     let hello = format!(
         "127.0.0.1,{},{},2000,{GROUP},127.0.0.1,1,2000",
-        classic.port(),
+        redis_sentinel.port(),
         "9".repeat(40)
     );
     for node in &cluster.nodes {
@@ -198,6 +198,6 @@ fn classic_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
         let count = warnings.count();
         ensure!(count <= 1, "node {node} warned {count} times of one sentinel");
     }
-    classic.process()?.terminate()?;
+    redis_sentinel.process()?.terminate()?;
     wait_for("all is well", PATIENCE, || cluster.is_ready(0))
 }

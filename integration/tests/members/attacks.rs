@@ -177,7 +177,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         hears_group: false,
         hears_anybody: false,
         meets_unjoined: false,
-        classic: BTreeMap::new(),
+        redis_sentinel: BTreeMap::new(),
     };
     let cluster_id = u64::from_str_radix(&target.cluster_id, 16)?;
     Ok(Statement {
@@ -383,7 +383,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             enabled: true,
             odown_quorum: 1,
         };
-        let classic = Hello {
+        let redis_sentinel = Hello {
             address: HostPort::new("127.0.0.1", 1),
             id: SentinelId::new("d".repeat(40))?,
             current_epoch: 1 << 50,
@@ -408,7 +408,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             .to_string(),
             in_name.to_string(),
             same_cluster_id.to_string(),
-            classic.to_string(),
+            redis_sentinel.to_string(),
             String::from("2,,,,,,,,,"),
             String::from("garbage"),
             "2,".repeat(100_000),

@@ -154,7 +154,7 @@ fn three_are_replaced_one_by_one() {
 
 /// The client asks any sentinel, and is never without a master for longer than a failover of classic sentinels takes.
 fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
-    let classic: PathBuf = find_program("redis-sentinel").context("redis-sentinel")?;
+    let redis_sentinel: PathBuf = find_program("redis-sentinel").context("redis-sentinel")?;
     let nodes = files::prepared(world, 3, |_, _| {
         String::from("bind 127.0.0.1\nprotected-mode no\n")
     })?;
@@ -163,7 +163,7 @@ fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
         .map(|node| world.nodes[*node].text())
         .collect::<Result<_>>()?;
     for node in &nodes {
-        world.nodes[*node].set_program(&classic, &[])?;
+        world.nodes[*node].set_program(&redis_sentinel, &[])?;
     }
     world.start_nodes(&nodes)?;
     world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", MENDED)?;

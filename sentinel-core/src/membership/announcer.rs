@@ -51,7 +51,7 @@ impl Announcer {
         self.switches.retain(|_, (_, at)| now.ms_since(*at) < HELLO_MS);
         for (name, theirs) in known
             .hellos
-            .classic_epochs()
+            .redis_sentinel_epochs()
             .filter(|(name, _)| state.may_act(name))
         {
             let Some(group) = state.groups.get(name).filter(|group| group.config_epoch > theirs) else {

@@ -176,11 +176,11 @@ impl MembershipCore {
             Input::Heard(name, hello) if hello.master_name == name => {
                 effects.extend(self.record_hello(&hello, true, now))
             }
-            Input::Classic(name, hello) if known.watches(&name) => {
+            Input::RedisSentinel(name, hello) if known.watches(&name) => {
                 if !is_leaving {
-                    follow::classic(known, &name, &hello, out);
+                    follow::redis_sentinel(known, &name, &hello, out);
                 }
-                known.hellos.record_classic(name, hello, now);
+                known.hellos.record_redis_sentinel(name, hello, now);
             }
             Input::Published(name, result) => known.hellos.record_publish(name, result, now),
             Input::Backed(key, backing) => known.peers.record_backing(&key, backing, now),
@@ -205,7 +205,7 @@ impl MembershipCore {
             Input::Hellos
             | Input::Replicates(..)
             | Input::Heard(..)
-            | Input::Classic(..)
+            | Input::RedisSentinel(..)
             | Input::JoinAnswer(..) => {}
             // Handled by `record`.
             Input::Tick

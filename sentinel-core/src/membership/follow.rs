@@ -21,7 +21,7 @@ pub(super) fn replica(
     let raft = &known.raft;
     let decides = (raft.cluster_id == 0 || raft.leads)
         && !known.is_enabled(&master)
-        && known.hellos.classics(&master).is_empty();
+        && known.hellos.redis_sentinels(&master).is_empty();
     let Some(group) = raft
         .state
         .groups
@@ -48,7 +48,7 @@ pub(super) fn replica(
 /// A Redis Sentinel announces another master with a higher config epoch, as in `sentinelProcessHelloMessage`.
 ///
 /// Anybody who may `PUBLISH` can forge this. So while our master still reports that role, the announced server must report it too.
-pub(super) fn classic(known: &Knowledge, name: &MasterName, hello: &Hello, out: &mut Output<'_>) {
+pub(super) fn redis_sentinel(known: &Knowledge, name: &MasterName, hello: &Hello, out: &mut Output<'_>) {
     let raft = &known.raft;
     let decides =
         (raft.cluster_id == 0 || raft.has_log && raft.raft_leader.is_some()) && !raft.dissolve_in_log;

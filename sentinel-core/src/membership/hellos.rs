@@ -39,7 +39,7 @@ struct Echo {
 #[derive(Debug, Default)]
 pub(super) struct Hellos {
     senders: BTreeMap<MasterName, LiteMap<KeyHash, Sender>>,
-    classic: BTreeMap<MasterName, LiteMap<SentinelId, (Hello, MonoTime)>>,
+    redis_sentinel: BTreeMap<MasterName, LiteMap<SentinelId, (Hello, MonoTime)>>,
     echoes: BTreeMap<MasterName, Echo>,
     refused: BTreeMap<MasterName, (MonoTime, String)>,
 }
@@ -52,8 +52,8 @@ impl Hellos {
         senders.insert(key, sender);
     }
 
-    pub(super) fn record_classic(&mut self, name: MasterName, hello: Hello, now: MonoTime) {
-        let senders = self.classic.entry(name).or_default();
+    pub(super) fn record_redis_sentinel(&mut self, name: MasterName, hello: Hello, now: MonoTime) {
+        let senders = self.redis_sentinel.entry(name).or_default();
         make_room(senders, &hello.id, |(_, at)| *at);
         senders.insert(hello.id.clone(), (hello, now));
     }
@@ -80,7 +80,7 @@ impl Hellos {
             senders.retain(|_, sender| is_fresh(sender.at));
             !senders.is_empty()
         });
-        self.classic.retain(|_, senders| {
+        self.redis_sentinel.retain(|_, senders| {
             senders.retain(|_, (_, at)| is_fresh(*at));
             !senders.is_empty()
         });
@@ -103,16 +103,16 @@ impl Hellos {
     }
 
     /// The Redis Sentinels that monitor a master.
-    pub(super) fn classics(&self, name: &MasterName) -> BTreeMap<SentinelId, HostPort> {
-        let senders = self.classic.get(name).into_iter().flatten();
+    pub(super) fn redis_sentinels(&self, name: &MasterName) -> BTreeMap<SentinelId, HostPort> {
+        let senders = self.redis_sentinel.get(name).into_iter().flatten();
         senders
             .map(|(id, (hello, _))| (id.clone(), hello.address.clone()))
             .collect()
     }
 
     /// For each master that Redis Sentinels monitor, the lowest config epoch that one of them has.
-    pub(super) fn classic_epochs(&self) -> impl Iterator<Item = (&MasterName, u64)> {
-        self.classic.iter().filter_map(|(name, senders)| {
+    pub(super) fn redis_sentinel_epochs(&self) -> impl Iterator<Item = (&MasterName, u64)> {
+        self.redis_sentinel.iter().filter_map(|(name, senders)| {
             Some((name, senders.values().map(|(hello, _)| hello.config_epoch).min()?))
         })
     }
@@ -143,13 +143,16 @@ impl Hellos {
 
     /// Whether any other sentinel, of either kind, has published about a master within this time.
     pub(super) fn hears_anybody(&self, name: &MasterName, within_ms: u64, now: MonoTime) -> bool {
-        let classic = self
-            .classic
+        let redis_sentinel = self
+            .redis_sentinel
             .get(name)
             .into_iter()
             .flatten()
             .map(|(_, (_, at))| *at);
-        let mut all = self.senders_of(name).map(|sender| sender.at).chain(classic);
+        let mut all = self
+            .senders_of(name)
+            .map(|sender| sender.at)
+            .chain(redis_sentinel);
         all.any(|at| now.ms_since(at) < within_ms)
     }
 

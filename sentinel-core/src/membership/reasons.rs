@@ -91,7 +91,7 @@ pub enum Reason {
         /// The expected sentinels that have not joined.
         expected: Vec<HostPort>,
         /// The number of Redis Sentinels.
-        classic: usize,
+        redis_sentinel: usize,
     },
     /// Another cluster monitors the master.
     OtherGroup {
@@ -153,7 +153,7 @@ impl Reason {
             connected,
             unreachable,
             expected,
-            classic,
+            redis_sentinel,
         } = self
         else {
             return String::new();
@@ -172,8 +172,8 @@ impl Reason {
                 "; named in a file but not seen: {expected} (start them, or run SENTINEL RESET or SENTINEL RAFT REMOVE)"
             );
         }
-        if *classic > 0 {
-            text += &format!("; {classic} classic sentinel(s) watch it (replace them one by one)");
+        if *redis_sentinel > 0 {
+            text += &format!("; {redis_sentinel} classic sentinel(s) watch it (replace them one by one)");
         }
         text
     }

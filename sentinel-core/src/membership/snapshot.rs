@@ -79,7 +79,7 @@ pub struct MasterSnapshot {
     /// The cluster that has precedence for it.
     pub suspended_for: Option<u64>,
     /// The number of Redis Sentinels that this node hears.
-    pub classic: u32,
+    pub redis_sentinel: u32,
     /// Why failover is not enabled.
     pub reason: Option<String>,
 }
@@ -320,7 +320,7 @@ fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<M
             name: name.clone(),
             enabled,
             suspended_for: raft.state.membership.suspended.get(name).copied(),
-            classic: u32::try_from(known.hellos.classics(name).len()).unwrap_or(u32::MAX),
+            redis_sentinel: u32::try_from(known.hellos.redis_sentinels(name).len()).unwrap_or(u32::MAX),
             reason: reasons
                 .get(&Some(name.clone()))
                 .map(ToString::to_string)

@@ -64,7 +64,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
                 hears_group: others().any(|(_, sender)| sender.is_enabled),
                 hears_anybody: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
                 meets_unjoined: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
-                classic: hellos.classics(name),
+                redis_sentinel: hellos.redis_sentinels(name),
             };
             (name.clone(), about)
         })

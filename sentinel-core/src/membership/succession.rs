@@ -231,12 +231,12 @@ fn is_backed_by_majority(known: &Knowledge, now: MonoTime) -> bool {
                 .get(&key)
                 .is_some_and(|peer| backing(known, peer, now).is_some() && is_admissible(peer))
     };
-    let classics: BTreeMap<SentinelId, HostPort> = known
+    let redis_sentinels: BTreeMap<SentinelId, HostPort> = known
         .watched()
         .iter()
-        .flat_map(|name| known.hellos.classics(name))
+        .flat_map(|name| known.hellos.redis_sentinels(name))
         .collect();
-    let seats = seats(known, &classics, now);
+    let seats = seats(known, &redis_sentinels, now);
     let backers = seats
         .iter()
         .filter(|seat| seat.holder.is_some_and(is_backer))
@@ -269,7 +269,7 @@ fn member_seats(known: &Knowledge) -> Vec<Seat<'_>> {
 /// All known sentinels, as R4 counts them. A newcomer with an absent sentinel's `myid` or address takes its place.
 fn seats<'a>(
     known: &'a Knowledge,
-    classics: &'a BTreeMap<SentinelId, HostPort>,
+    redis_sentinels: &'a BTreeMap<SentinelId, HostPort>,
     now: MonoTime,
 ) -> Vec<Seat<'a>> {
     let mut seats = member_seats(known);
@@ -281,7 +281,7 @@ fn seats<'a>(
         .iter()
         .filter(|expected| !known.has_arrived(expected));
     let expected = expected.map(|expected| (expected.myid.as_ref(), &expected.address));
-    for (myid, address) in classics
+    for (myid, address) in redis_sentinels
         .iter()
         .map(|(myid, address)| (Some(myid), address))
         .chain(expected)

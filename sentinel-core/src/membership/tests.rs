@@ -196,7 +196,7 @@ fn about(master: HostPort) -> NameStatement {
         hears_group: false,
         hears_anybody: false,
         meets_unjoined: false,
-        classic: BTreeMap::new(),
+        redis_sentinel: BTreeMap::new(),
     }
 }
 
@@ -488,7 +488,7 @@ fn a_removal_can_be_asked_of_any_member_while_there_is_a_raft_leader() {
     }
 }
 
-fn classic(master: HostPort, config_epoch: u64) -> Input {
+fn redis_sentinel(master: HostPort, config_epoch: u64) -> Input {
     let hello = Hello {
         address: at(26_370),
         id: id(99),
@@ -497,7 +497,7 @@ fn classic(master: HostPort, config_epoch: u64) -> Input {
         master,
         config_epoch,
     };
-    Input::Classic(name(), hello)
+    Input::RedisSentinel(name(), hello)
 }
 
 /// Where it goes to, by what is proposed.
@@ -520,20 +520,24 @@ fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
         Input::Masters(BTreeMap::from([(name(), masters)]))
     };
     let mut node = Node::unjoined(2, false);
-    assert_eq!(followed(&mut node, classic(at(6380), 0)), None, "no higher epoch");
-    assert_eq!(followed(&mut node, classic(at(6380), 3)), Some(at(6380)));
+    assert_eq!(
+        followed(&mut node, redis_sentinel(at(6380), 0)),
+        None,
+        "no higher epoch"
+    );
+    assert_eq!(followed(&mut node, redis_sentinel(at(6380), 3)), Some(at(6380)));
     let mut node = Node::unjoined(2, false);
     node.tell(masters(&[6379]));
     assert_eq!(
-        followed(&mut node, classic(at(6380), 3)),
+        followed(&mut node, redis_sentinel(at(6380), 3)),
         None,
         "our master says that it is one, and nobody else does"
     );
     node.tell(masters(&[6379, 6380]));
-    assert_eq!(followed(&mut node, classic(at(6380), 3)), Some(at(6380)));
+    assert_eq!(followed(&mut node, redis_sentinel(at(6380), 3)), Some(at(6380)));
 
     let mut node = Node::leading(&[]);
-    assert_eq!(followed(&mut node, classic(at(6380), 3)), Some(at(6380)));
+    assert_eq!(followed(&mut node, redis_sentinel(at(6380), 3)), Some(at(6380)));
     let mut state = State::clone(&node.core.raft().state);
     apply(&mut state, 10, &Command::EnableFailover { master: name() });
     let raft = RaftFacts {
@@ -542,7 +546,7 @@ fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
     };
     node.tell(Input::Raft(Box::new(raft)));
     node.tell(Input::Proposed(Topic::Follow(name()), true));
-    assert_eq!(followed(&mut node, classic(at(6380), 4)), None, "it acts");
+    assert_eq!(followed(&mut node, redis_sentinel(at(6380), 4)), None, "it acts");
 }
 
 #[test]

@@ -206,7 +206,7 @@ pub enum Input {
     /// The same from a foreign server, which does not show that the sender monitors the same data.
     HeardOnForeign(MasterName, GroupHello),
     /// A server of this group delivered a Redis Sentinel's hello.
-    Classic(MasterName, Hello),
+    RedisSentinel(MasterName, Hello),
     /// A hello was published on a server of this group.
     Published(MasterName, Published),
     /// A peer asks to join the cluster with this ID.

@@ -176,7 +176,7 @@ fn others_are_cut_off(cx: &Context<'_>, plan: &Plan) -> bool {
 /// Whether the master restarted with less data, and the log has accepted the new process since.
 fn is_restart_accepted(cx: &Context<'_>, plan: &Plan) -> bool {
     has_evidence(plan, |class| class == EvidenceClass::Foreign)
-        && !cx.view().is_classic()
+        && !cx.view().are_rules_off()
         && cx.view().is_recorded_process(&plan.old_address)
 }
 

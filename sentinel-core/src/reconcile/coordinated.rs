@@ -287,7 +287,7 @@ impl Coordinated {
             // The replica has restarted since it took over, and replicates from the master in its file.
             Stage::Demoted { since } if self.stays_a_replica(cx, since) => {
                 let master_has_more =
-                    master_answers && !view.is_classic() && view.loss(replica, address) != Loss::None;
+                    master_answers && !view.are_rules_off() && view.loss(replica, address) != Loss::None;
                 if master_has_more { timeout } else { Next::FallBack }
             }
             Stage::Demoted { .. } if left_ms == 0 => Next::FallBack,

@@ -31,7 +31,7 @@ fn name(snapshot: &MasterSnapshot) -> model::MemberName {
         enabled: snapshot.enabled,
         suspended_for: other_group(snapshot),
         paused: is_paused(snapshot),
-        classic_sentinels: snapshot.classic,
+        redis_sentinels: snapshot.redis_sentinel,
         reason: not_acting(Some(snapshot)),
     }
 }

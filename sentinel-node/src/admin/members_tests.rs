@@ -16,7 +16,7 @@ fn of_name(name: &str) -> MasterSnapshot {
         name: master(name),
         enabled: true,
         suspended_for: None,
-        classic: 0,
+        redis_sentinel: 0,
         reason: None,
     }
 }
@@ -71,7 +71,7 @@ fn the_json_is_read_back_as_it_was_written() {
         version: None,
     });
     snapshot.names[1].suspended_for = Some(0xaa);
-    snapshot.names[1].classic = 2;
+    snapshot.names[1].redis_sentinel = 2;
     let written = members(&snapshot);
     let value = serde_json::to_value(&written).unwrap();
     let read: model::Members = serde_json::from_value(value.clone()).unwrap();

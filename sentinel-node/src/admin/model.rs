@@ -356,7 +356,8 @@ pub struct MemberName {
     #[serde(default)]
     pub paused: bool,
     /// Classic sentinels that this node hears on its servers.
-    pub classic_sentinels: u32,
+    #[serde(rename = "classic_sentinels")]
+    pub redis_sentinels: u32,
     /// Why the group does not act on it, and what to do; null = it acts.
     pub reason: Option<String>,
 }

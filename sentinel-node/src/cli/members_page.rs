@@ -125,7 +125,7 @@ fn names(members: &Members) -> Vec<Vec<String>> {
             None if name.is_acted_on() => "enabled".to_owned(),
             None => "NOT ENABLED".to_owned(),
         };
-        rows.push(row([&name.name, &failover, &name.classic_sentinels.to_string()]));
+        rows.push(row([&name.name, &failover, &name.redis_sentinels.to_string()]));
     }
     rows
 }
@@ -169,7 +169,7 @@ mod tests {
             enabled: true,
             suspended_for: None,
             paused: false,
-            classic_sentinels: 0,
+            redis_sentinels: 0,
             reason: None,
         }
     }

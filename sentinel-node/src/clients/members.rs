@@ -29,7 +29,7 @@ fn name(snapshot: &MasterSnapshot) -> NameDescription {
         suspended_for: snapshot
             .suspended_for
             .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id)),
-        classic_sentinels: snapshot.classic,
+        redis_sentinels: snapshot.redis_sentinel,
         reason: snapshot.reason.clone(),
     }
 }

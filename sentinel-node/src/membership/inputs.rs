@@ -95,7 +95,7 @@ impl Inputs {
                 let Ok(hello) = payload.parse::<Hello>() else {
                     return;
                 };
-                Input::Classic(name, hello)
+                Input::RedisSentinel(name, hello)
             }
             HelloEvent::Published { master, result, .. } => {
                 let published = match result {

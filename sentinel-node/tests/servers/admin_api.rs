@@ -410,7 +410,7 @@ async fn the_group_is_shown_measured_and_judged() {
     let mut snapshot = members();
     snapshot.names[0].suspended_for = Some(0xaa);
     snapshot.names[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
-    snapshot.names[0].classic = 2;
+    snapshot.names[0].redis_sentinel = 2;
     snapshot.members[2].role = Role::Expected;
     server.view.members.store(Arc::new(snapshot));
     let (status, body) = http(address, "GET /readyz", "").await;

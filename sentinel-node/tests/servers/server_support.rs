@@ -117,7 +117,7 @@ pub fn members() -> ClusterSnapshot {
             name: name("m"),
             enabled: true,
             suspended_for: None,
-            classic: 0,
+            redis_sentinel: 0,
             reason: None,
         }],
         failures_tolerated: 1,

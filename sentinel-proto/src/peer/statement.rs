@@ -101,7 +101,7 @@ pub struct NameStatement {
     /// It knows of a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
     pub meets_unjoined: bool,
     /// Classic sentinels that it hears about this name, and where they say that they are.
-    pub classic: BTreeMap<SentinelId, HostPort>,
+    pub redis_sentinel: BTreeMap<SentinelId, HostPort>,
 }
 
 /// What a member says about its group.

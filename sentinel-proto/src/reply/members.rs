@@ -48,7 +48,7 @@ pub struct NameDescription {
     /// The group that acts on it instead; `None` = not suspended.
     pub suspended_for: Option<u64>,
     /// Classic sentinels that were heard.
-    pub classic_sentinels: u32,
+    pub redis_sentinels: u32,
     /// Why nothing acts; `None` = the group acts.
     pub reason: Option<String>,
 }
@@ -128,7 +128,7 @@ impl From<&NameDescription> for Frame {
             ("name", Frame::bulk(name.name.as_str())),
             ("settled", flag(name.enabled)),
             ("suspended-for", text(name.suspended_for.map(cluster_id_text))),
-            ("classic-sentinels", Frame::bulk_number(name.classic_sentinels)),
+            ("classic-sentinels", Frame::bulk_number(name.redis_sentinels)),
             ("reason", text(name.reason.as_deref())),
         ])
     }

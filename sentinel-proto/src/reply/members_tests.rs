@@ -16,7 +16,7 @@ fn enabled() -> NameDescription {
         name: name("m"),
         enabled: true,
         suspended_for: None,
-        classic_sentinels: 0,
+        redis_sentinels: 0,
         reason: None,
     }
 }
@@ -116,7 +116,7 @@ fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
 fn a_lone_sentinel_and_a_suspended_name_say_why() {
     let suspended = NameDescription {
         suspended_for: Some(0xdead_beef),
-        classic_sentinels: 3,
+        redis_sentinels: 3,
         reason: Some("another group acts on it".to_owned()),
         ..enabled()
     };

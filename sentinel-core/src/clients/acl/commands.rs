@@ -40,7 +40,7 @@ pub(super) struct Unit {
     pub(super) end: usize,
     pub(super) is_subcommand: bool,
     /// Redis 7.0 has it.
-    pub(super) is_classic: bool,
+    pub(super) is_standard: bool,
 }
 
 static UNITS: LazyLock<Vec<Unit>> = LazyLock::new(|| {
@@ -64,7 +64,7 @@ fn unit(spec: &'static CommandSpec, end: usize, is_subcommand: bool) -> Unit {
         spec,
         end,
         is_subcommand,
-        is_classic: !OURS.contains(&spec.name) && is_of_redis_7_0(spec.since),
+        is_standard: !OURS.contains(&spec.name) && is_of_redis_7_0(spec.since),
     }
 }
 

@@ -172,7 +172,7 @@ impl Selector {
 fn best_category(left: &Selector, adds: bool, applied: &[&str]) -> Option<&'static str> {
     let mut best: Option<(&'static str, usize, usize)> = None;
     for category in CATEGORIES.iter().copied().filter(|name| !applied.contains(name)) {
-        let is_in = |unit: &Unit| unit.is_classic && unit.spec.categories.contains(&category);
+        let is_in = |unit: &Unit| unit.is_standard && unit.spec.categories.contains(&category);
         let (mut same, mut different) = (0usize, 0usize);
         for (number, _) in units().iter().enumerate().filter(|(_, unit)| is_in(unit)) {
             if left.commands.contains(number) == adds {

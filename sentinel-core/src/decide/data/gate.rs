@@ -163,7 +163,7 @@ fn pass_strictly(
 
 /// What must still hold for rule 4 not to apply.
 fn before_overwriting(view: &GroupView<'_>, server: &HostPort) -> Condition {
-    match view.last_snapshot(server).filter(|_| !view.is_classic()) {
+    match view.last_snapshot(server).filter(|_| !view.are_rules_off()) {
         Some(snapshot) if snapshot.role == ReportedRole::Replica => Condition::Replica,
         Some(snapshot) if is_manually_promoted(view, server) && !snapshot.is_written() => {
             Condition::Unwritten(snapshot.change)

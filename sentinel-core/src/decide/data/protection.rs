@@ -52,7 +52,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     if report.link == ReplicationLink::Syncing && visitor(view, server).is_some() {
         return Overwrite::Wait;
     }
-    if view.is_classic() {
+    if view.are_rules_off() {
         return match is_disputed(view, report.follows.as_ref().unwrap_or(server)) {
             _ if is_unrelated(view, master) => Overwrite::Wait,
             true => Overwrite::Disputed,

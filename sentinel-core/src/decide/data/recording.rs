@@ -66,7 +66,7 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
         .is_some_and(|record| record.run_id != snapshot.run_id);
     let began_anew = has_restarted && snapshot.memory.start == Some(Start::Empty);
     let has_lost = began_anew || has_restarted && server == master && may_have_lost_data(snapshot);
-    if let Some(recorded) = recorded.filter(|_| has_lost && !view.is_classic()) {
+    if let Some(recorded) = recorded.filter(|_| has_lost && !view.are_rules_off()) {
         line.to_mut().enter(Branch::end_of(&recorded.id));
     }
     if !line.knows(&snapshot.id) && snapshot.branch(&line).is_none() {

@@ -61,11 +61,11 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
                 .is_none_or(|other| other.at < snapshot.memory.ready_at)
     };
     Some(if is_unrelated(view, master) {
-        match !view.is_classic() && view.replicas().any(has_history) {
+        match !view.are_rules_off() && view.replicas().any(has_history) {
             true => Verdict::Usurper,
             false => Verdict::Unrelated,
         }
-    } else if view.is_classic() {
+    } else if view.are_rules_off() {
         Verdict::Keep
     } else if snapshot
         .follows
@@ -98,7 +98,7 @@ fn is_candidate(view: &GroupView<'_>, replica: &HostPort) -> bool {
 /// The end of the history that the master had before a restart within the last `data-grace`.
 pub(super) fn before_restart(view: &GroupView<'_>) -> Option<Position> {
     let master = &view.group.address;
-    let snapshot = view.snapshot(master).filter(|_| !view.is_classic())?;
+    let snapshot = view.snapshot(master).filter(|_| !view.are_rules_off())?;
     let serving_ms = match snapshot.memory.was_loading {
         true => view.now.ms_since(snapshot.memory.ready_at),
         false => snapshot.uptime_ms(view.now),

@@ -168,7 +168,7 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
         !replica.run_id.is_empty() && master.is_some_and(|m| m.connected && m.run_id == replica.run_id);
     refuse_if(is_alias, Reason::NotAReplica)?;
     let is_syncing = report.link == ReplicationLink::Syncing;
-    if !view.is_classic() {
+    if !view.are_rules_off() {
         // A replica keeps its data until it starts to load the copy.
         refuse_if(
             is_syncing && replica.has_current_snapshot && !replica.is_identified(),
@@ -214,13 +214,13 @@ pub(crate) fn tolerated_link_down_ms(master_down_ms: u64, down_after_ms: u64) ->
 fn is_empty_beside(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
     let mut others = others.iter().copied().chain([&view.group.address]);
     let has_more = |y| view.has_data(y) && !is_unrelated(view, y) && view.loss(x, y) != Loss::None;
-    !view.is_classic() && !view.has_data(x) && !view.stayed_in_sync(x) && others.any(has_more)
+    !view.are_rules_off() && !view.has_data(x) && !view.stayed_in_sync(x) && others.any(has_more)
 }
 
 /// Rule 2: the unreachable servers that may return with more than any candidate has.
 fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     let saw_the_end = |x: &&HostPort| view.stayed_in_sync(x) || successor(view) == Some(*x);
-    if view.is_classic() || candidates.is_empty() || candidates.iter().any(saw_the_end) {
+    if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(saw_the_end) {
         return Vec::new();
     }
     let all_persist = candidates
@@ -241,7 +241,7 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
 /// The best of some candidates.
 pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Option<&'a HostPort> {
     narrow(&mut field, |x, _| successor(view) == Some(x));
-    if !view.is_classic() {
+    if !view.are_rules_off() {
         narrow(&mut field, |x, _| has_more_than_master(view, x));
         narrow(&mut field, |x, _| {
             !is_unrelated(view, &view.group.address) || !view.streams(x)
@@ -346,7 +346,7 @@ pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate
         Some(Loss::Unknown) => !snapshot.is_empty && !view.stayed_in_sync(candidate),
     };
     is_ahead
-        && !view.is_classic()
+        && !view.are_rules_off()
         && !snapshot.is_loading
         && !facts.has_crashed()
         && view.now.ms_since(facts.last_ok) < LATE_PROBE_MS
@@ -360,7 +360,7 @@ pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> 
         .snapshot(master)
         .and_then(|snapshot| snapshot.follows.as_ref());
     let follows_replica = followed.is_some_and(|other| view.group.replicas.contains_key(other));
-    if view.is_classic() || !follows_replica || follows_newer_decision(view, master) {
+    if view.are_rules_off() || !follows_replica || follows_newer_decision(view, master) {
         return false;
     }
     let Some(chosen) = &selection.chosen else {

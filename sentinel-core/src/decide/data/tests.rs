@@ -204,10 +204,10 @@ fn a_restarted_master_is_replaced_only_on_evidence() {
     ] {
         assert_eq!(World::new().master_restarts(fields), Some(expected), "{fields:?}");
     }
-    let mut classic = World::new();
-    classic.group.options.data_grace_ms = 0;
+    let mut rules_off = World::new();
+    rules_off.group.options.data_grace_ms = 0;
     assert_eq!(
-        classic.master_restarts(&[NO_HISTORY, "keys:0"]),
+        rules_off.master_restarts(&[NO_HISTORY, "keys:0"]),
         Some(Verdict::Keep)
     );
 }

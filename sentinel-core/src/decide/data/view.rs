@@ -256,7 +256,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Whether rules 1 to 4 are off: `data-grace` is 0, or the servers report no replication IDs.
-    pub(crate) fn is_classic(&self) -> bool {
+    pub(crate) fn are_rules_off(&self) -> bool {
         let has_no_id = |server| {
             self.last_snapshot(server)
                 .is_none_or(|snapshot| snapshot.id.is_empty())

@@ -94,10 +94,10 @@ impl EnableWaits {
             .collect();
         let connected = &watchers & &reports.connected;
         check_odown_quorum(known, group.options.odown_quorum, &connected, report)?;
-        let (expected, classic) = (still_expected(known, name, report), report.classic.len());
+        let (expected, redis_sentinel) = (still_expected(known, name, report), report.redis_sentinel.len());
         let unreachable = known.addresses(watchers.difference(&connected));
         let outsiders = outsiders(known, name, unreachable.iter().chain(&expected), now);
-        let all = watchers.len() + expected.len() + classic + outsiders.len();
+        let all = watchers.len() + expected.len() + redis_sentinel + outsiders.len();
         if connected.len().saturating_mul(2) <= all {
             if !outsiders.is_empty() {
                 return Err(quiet
@@ -109,7 +109,7 @@ impl EnableWaits {
                 connected: connected.len(),
                 unreachable,
                 expected,
-                classic,
+                redis_sentinel,
             });
         }
         let is_importing = |node: &&NodeId| {
@@ -278,13 +278,13 @@ fn check_odown_quorum(
 
 /// The expected sentinels that are neither members nor running as Redis Sentinels, so that none is counted twice.
 fn still_expected(known: &Knowledge, name: &MasterName, report: &MasterReport) -> Vec<HostPort> {
-    let is_classic = |expected: &Expected| {
+    let is_redis_sentinel = |expected: &Expected| {
         report
-            .classic
+            .redis_sentinel
             .iter()
             .any(|(id, address)| expected.is_met_by(id, address))
     };
     let expected = known.raft.state.membership.expected_for(name);
-    let missing = expected.filter(|expected| !known.has_arrived(expected) && !is_classic(expected));
+    let missing = expected.filter(|expected| !known.has_arrived(expected) && !is_redis_sentinel(expected));
     missing.map(|expected| expected.address.clone()).collect()
 }

@@ -36,7 +36,7 @@ pub(super) struct MasterReport {
     /// This node receives any other sentinel's hellos.
     pub(super) hears_anybody: bool,
     /// The Redis Sentinels that any member hears.
-    pub(super) classic: BTreeMap<SentinelId, HostPort>,
+    pub(super) redis_sentinel: BTreeMap<SentinelId, HostPort>,
     /// The members that receive their own hellos.
     pub(super) hear_themselves: BTreeSet<NodeId>,
 }
@@ -101,7 +101,7 @@ impl Reports {
             if counts {
                 report.has_outsider |= about.meets_unjoined;
                 report.hears_other_cluster |= about.hears_group;
-                report.classic.extend(about.classic.clone());
+                report.redis_sentinel.extend(about.redis_sentinel.clone());
             }
             report.hears_anybody |= is_own && about.hears_anybody;
             if about.hears_itself {

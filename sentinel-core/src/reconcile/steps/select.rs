@@ -209,7 +209,7 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
         && view
             .snapshot(replica)
             .is_some_and(|snapshot| !snapshot.is_written())
-        && !view.is_classic()
+        && !view.are_rules_off()
         && replicas().any(is_ahead);
     if is_overtaken {
         replace(cx, plan, promotion)
@@ -270,13 +270,13 @@ fn keep_or_replace(
     // A slow replica that has just reported the most data is still the best.
     let is_better = |other: &HostPort| {
         is_silent && !is_late_and_ahead(&view, replica, other)
-            || !view.is_classic()
+            || !view.are_rules_off()
                 && view.snapshot(replica).is_some()
                 && view.loss(replica, other) != Loss::None
     };
     let is_held_with_more = |r: &Refusal| r.reason == Awaiting && trails(&view, replica, &r.replica);
     // The promotion would be bound to no process, and nobody has seen this one's data.
-    let is_unknown = is_silent && cx.work.candidates.run_id(replica).is_none() && !view.is_classic();
+    let is_unknown = is_silent && cx.work.candidates.run_id(replica).is_none() && !view.are_rules_off();
     match &selection.chosen {
         Some(best) if best != replica && is_better(best) => replace(cx, plan, promotion),
         None if selection.refused.iter().any(is_held_with_more) => {
