@@ -17,7 +17,7 @@ use crate::commit::{FOR_MERGE, State};
 
 /// What stands in the way of every order, repair and failover of one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standstill {
+pub enum DisabledReason {
     /// This node is in no group of sentinels.
     Unjoined,
     /// Its group was dissolved for that one.
@@ -34,23 +34,23 @@ pub enum Standstill {
 
 /// Why nothing may be done about this name; `None` = it may.
 #[must_use]
-pub fn standstill(state: &State, master: &MasterName) -> Option<Standstill> {
+pub fn disabled_reason(state: &State, master: &MasterName) -> Option<DisabledReason> {
     if state.may_act(master) {
         return None;
     }
     let membership = &state.membership;
     let suspended = membership.suspended.get(master);
     Some(match (membership.dissolved, suspended) {
-        _ if state.is_unjoined() => Standstill::Unjoined,
-        (Some(into), _) => Standstill::Dissolved(into),
-        (None, Some(&BY_OPERATOR)) => Standstill::Paused,
-        (None, Some(&FOR_MERGE)) => Standstill::Merging,
-        (None, Some(other)) => Standstill::Suspended(*other),
-        (None, None) => Standstill::NotEnabled,
+        _ if state.is_unjoined() => DisabledReason::Unjoined,
+        (Some(into), _) => DisabledReason::Dissolved(into),
+        (None, Some(&BY_OPERATOR)) => DisabledReason::Paused,
+        (None, Some(&FOR_MERGE)) => DisabledReason::Merging,
+        (None, Some(other)) => DisabledReason::Suspended(*other),
+        (None, None) => DisabledReason::NotEnabled,
     })
 }
 
-impl fmt::Display for Standstill {
+impl fmt::Display for DisabledReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unjoined => f.write_str(
@@ -92,7 +92,7 @@ mod tests {
                 membership: Arc::new(membership),
                 ..State::default()
             };
-            let why = standstill(&state, &name());
+            let why = disabled_reason(&state, &name());
             assert_eq!(why.is_none(), state.may_act(&name()), "{:?}", state.membership);
             reasons.extend(why);
             assert!(why.is_none_or(|why| !why.to_string().is_empty()));
@@ -109,6 +109,6 @@ mod tests {
             ..State::default()
         };
         assert!(!state.may_act(&name()));
-        assert_eq!(standstill(&state, &name()), Some(Standstill::Paused));
+        assert_eq!(disabled_reason(&state, &name()), Some(DisabledReason::Paused));
     }
 }

@@ -6,7 +6,7 @@ use sentinel_proto::peer::JoinRefusal;
 use sentinel_proto::types::HostPort;
 
 use super::recovery::NO_MAJORITY_REMEDY;
-use crate::commit::disabled::Standstill;
+use crate::commit::disabled::DisabledReason;
 use crate::commit::{BY_OPERATOR, FOR_MERGE};
 use crate::observe::infrastructure::Trouble;
 
@@ -237,7 +237,7 @@ impl fmt::Display for Reason {
             Self::UnjoinedNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
             Self::Quiet => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
             Self::Suspended { other: BY_OPERATOR } => f.write_str("paused by an operator: run SENTINEL RESUME <name> to end the pause"),
-            Self::Suspended { other: FOR_MERGE } => Standstill::Merging.fmt(f),
+            Self::Suspended { other: FOR_MERGE } => DisabledReason::Merging.fmt(f),
             Self::Suspended { other } => write!(
                 f,
                 "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME <name>"

@@ -5,7 +5,7 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 use smol_str::SmolStr;
 
-use crate::commit::disabled::Standstill;
+use crate::commit::disabled::DisabledReason;
 use crate::commit::{Group, Phase, Plan, State};
 use crate::time::MonoTime;
 
@@ -342,7 +342,7 @@ pub enum NoChoice {
     NoSuchMaster,
     /// Nothing may be done about the master now.
     #[error("{0}")]
-    Standstill(Standstill),
+    DisabledReason(DisabledReason),
     /// Nobody leads the sentinels.
     #[error("no Raft leader is known")]
     NoRaftLeader,

@@ -4,7 +4,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use super::why::{Explanation, Obstacle, Stage};
 use crate::commit::RefusalReason;
-use crate::commit::disabled::Standstill;
+use crate::commit::disabled::DisabledReason;
 use crate::decide::groups::Hold;
 use crate::decide::quorum::sync::Level;
 use crate::model::durability::Blocker;
@@ -60,11 +60,11 @@ impl Obstacle {
                 Hold::Backoff => "backoff",
                 Hold::Unproven(_) => "sync-unproven",
                 Hold::NoMajority => "no-majority",
-                Hold::NotEnabled(Standstill::Unjoined) => "lone",
-                Hold::NotEnabled(Standstill::Dissolved(_) | Standstill::Merging) => "dissolved",
-                Hold::NotEnabled(Standstill::NotEnabled) => "not-settled",
-                Hold::NotEnabled(Standstill::Suspended(_)) => "suspended",
-                Hold::NotEnabled(Standstill::Paused) => "paused",
+                Hold::NotEnabled(DisabledReason::Unjoined) => "lone",
+                Hold::NotEnabled(DisabledReason::Dissolved(_) | DisabledReason::Merging) => "dissolved",
+                Hold::NotEnabled(DisabledReason::NotEnabled) => "not-settled",
+                Hold::NotEnabled(DisabledReason::Suspended(_)) => "suspended",
+                Hold::NotEnabled(DisabledReason::Paused) => "paused",
                 Hold::Awaiting(_) | Hold::AwaitingElsewhere => "awaiting-data",
                 Hold::NotEnabled(_) => "another-master",
                 Hold::ServesAgain => "serves-again",
@@ -129,7 +129,7 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
         Hold::Reports | Hold::ServesAgain => "wait a moment".to_owned(),
         Hold::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
         Hold::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
-        Hold::NotEnabled(why) => remedy_of_standstill(*why, master),
+        Hold::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
         Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
             "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
              waiting with SENTINEL SET {master} data-grace 0"
@@ -156,18 +156,20 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
     }
 }
 
-fn remedy_of_standstill(why: Standstill, master: &MasterName) -> String {
+fn remedy_of_disabled_reason(why: DisabledReason, master: &MasterName) -> String {
     match why {
-        Standstill::Unjoined => {
+        DisabledReason::Unjoined => {
             "start the other sentinels, or run SENTINEL RAFT FOUND if there are none. If they are running, \
          'sentinel-node members' shows why this one has not joined"
                 .to_owned()
         }
-        Standstill::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
-        Standstill::Merging => "wait a moment".to_owned(),
-        Standstill::NotEnabled => "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned(),
-        Standstill::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
-        Standstill::Suspended(_) => format!(
+        DisabledReason::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
+        DisabledReason::Merging => "wait a moment".to_owned(),
+        DisabledReason::NotEnabled => {
+            "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned()
+        }
+        DisabledReason::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
+        DisabledReason::Suspended(_) => format!(
             "stop one of the two clusters. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME {master}"
         ),
     }

@@ -15,7 +15,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use super::server_notes::{Remark, remarks};
-use crate::commit::disabled::standstill;
+use crate::commit::disabled::disabled_reason;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
@@ -114,7 +114,7 @@ impl Obstacle {
     /// What the committed state alone puts in the way of a failover.
     #[must_use]
     pub fn committed(state: &crate::commit::State, group: &Group, wall: WallTime) -> Option<Self> {
-        standstill(state, &group.name)
+        disabled_reason(state, &group.name)
             .map(Hold::NotEnabled)
             .or((!group.options.auto_failover).then_some(Hold::ByHand))
             .or(group.downtime(&group.address, wall).map(|_| Hold::MasterRests))

@@ -10,7 +10,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
 use super::context::Context;
 use super::steps::select;
-use crate::commit::disabled::standstill;
+use crate::commit::disabled::disabled_reason;
 use crate::commit::{Command, PlanCause, State};
 use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
@@ -34,8 +34,8 @@ pub(super) struct Question {
 /// Why none may be begun.
 pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
     let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
-    if let Some(why) = standstill(state, master) {
-        return Err(NoChoice::Standstill(why));
+    if let Some(why) = disabled_reason(state, master) {
+        return Err(NoChoice::DisabledReason(why));
     }
     match group.plan {
         Some(_) => Err(NoChoice::PlanOpen),

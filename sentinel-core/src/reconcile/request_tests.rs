@@ -141,7 +141,7 @@ fn while_nothing_may_be_done_the_answer_is_the_reason() {
         let mut state = state(&[2]);
         change(Arc::make_mut(&mut state.membership));
         match check(&state, &name()) {
-            Err(why @ NoChoice::Standstill(_)) => assert!(why.to_string().contains(text), "{why}"),
+            Err(why @ NoChoice::DisabledReason(_)) => assert!(why.to_string().contains(text), "{why}"),
             other => panic!("{text}: {other:?}"),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::commit::disabled::{BY_OPERATOR, Standstill};
+use sentinel_core::commit::disabled::{BY_OPERATOR, DisabledReason};
 use sentinel_core::decide::groups::Hold;
 use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot};
 use sentinel_core::operators::Obstacle;
@@ -84,9 +84,10 @@ pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: 
         .and_then(|name| name.reason.as_ref())
         .or(snapshot.reason.as_ref());
     match (obstacle, reason) {
-        (Obstacle::Held(Hold::NotEnabled(Standstill::Unjoined | Standstill::NotEnabled)), Some(reason)) => {
-            reason.clone()
-        }
+        (
+            Obstacle::Held(Hold::NotEnabled(DisabledReason::Unjoined | DisabledReason::NotEnabled)),
+            Some(reason),
+        ) => reason.clone(),
         _ => obstacle.remedy(master),
     }
 }

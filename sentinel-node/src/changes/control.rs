@@ -36,7 +36,7 @@ impl From<NoChoice> for ControlError {
     fn from(why: NoChoice) -> Self {
         match why {
             NoChoice::NoSuchMaster => Self::Rejected(Rejection::NoSuchMaster),
-            NoChoice::Standstill(_) | NoChoice::NoRaftLeader => Self::NoMajority(why.to_string()),
+            NoChoice::DisabledReason(_) | NoChoice::NoRaftLeader => Self::NoMajority(why.to_string()),
             NoChoice::PlanOpen => Self::InProgress,
             NoChoice::NoGoodReplica => Self::NoGoodReplica,
             NoChoice::NotWatched

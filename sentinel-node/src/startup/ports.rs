@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use actix::Recipient;
 use futures::FutureExt as _;
-use sentinel_core::commit::disabled::standstill;
+use sentinel_core::commit::disabled::disabled_reason;
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::operation::{
     Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
@@ -112,7 +112,7 @@ pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
                 async move {
                     backing.confirm().await?;
                     // What this node has applied since it asked counts.
-                    standstill(&backing.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
+                    disabled_reason(&backing.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
                 }
                 .boxed()
             };
@@ -167,7 +167,7 @@ async fn permit(backing: Backing, guard: Guard, clock: SharedClock) -> Result<()
         return Err("the command expired".to_owned());
     }
     let state = backing.state();
-    match standstill(&state, &guard.master) {
+    match disabled_reason(&state, &guard.master) {
         Some(why) => Err(why.to_string()),
         None if guard.permits(&state) => Ok(()),
         None => Err("the failover is no longer current".to_owned()),

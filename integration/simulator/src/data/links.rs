@@ -1,7 +1,7 @@
 //! The links of nodes to servers, as the shell keeps them: one that probes, and one that carries operations, one after the other.
 //! Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
 
-use sentinel_core::commit::disabled::standstill;
+use sentinel_core::commit::disabled::disabled_reason;
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer, ScriptKill};
 use sentinel_core::operation::{Guard, Operation, OperationResult};
@@ -248,7 +248,7 @@ impl World {
     }
 
     pub(crate) fn kill_script(&mut self, node: usize, instance: usize) {
-        let allowed = self.authority(node) && standstill(self.log.last(), &self.master).is_none();
+        let allowed = self.authority(node) && disabled_reason(self.log.last(), &self.master).is_none();
         if allowed {
             let guard = self.no_plan_guard();
             let sending = Box::new(Sent {

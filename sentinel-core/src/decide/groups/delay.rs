@@ -4,7 +4,7 @@ use std::fmt;
 
 use sentinel_proto::types::HostPort;
 
-use crate::commit::disabled::Standstill;
+use crate::commit::disabled::DisabledReason;
 use crate::time::MonoTime;
 
 /// Why an objectively down master is not failed over now.
@@ -21,7 +21,7 @@ pub enum Hold {
     /// Not in touch with a Raft majority.
     NoMajority,
     /// The sentinels may not act on this name.
-    NotEnabled(Standstill),
+    NotEnabled(DisabledReason),
     /// These servers are away, and may come back with more than any candidate holds (`data-grace`).
     Awaiting(Vec<HostPort>),
     /// Another sentinel, which sees a candidate where this one sees none, holds it: for what is away, or for a witness.

@@ -9,7 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 use super::connecting_replicas::{is_attaching, is_dialling, is_waking};
 use super::evaluate::set_hold;
 use super::reporting::{announce, evidence};
-use crate::commit::disabled::standstill;
+use crate::commit::disabled::disabled_reason;
 use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
 use crate::decide::data::GroupView;
 use crate::decide::data::protection::promoted_by_redis_sentinel;
@@ -119,7 +119,7 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
                 crate::decide::data::sync::can_restore_master(&observations.view(group, now, wall), ledger)
             })
     };
-    match standstill(&core.state, &group.name) {
+    match disabled_reason(&core.state, &group.name) {
         Some(why) => Some(Some(Hold::NotEnabled(why))),
         None if group.plan.is_some() => Some(None),
         None if !group.options.auto_failover && !restores() => Some(Some(Hold::ByHand)),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::commit::Group;
-use crate::commit::disabled::Standstill;
+use crate::commit::disabled::DisabledReason;
 use crate::commit::{Membership, Outcome, PlanCause, Rejection};
 use crate::fixture::{every_membership, watched_by};
 
@@ -73,7 +73,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
                 assert_eq!(apply(&mut state, 6, command).0, Outcome::Done);
             }
             let observations = &world.core.groups()[&name()];
-            let why = crate::commit::disabled::standstill(&world.state, &name());
+            let why = crate::commit::disabled::disabled_reason(&world.state, &name());
             if observations.odown.since().is_some() {
                 assert_eq!(
                     observations.hold,
@@ -172,7 +172,10 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
     (0..5).for_each(|_| world.pass(1_000));
     assert!(world.opened().is_empty());
     let observations = &world.core.groups()[&name()];
-    assert_eq!(observations.hold, Some(Hold::NotEnabled(Standstill::Unjoined)));
+    assert_eq!(
+        observations.hold,
+        Some(Hold::NotEnabled(DisabledReason::Unjoined))
+    );
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 1/1"]);
 }
 
@@ -182,7 +185,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
     Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.everybody_sees_it_down();
     let hold = |world: &World| world.core.groups()[&name()].hold.clone();
-    assert_eq!(hold(&world), Some(Hold::NotEnabled(Standstill::NotEnabled)));
+    assert_eq!(hold(&world), Some(Hold::NotEnabled(DisabledReason::NotEnabled)));
     apply(&mut world.state, 6, &Command::EnableFailover { master: name() });
     let mut follower = World::new();
     follower.input(GroupsInput::Raft {
@@ -209,7 +212,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
     };
     apply(&mut world.state, 8, &suspend);
     world.adopt();
-    assert_eq!(hold(&world), Some(Hold::NotEnabled(Standstill::Suspended(9))));
+    assert_eq!(hold(&world), Some(Hold::NotEnabled(DisabledReason::Suspended(9))));
     apply(&mut world.state, 9, &Command::Resume { master: name() });
     world.adopt();
     assert_eq!(hold(&world), None);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::commit::RefusalReason;
-use crate::commit::disabled::Standstill;
+use crate::commit::disabled::DisabledReason;
 use crate::operators::{Explanation, Obstacle, Stage};
 
 impl World {
@@ -225,11 +225,11 @@ fn what_ends_by_itself_says_when() {
 #[test]
 fn every_standstill_has_a_name_and_a_remedy() {
     let all = [
-        Standstill::Unjoined,
-        Standstill::Dissolved(1),
-        Standstill::NotEnabled,
-        Standstill::Suspended(1),
-        Standstill::Paused,
+        DisabledReason::Unjoined,
+        DisabledReason::Dissolved(1),
+        DisabledReason::NotEnabled,
+        DisabledReason::Suspended(1),
+        DisabledReason::Paused,
     ];
     let named: BTreeSet<&str> = all.map(|why| Obstacle::Held(Hold::NotEnabled(why)).name()).into();
     assert_eq!(named.len(), all.len());
