@@ -112,16 +112,16 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
 
 /// `None` until the replica has reported its role to a leader that inherited the plan.
 fn may_be_promoted(cx: &Context<'_>, promotion: &Promotion) -> Option<bool> {
-    let tenure = &cx.work.tenure;
-    if tenure.has_sent() || promotion.is_promoted() {
+    let term = &cx.work.term;
+    if term.has_sent() || promotion.is_promoted() {
         return Some(true);
     }
-    if tenure.origin == Origin::Own {
+    if term.origin == Origin::Own {
         return Some(false);
     }
     // A predecessor's command would have been executed by then.
     let report = cx.facts(&promotion.replica)?.report.as_ref();
-    Some(report.filter(|report| report.at > tenure.started)?.role == ReportedRole::Master)
+    Some(report.filter(|report| report.at > term.started)?.role == ReportedRole::Master)
 }
 
 /// Whether the old master serves, in the process that the log has recorded.

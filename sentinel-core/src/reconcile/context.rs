@@ -236,16 +236,16 @@ impl<'a> Context<'a> {
     /// Closes the connections on which a command could still reach a server late: this node's own after a lost reply, and
     /// those of the previous failover leader.
     pub(super) fn cancel_late_commands(&mut self, plan: &Plan, server: &HostPort) -> Flow {
-        let (node, tenure) = (self.node, &self.work.tenure);
+        let (node, term) = (self.node, &self.work.term);
         let myid = |of| node.state.members.get(&of).map(|member| member.myid.clone());
         let previous = plan
             .previous_executor
-            .filter(|previous| *previous != node.me && !tenure.fenced.contains(server));
-        let of = if let Some(own) = myid(node.me).filter(|_| tenure.unanswered.contains(server)) {
+            .filter(|previous| *previous != node.me && !term.fenced.contains(server));
+        let of = if let Some(own) = myid(node.me).filter(|_| term.unanswered.contains(server)) {
             own
         } else if let Some(previous) = previous.and_then(myid) {
             // Its last lease must expire first, or its command could arrive on a new connection.
-            self.not_before(Some(tenure.started.plus(PERMITS_LAST_MS)))?;
+            self.not_before(Some(term.started.plus(PERMITS_LAST_MS)))?;
             previous
         } else {
             return Ok(());
@@ -290,7 +290,7 @@ impl<'a> Context<'a> {
                 loss_bound_bytes: None,
             },
         ) {
-            self.work.tenure.closing = Some(outcome);
+            self.work.term.closing = Some(outcome);
         }
     }
 

@@ -97,7 +97,7 @@ enum Claim {
 
 impl Strategy for Coordinated {
     fn start(cx: &Context<'_>, promotion: Promotion) -> Self {
-        let stage = match cx.work.tenure.may_have_begun() {
+        let stage = match cx.work.term.may_have_begun() {
             true => Stage::Unknown { was_refused: false },
             false => Stage::Ready,
         };
@@ -199,7 +199,7 @@ impl Coordinated {
     /// Complete when the replica counts as promoted, or this node must promote it.
     fn hand_over(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
         let (master, replica) = (&plan.old_address, &self.promotion.replica.clone());
-        let spent_ms = cx.now.ms_since(cx.work.tenure.started);
+        let spent_ms = cx.now.ms_since(cx.work.term.started);
         let left_ms = cx.group.options.failover_timeout_ms.saturating_sub(spent_ms);
         let next = self.next(cx, plan, left_ms);
         if next == Next::FallBack {
@@ -220,7 +220,7 @@ impl Coordinated {
                 if matches!(self.stage, Stage::Demoted { .. }) {
                     (self.stage, self.revocation.may_be_demoted) = (Stage::Fallback, true);
                 }
-                if self.revocation.may_be_demoted || cx.work.tenure.unanswered.contains(replica) {
+                if self.revocation.may_be_demoted || cx.work.term.unanswered.contains(replica) {
                     return Err(Stop::Abort(outcome));
                 }
                 cx.close(plan, outcome);

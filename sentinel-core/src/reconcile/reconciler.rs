@@ -11,7 +11,7 @@ use super::forced::Forced;
 use super::procedure::Failover;
 use super::steps::{hold, select};
 use super::sync::SyncFailover;
-use super::work::{Tenure, Work};
+use super::work::{LeaderTerm, Work};
 use super::{repair, request, take_over};
 use crate::commit::{Group, Phase, Plan, PlanCause};
 use crate::decide::groups::proposal::Proposing;
@@ -118,7 +118,7 @@ impl Executor {
         act(&mut cx, procedure);
         hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
-        let executing = plan.map(|plan| executing(plan, &cx.work.tenure));
+        let executing = plan.map(|plan| executing(plan, &cx.work.term));
         if executing != cx.observations.own_plan.executing {
             cx.effects.push(GroupsEffect::Changed(name.clone()));
         }
@@ -262,10 +262,10 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
 /// Steps the procedure for a plan that this node leads.
 fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>>) {
     let is_switched = matches!(plan.phase, Phase::Switched { .. });
-    let is_new = procedure.is_none() || cx.work.tenure.of != (plan.failover_epoch, plan.executor_generation);
+    let is_new = procedure.is_none() || cx.work.term.of != (plan.failover_epoch, plan.executor_generation);
     if is_new {
         *procedure = None;
-        cx.work.tenure = Tenure::new(cx, plan);
+        cx.work.term = LeaderTerm::new(cx, plan);
         cx.work.expects_plan = false;
         cx.work.repairs.attempts.clear();
     }
@@ -273,7 +273,7 @@ fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>
     let has_crashed = is_new && !is_switched && cx.crash_if_armed(Crash::AfterOpen)
         || matches!(plan.phase, Phase::Chosen { .. }) && cx.crash_if_armed(Crash::AfterChoose)
         || is_switched && cx.crash_if_armed(Crash::AfterSwitch);
-    match cx.work.tenure.closing.clone() {
+    match cx.work.term.closing.clone() {
         _ if has_crashed => {}
         Some(outcome) if !is_switched => cx.close(plan, outcome),
         _ => procedure.step(cx, plan, Input::Evaluate),
@@ -296,8 +296,8 @@ fn route(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>, reply: &R
     // If the server refuses to list or kill connections, only the guard protects it.
     let is_cut =
         matches!(reply.command.operation, Operation::CutConnections { .. }) && reply.result.is_answer();
-    if is_cut && !cx.work.tenure.unanswered.remove(reply.server) {
-        cx.work.tenure.fenced.insert(reply.server.clone());
+    if is_cut && !cx.work.term.unanswered.remove(reply.server) {
+        cx.work.term.fenced.insert(reply.server.clone());
     }
     repair::take(cx, reply);
     if let Some((procedure, plan)) = procedure.as_mut().zip(cx.group.plan.as_deref()) {
@@ -334,11 +334,11 @@ fn expire_commands(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>)
 }
 
 /// The `failover-state` and flags that Redis Sentinel would show.
-fn executing(plan: &Plan, tenure: &Tenure) -> Executing {
+fn executing(plan: &Plan, term: &LeaderTerm) -> Executing {
     Executing {
         state: match plan.phase {
             Phase::Opened => "select_slave",
-            Phase::Chosen { .. } if tenure.has_sent() => "wait_promotion",
+            Phase::Chosen { .. } if term.has_sent() => "wait_promotion",
             Phase::Chosen { .. } => "send_slaveof_noone",
             Phase::Switched { .. } => "reconf_slaves",
         },

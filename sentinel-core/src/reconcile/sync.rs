@@ -135,7 +135,7 @@ impl SyncFailover {
         let waits = matches!(self.state, State::Starting)
             && !accepts_loss(plan)
             && receipts(cx).is_empty()
-            && cx.now.ms_since(cx.work.tenure.started) < cx.allow(silence_ms(cx.group.options.down_after_ms))
+            && cx.now.ms_since(cx.work.term.started) < cx.allow(silence_ms(cx.group.options.down_after_ms))
             && ledger
                 .replicas
                 .keys()
@@ -239,7 +239,7 @@ impl SyncFailover {
         let chosen = receipts(cx).iter().find(|(server, receipt)| {
             !self.failed.contains(*server) && ledger.may_promote(plan.failover_epoch, server, receipt)
         });
-        let age_ms = cx.now.ms_since(self.waited_at.unwrap_or(cx.work.tenure.started));
+        let age_ms = cx.now.ms_since(self.waited_at.unwrap_or(cx.work.term.started));
         if let Some((server, receipt)) = chosen.map(|(server, receipt)| (server.clone(), receipt.clone())) {
             if is_due(cx, &server)
                 && cx.change_role(&server, RoleChange::PromoteParked(&receipt), None)

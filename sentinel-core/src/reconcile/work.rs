@@ -30,7 +30,7 @@ pub(super) struct Work {
     pub(super) seen: Option<Box<SeenPlan>>,
     pub(super) candidates: Candidates,
     /// Meaningful while a procedure runs.
-    pub(super) tenure: Tenure,
+    pub(super) term: LeaderTerm,
     pub(super) hold: Option<Box<super::steps::hold::Hold>>,
     pub(super) inquiry: Option<Inquiry>,
     pub(super) questions: Vec<Question>,
@@ -83,7 +83,7 @@ impl Work {
 
 /// This node's time as the failover leader of one generation of a plan.
 #[derive(Debug, Default)]
-pub(super) struct Tenure {
+pub(super) struct LeaderTerm {
     /// The failover epoch and the generation.
     pub(super) of: (u64, u32),
     /// `failover-timeout` counts from here.
@@ -122,7 +122,7 @@ pub(super) enum Sent {
     ByThisNode,
 }
 
-impl Tenure {
+impl LeaderTerm {
     pub(super) fn new(cx: &Context<'_>, plan: &Plan) -> Self {
         let (is_resumed, opened) = (is_resumed(cx, plan), witnessed_opening(cx, plan));
         let is_first_leader = plan.executor_generation <= 1;

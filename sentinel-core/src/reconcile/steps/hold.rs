@@ -27,11 +27,11 @@ impl Hold {
 /// Complete when the proxies have drained, or have had their time.
 pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
     // A predecessor may have paused writes already.
-    if !cx.work.tenure.is_inherited {
+    if !cx.work.term.is_inherited {
         let grace_ms = GRACE_MS.min(cx.group.options.failover_timeout_ms / 10);
-        cx.not_before(Some(cx.work.tenure.started.plus(grace_ms)))?;
+        cx.not_before(Some(cx.work.term.started.plus(grace_ms)))?;
     }
-    let (failover_epoch, _) = cx.work.tenure.of;
+    let (failover_epoch, _) = cx.work.term.of;
     if cx
         .work
         .hold

@@ -116,7 +116,7 @@ impl Promotion {
 
     /// For the first choice of a tenure, on which a predecessor may have acted.
     pub(crate) fn first(cx: &Context<'_>, replica: &HostPort) -> Self {
-        let status = if cx.work.tenure.may_have_begun() {
+        let status = if cx.work.term.may_have_begun() {
             Status::Unknown
         } else {
             Status::Replica
@@ -148,7 +148,7 @@ impl Promotion {
 
     /// Grants all of `failover-timeout` again.
     pub(crate) fn restart_clock(&mut self, cx: &mut Context<'_>) {
-        (cx.work.tenure.started, self.backoff) = (cx.now, Backoff::default());
+        (cx.work.term.started, self.backoff) = (cx.now, Backoff::default());
     }
 
     /// Continues after a rollback was given up.
@@ -159,7 +159,7 @@ impl Promotion {
 
     /// No promotion can still take effect. A promoted server has a new replication ID, so it looks unrelated for a moment.
     fn is_untouched(&self, cx: &Context<'_>) -> bool {
-        self.status == Status::Replica || cx.work.tenure.origin == Origin::Own && !cx.work.tenure.has_sent()
+        self.status == Status::Replica || cx.work.term.origin == Origin::Own && !cx.work.term.has_sent()
     }
 
     /// Takes the monitor's report. If a promotion is expected, this is how a successor finds one that is done.
@@ -194,7 +194,7 @@ impl Promotion {
 
     /// Complete if the replica is still worth promoting, and may be sent a command. Otherwise replaces it, or aborts.
     pub(crate) fn check(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
-        let (facts, started) = (cx.facts(&self.replica), cx.work.tenure.started);
+        let (facts, started) = (cx.facts(&self.replica), cx.work.term.started);
         let is_master = facts.and_then(InstanceFacts::role) == Some(ReportedRole::Master);
         if is_master
             && facts.is_some_and(|f| {
@@ -273,7 +273,7 @@ impl Promotion {
             && !operation.is_read()
             && !matches!(operation, Operation::CutConnections { .. })
         {
-            cx.work.tenure.unanswered.insert(reply.server.clone());
+            cx.work.term.unanswered.insert(reply.server.clone());
         }
         match (operation, result) {
             (Operation::ReadAll, _) => {}
@@ -355,7 +355,7 @@ impl Promotion {
 
 /// Publishes `+failover-state-wait-promotion`, once per tenure.
 pub(crate) fn announce(cx: &mut Context<'_>, replica: &HostPort) {
-    if std::mem::replace(&mut cx.work.tenure.sent, Sent::ByThisNode) != Sent::ByThisNode {
+    if std::mem::replace(&mut cx.work.term.sent, Sent::ByThisNode) != Sent::ByThisNode {
         cx.publish(EventName::FailoverStateWaitPromotion, replica);
     }
 }

@@ -80,7 +80,7 @@ fn deadline(cx: &Context<'_>, catch_up: &CatchUp, share: u64) -> MonoTime {
 impl Revocation {
     pub(crate) fn new(cx: &Context<'_>) -> Self {
         Self {
-            pause: Pause::after(cx.work.tenure.origin),
+            pause: Pause::after(cx.work.term.origin),
             ..Self::default()
         }
     }
@@ -124,7 +124,7 @@ impl Revocation {
     pub(crate) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow {
         let (master, is_promoted) = (&plan.old_address, promotion.is_promoted());
         let is_reachable = cx.may_serve(master);
-        if is_reachable && cx.work.tenure.unanswered.contains(master) {
+        if is_reachable && cx.work.term.unanswered.contains(master) {
             return cx.cancel_late_commands(plan, master);
         }
         let catch_up = match &self.stage {

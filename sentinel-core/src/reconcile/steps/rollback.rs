@@ -65,7 +65,7 @@ fn restore_master(
     }
     let master = Some(&plan.old_address).filter(|master| cx.may_answer(master));
     let mut servers = master.into_iter().chain([&promotion.replica]);
-    if let Some(server) = servers.find(|server| cx.work.tenure.unanswered.contains(*server)) {
+    if let Some(server) = servers.find(|server| cx.work.term.unanswered.contains(*server)) {
         if promotion.backoff.not_before <= Some(cx.now) {
             cx.cancel_late_commands(plan, server)?;
         }

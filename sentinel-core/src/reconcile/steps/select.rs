@@ -127,14 +127,14 @@ pub(crate) fn update_facts(
 
 /// Returns whether a choice was proposed.
 fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> bool {
-    let (started, replaced) = (cx.work.tenure.started, failed.map(|promotion| &promotion.replica));
+    let (started, replaced) = (cx.work.term.started, failed.map(|promotion| &promotion.replica));
     let failures: Vec<HostPort> = plan.failed.iter().chain(replaced).cloned().collect();
     let mut selection = cx.select(&failures, started);
     // The log distinguishes replicas that were never sent a promotion: if one of those becomes a master, it was promoted manually.
     let is_own =
         plan.executor_generation <= 1 && cx.observations.own_plan.proposed == Some(plan.failover_epoch);
     let untouched = replaced
-        .filter(|_| is_own && !cx.work.tenure.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
+        .filter(|_| is_own && !cx.work.term.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
     for Refusal { replica, reason } in &mut selection.refused {
         let was_untouched = plan.failed.contains(replica) && !plan.may_have_sent(replica);
         if *reason == RefusalReason::PromotionFailed && (was_untouched || untouched == Some(replica)) {
@@ -179,7 +179,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
 /// An inherited choice never stands: the old master may have served while nobody led the plan.
 fn choice_stands(cx: &Context<'_>, plan: &Plan) -> bool {
     let chosen = plan.timeline.iter().rfind(|(step, _)| *step == Step::Chosen);
-    chosen.is_some_and(|(_, at)| cx.wall.0.abs_diff(at.0) <= CHOICE_STANDS_MS) && !cx.work.tenure.is_inherited
+    chosen.is_some_and(|(_, at)| cx.wall.0.abs_diff(at.0) <= CHOICE_STANDS_MS) && !cx.work.term.is_inherited
 }
 
 /// Replaces a promoted replica that no client has written to, if the old master has meanwhile given more to another replica and
@@ -225,7 +225,7 @@ fn needs_new_plan(cx: &Context<'_>, plan: &Plan, replica: &HostPort) -> bool {
     !plan.refused.iter().any(is_awaited)
         && !cx.view().is_recorded_process(replica)
         && cx
-            .select(&plan.failed, cx.work.tenure.started)
+            .select(&plan.failed, cx.work.term.started)
             .refused
             .iter()
             .any(is_awaited)
@@ -234,7 +234,7 @@ fn needs_new_plan(cx: &Context<'_>, plan: &Plan, replica: &HostPort) -> bool {
 /// Compares a replica that was not sent anything with the others again. The master may have given one of them more since the choice.
 pub(super) fn reselect(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow {
     use RefusalReason::{Blank, ForeignLineage, ForeignMaster, NotAReplica, PriorityZero};
-    let (replica, started) = (&promotion.replica, cx.work.tenure.started);
+    let (replica, started) = (&promotion.replica, cx.work.term.started);
     if needs_new_plan(cx, plan, replica) {
         return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
     }
