@@ -90,7 +90,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
             master: master.clone(),
             config_epoch: 0,
             failover_epoch,
-            executor: node,
+            failover_leader: node,
             cause: PlanCause::Forced,
             evidence: vec![EvidenceNote {
                 observer: SentinelId::from_bytes([7; 20]),
@@ -104,14 +104,14 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
         Command::Reassign {
             master: master.clone(),
             failover_epoch,
-            executor_generation: 1,
-            executor: node,
+            leader_generation: 1,
+            failover_leader: node,
             at,
         },
         Command::Choose {
             master: master.clone(),
             failover_epoch,
-            executor_generation: 2,
+            leader_generation: 2,
             replica: b.clone(),
             failed: Some(a.clone()),
             refused,

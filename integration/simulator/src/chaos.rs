@@ -314,7 +314,7 @@ impl Node {
                 master: master.clone(),
                 config_epoch: group.config_epoch,
                 failover_epoch,
-                executor: self.storage.disk.raft_id,
+                failover_leader: self.storage.disk.raft_id,
                 cause: PlanCause::Forced,
                 evidence: Vec::new(),
                 before: Vec::new(),

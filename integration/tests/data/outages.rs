@@ -287,26 +287,29 @@ fn a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted() {
         let (old, replicas) = filled(cluster)?;
         let (chosen, full) = (replicas[0], replicas[1]);
         tell(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
-        let executor = cluster.raft_leader()?;
+        let failover_leader = cluster.raft_leader()?;
         wait_for("the executor knows of that priority", PATIENCE, || {
             let known = cluster
-                .node(executor)?
+                .node(failover_leader)?
                 .command(&["SENTINEL", "REPLICAS", GROUP])?;
             let mut known = known.array()?.iter().filter_map(|replica| replica.pairs().ok());
             ensure!(known.any(|replica| replica["slave-priority"] == "1"));
             Ok(())
         })?;
         // Without a majority nobody takes the failover over.
-        let away = (executor + 1) % 3;
+        let away = (failover_leader + 1) % 3;
         cluster.node_mut(away)?.process()?.kill9()?;
         let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-choose"];
-        ensure!(cluster.node(executor)?.command(&arm)?.is_ok());
+        ensure!(cluster.node(failover_leader)?.command(&arm)?.is_ok());
         kill(cluster, old)?;
-        cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+        cluster
+            .node_mut(failover_leader)?
+            .process()?
+            .wait_exit(PATIENCE)?;
         kill(cluster, chosen)?;
         remove_snapshot(cluster, chosen)?;
         cluster.server_at_mut(chosen)?.restart()?;
-        cluster.start_sentinels(&[away, executor])?;
+        cluster.start_sentinels(&[away, failover_leader])?;
         let new = cluster.wait_new_master(old, PATIENCE)?;
         ensure!(new == full, "the empty one was promoted");
         holds(cluster, chosen, KEYS)

@@ -24,7 +24,7 @@ enum Fault {
     /// It is stopped once writes are paused.
     TargetStops,
     /// The executor is killed once writes are paused.
-    ExecutorDies,
+    FailoverLeaderDies,
 }
 
 struct Case {
@@ -59,7 +59,7 @@ fn cases(coordinated: bool) -> [Case; 6] {
         ),
         case("target refuses", "", Fault::TargetRefuses, !coordinated),
         case("target stops", "", Fault::TargetStops, false),
-        case("executor dies", "", Fault::ExecutorDies, false),
+        case("executor dies", "", Fault::FailoverLeaderDies, false),
     ]
 }
 
@@ -132,7 +132,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         refuse(cluster, target, true)?;
     }
     // Every second time the pause is held open: a replica that stands still never gets everything.
-    let dies = matches!(case.fault, Fault::TargetStops | Fault::ExecutorDies);
+    let dies = matches!(case.fault, Fault::TargetStops | Fault::FailoverLeaderDies);
     let stands = dies && round % 2 == 0;
     if stands {
         set_standing(cluster, target, true)?;
@@ -151,7 +151,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     }
     match case.fault {
         Fault::TargetStops => cluster.server_at_mut(target)?.process()?.freeze()?,
-        Fault::ExecutorDies => cluster.node_mut(asked)?.process()?.kill9()?,
+        Fault::FailoverLeaderDies => cluster.node_mut(asked)?.process()?.kill9()?,
         Fault::None | Fault::TargetRefuses => {}
     }
     if case.switches {
@@ -178,7 +178,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         set_standing(cluster, target, false)?;
     }
     match case.fault {
-        Fault::ExecutorDies => cluster.node_mut(asked)?.start()?,
+        Fault::FailoverLeaderDies => cluster.node_mut(asked)?.start()?,
         Fault::TargetRefuses => refuse(cluster, target, false)?,
         Fault::None | Fault::TargetStops => {}
     }

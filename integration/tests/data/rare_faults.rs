@@ -462,20 +462,23 @@ fn a_promotion_that_another_replica_has_overtaken_is_not_switched_to() {
     scenario(name, short_grace(), |cluster| {
         let (old, promoted, other) = filled(cluster, false)?;
         tell(cluster, promoted, &["CONFIG", "SET", "replica-priority", "1"])?;
-        let executor = cluster.raft_leader()?;
-        let away = (executor + 1) % 3;
+        let failover_leader = cluster.raft_leader()?;
+        let away = (failover_leader + 1) % 3;
         cluster.node_mut(away)?.process()?.kill9()?;
         let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"];
-        cluster.node(executor)?.command(&arm)?;
+        cluster.node(failover_leader)?.command(&arm)?;
         cluster.server_at_mut(old)?.process()?.freeze()?;
-        cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+        cluster
+            .node_mut(failover_leader)?
+            .process()?
+            .wait_exit(PATIENCE)?;
         cluster.server_at_mut(old)?.process()?.thaw()?;
 
         write(cluster, old, "later", KEYS)?;
         holds(cluster, other, 2 * KEYS)?;
         ensure!(keys(cluster, promoted)? == KEYS, "{promoted} was not promoted");
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        cluster.start_sentinels(&[away, executor])?;
+        cluster.start_sentinels(&[away, failover_leader])?;
         let new = cluster.wait_new_master(old, PATIENCE)?;
         ensure!(new == other, "{new} is the master, and {other} has more");
         holds(cluster, promoted, 2 * KEYS)

@@ -199,7 +199,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
                     let state = cluster.node(0)?.info_line()?;
                     ensure!(state.contains("status=ok"), "{state}");
                     ensure!(
-                        !flags(cluster, cluster_executor(cluster)?)?.contains("failover"),
+                        !flags(cluster, cluster_failover_leader(cluster)?)?.contains("failover"),
                         "still open"
                     );
                     Ok(())
@@ -219,7 +219,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
 }
 
 /// A node that shows `failover_in_progress`, else the first.
-fn cluster_executor(cluster: &Cluster) -> Result<usize> {
+fn cluster_failover_leader(cluster: &Cluster) -> Result<usize> {
     for node in 0..cluster.nodes.len() {
         if flags(cluster, node)?.contains("failover_in_progress") {
             return Ok(node);

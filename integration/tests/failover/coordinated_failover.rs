@@ -108,26 +108,26 @@ fn standing_still(failover_timeout_ms: u64) -> ClusterOptions {
 struct Waiting {
     master: u16,
     replica: u16,
-    executor: usize,
+    failover_leader: usize,
     events: Events,
 }
 
 fn begin(cluster: &mut Cluster) -> Result<Waiting> {
     let master = cluster.master_port()?;
     let replica = *cluster.ports_but(master).first().context("no replica")?;
-    let executor = cluster.raft_leader()?;
+    let failover_leader = cluster.raft_leader()?;
     let events = cluster.events()?;
     set_standing(cluster, replica, true)?;
     let mut client = cluster.server_at(master)?.client()?;
     client.command(&["SET", "not-yet", "replicated"])?;
-    ask(cluster, executor)?;
+    ask(cluster, failover_leader)?;
     wait_for("the master hands over", PATIENCE, || {
         let info = cluster.server_at(master)?.info("replication")?;
         let state = info.get("master_failover_state").context("no state")?;
         ensure!(state == "waiting-for-sync", "it says {state}");
         Ok(())
     })?;
-    let flags = cluster.node(executor)?.master()?.remove("flags");
+    let flags = cluster.node(failover_leader)?.master()?.remove("flags");
     let flags = flags.context("no flags")?;
     ensure!(
         flags == "master,failover_in_progress,coordinated_failover",
@@ -136,7 +136,7 @@ fn begin(cluster: &mut Cluster) -> Result<Waiting> {
     Ok(Waiting {
         master,
         replica,
-        executor,
+        failover_leader,
         events,
     })
 }
@@ -156,7 +156,7 @@ fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
 fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) -> Result<()> {
     let aborted = waiting.events.wait(event, PATIENCE, |seen| seen.name == event)?;
     ensure!(
-        aborted.node == waiting.executor,
+        aborted.node == waiting.failover_leader,
         "node {} says {event}",
         aborted.node
     );
@@ -175,7 +175,7 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
     ensure!(cluster.master_port()? == waiting.master, "the master has changed");
     set_standing(cluster, waiting.replica, false)?;
     cluster.wait_ready()?;
-    ask(cluster, waiting.executor)?;
+    ask(cluster, waiting.failover_leader)?;
     let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
     ensure!(new == waiting.replica, "{new} is the new master");
     let value = cluster.server_at(new)?.command(&["GET", "after"])?;
@@ -236,7 +236,7 @@ fn a_successor_of_the_executor_finishes_the_hand_over() {
         let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
         writer.wait_more(20, PATIENCE)?;
         let mut waiting = begin(cluster)?;
-        cluster.node_mut(waiting.executor)?.process()?.kill9()?;
+        cluster.node_mut(waiting.failover_leader)?.process()?.kill9()?;
         let successor = wait_for("another node executes the plan", PATIENCE, || {
             let next = cluster.raft_leader()?;
             let mut master = cluster.node(next)?.master()?;
@@ -256,7 +256,7 @@ fn a_successor_of_the_executor_finishes_the_hand_over() {
         waiting.events.wait("the successor ends it", PATIENCE, |e| {
             e.node == successor && e.name == event
         })?;
-        cluster.node_mut(waiting.executor)?.start()?;
+        cluster.node_mut(waiting.failover_leader)?.start()?;
         cluster.wait_ready()
     });
 }

@@ -79,9 +79,9 @@ fn an_executor_that_has_just_lost_its_majority_promotes_nobody() {
         // It falls behind, so that the executor waits for it.
         tell(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
         tell(cluster, master, &["SET", "last", "1"])?;
-        let executor = cluster.raft_leader()?;
+        let failover_leader = cluster.raft_leader()?;
         let reply = cluster
-            .node(executor)?
+            .node(failover_leader)?
             .command(&["SENTINEL", "FAILOVER", GROUP])?;
         ensure!(reply.is_ok(), "{reply}");
         wait_for("writes are held back", PATIENCE, || {
@@ -90,7 +90,7 @@ fn an_executor_that_has_just_lost_its_majority_promotes_nobody() {
             ensure!(calls.keys().any(is_pause), "not yet");
             Ok(())
         })?;
-        let others = [(executor + 1) % 3, (executor + 2) % 3];
+        let others = [(failover_leader + 1) % 3, (failover_leader + 2) % 3];
         for node in others {
             cluster.node_mut(node)?.process()?.freeze()?;
         }

@@ -50,14 +50,18 @@ fn a_committed_choice_survives_the_death_of_all_nodes() {
             cluster.require_ours();
             let old = cluster.master_port()?;
             let before = switches(cluster)?;
-            let executor = cluster.raft_leader()?;
-            let reply =
-                cluster
-                    .node(executor)?
-                    .command(&["SENTINEL", "SIMULATE-FAILURE", "crash-after-choose"])?;
+            let failover_leader = cluster.raft_leader()?;
+            let reply = cluster.node(failover_leader)?.command(&[
+                "SENTINEL",
+                "SIMULATE-FAILURE",
+                "crash-after-choose",
+            ])?;
             ensure!(reply.is_ok(), "SIMULATE-FAILURE was answered {reply}");
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let status = cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+            let status = cluster
+                .node_mut(failover_leader)?
+                .process()?
+                .wait_exit(PATIENCE)?;
             kill_all(cluster)?;
             ensure!(
                 status.code() == Some(99),

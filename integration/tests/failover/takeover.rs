@@ -27,18 +27,21 @@ fn takeover(name: &str, mode: &'static str) {
 fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
-    let executor = cluster.raft_leader()?;
+    let failover_leader = cluster.raft_leader()?;
     let reply = cluster
-        .node(executor)?
+        .node(failover_leader)?
         .command(&["SENTINEL", "SIMULATE-FAILURE", mode])?;
     ensure!(reply.is_ok(), "SIMULATE-FAILURE {mode} was answered {reply}");
-    let selected_before = cluster.node(executor)?.log_count("+selected-slave")?;
+    let selected_before = cluster.node(failover_leader)?.log_count("+selected-slave")?;
     let switches_before = switches(cluster)?;
-    let plans_before = history(cluster, executor)?;
+    let plans_before = history(cluster, failover_leader)?;
     let mut events = cluster.events()?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
 
-    let status = cluster.node_mut(executor)?.process()?.wait_exit(PATIENCE)?;
+    let status = cluster
+        .node_mut(failover_leader)?
+        .process()?
+        .wait_exit(PATIENCE)?;
     let crashed = now();
     ensure!(
         status.code() == Some(99),
@@ -53,7 +56,7 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
         "the named server is not a master"
     );
 
-    let chosen = selected(cluster, executor, selected_before)?;
+    let chosen = selected(cluster, failover_leader, selected_before)?;
     if let Some(chosen) = chosen {
         ensure!(
             chosen == new,
@@ -75,20 +78,20 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
             Ok(())
         })?;
     }
-    expect_recovery(cluster, executor, old, new, &switches_before)
+    expect_recovery(cluster, failover_leader, old, new, &switches_before)
 }
 
 /// The dead node and the old master come back: everybody agrees, and nothing is published twice.
 fn expect_recovery(
     cluster: &mut Cluster,
-    executor: usize,
+    failover_leader: usize,
     old: u16,
     new: u16,
     switches_before: &[usize],
 ) -> Result<()> {
-    cluster.node_mut(executor)?.start()?;
+    cluster.node_mut(failover_leader)?.start()?;
     wait_for("the node that died agrees", PATIENCE, || {
-        let port = cluster.node(executor)?.master_port()?;
+        let port = cluster.node(failover_leader)?.master_port()?;
         ensure!(port == new, "it names {port}, not {new}");
         Ok(())
     })?;
@@ -100,7 +103,7 @@ fn expect_recovery(
     })?;
     for (node, (before, after)) in switches_before.iter().zip(switches(cluster)?).enumerate() {
         let published = after - before;
-        let wanted = if node == executor { 0..=1 } else { 1..=1 };
+        let wanted = if node == failover_leader { 0..=1 } else { 1..=1 };
         ensure!(
             wanted.contains(&published),
             "node {node} logged +switch-master {published} times"
@@ -125,8 +128,8 @@ fn switches(cluster: &Cluster) -> Result<Vec<usize>> {
 }
 
 /// Port of the replica that the dead executor had chosen, if its log says so.
-fn selected(cluster: &Cluster, executor: usize, before: usize) -> Result<Option<u16>> {
-    let messages = cluster.node(executor)?.log_messages()?;
+fn selected(cluster: &Cluster, failover_leader: usize, before: usize) -> Result<Option<u16>> {
+    let messages = cluster.node(failover_leader)?.log_messages()?;
     let line = messages
         .iter()
         .filter(|message| message.starts_with("+selected-slave"))

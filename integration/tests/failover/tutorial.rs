@@ -157,7 +157,7 @@ fn expect_replication(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
 /// The event names in each log come in an order that makes sense: that of the executor tells the whole failover,
 /// the others what they observed.
 fn expect_log_order(cluster: &Cluster) -> Result<()> {
-    const EXECUTOR: [&str; 10] = [
+    const FAILOVER_LEADER: [&str; 10] = [
         "+sdown master",
         "+odown master",
         "+new-epoch",
@@ -179,15 +179,15 @@ fn expect_log_order(cluster: &Cluster) -> Result<()> {
         ["+promoted-slave slave", "+switch-master", "+slave slave"],
     ];
     const OBSERVER: [&str; 3] = ["+new-epoch", "+config-update-from sentinel", "+switch-master"];
-    let mut executors = 0;
+    let mut failover_leaders = 0;
     for node in &cluster.nodes {
         let messages = node.log_messages()?;
         let executed = messages
             .iter()
             .any(|message| message.starts_with("+try-failover"));
-        executors += usize::from(executed);
+        failover_leaders += usize::from(executed);
         let wanted: Vec<&[&str]> = if executed {
-            vec![&EXECUTOR, &AFTER_PROMOTION[0], &AFTER_PROMOTION[1]]
+            vec![&FAILOVER_LEADER, &AFTER_PROMOTION[0], &AFTER_PROMOTION[1]]
         } else {
             vec![&OBSERVER]
         };
@@ -202,7 +202,10 @@ fn expect_log_order(cluster: &Cluster) -> Result<()> {
             node.index()
         );
     }
-    ensure!(executors == 1, "{executors} nodes executed the failover");
+    ensure!(
+        failover_leaders == 1,
+        "{failover_leaders} nodes executed the failover"
+    );
     Ok(())
 }
 

@@ -132,7 +132,7 @@ fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
     let [was, is] = [old, new].map(|port| format!("master {NAME} 127.0.0.1 {port}"));
     let chosen = format!("slave 127.0.0.1:{new} 127.0.0.1 {new} @ {NAME} 127.0.0.1 {old}");
     let switch = format!("# +switch-master {NAME} 127.0.0.1 {old} 127.0.0.1 {new}");
-    let executor = [
+    let failover_leader = [
         format!("# +sdown {was}"),
         format!("# +odown {was} #quorum 2/2"),
         "# +new-epoch 1".to_owned(),
@@ -159,13 +159,13 @@ fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
         "# +config-update-from sentinel ".to_owned(),
         switch,
     ];
-    let mut executors = 0;
+    let mut failover_leaders = 0;
     for node in &world.nodes {
         let log = node.log();
         let executed = log.contains("+try-failover");
-        executors += usize::from(executed);
+        failover_leaders += usize::from(executed);
         let orders: &[&[String]] = if executed {
-            &[&executor, &ends]
+            &[&failover_leader, &ends]
         } else {
             &[&observer]
         };
@@ -185,7 +185,10 @@ fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
             node.name()
         );
     }
-    ensure!(executors == 1, "{executors} nodes executed the failover");
+    ensure!(
+        failover_leaders == 1,
+        "{failover_leaders} nodes executed the failover"
+    );
     Ok(())
 }
 

@@ -124,7 +124,7 @@ pub(super) enum OldCommand {
         master: MasterName,
         config_epoch: u64,
         failover_epoch: u64,
-        executor: NodeId,
+        failover_leader: NodeId,
         cause: PlanCause,
         evidence: Vec<EvidenceNote>,
         before: Vec<(Step, WallTime)>,
@@ -134,7 +134,7 @@ pub(super) enum OldCommand {
     Choose {
         master: MasterName,
         failover_epoch: u64,
-        executor_generation: u32,
+        leader_generation: u32,
         replica: HostPort,
         failed: Option<HostPort>,
         refused: Vec<Refusal>,
@@ -150,8 +150,8 @@ pub(super) enum OldCommand {
     Reassign {
         master: MasterName,
         failover_epoch: u64,
-        executor_generation: u32,
-        executor: NodeId,
+        leader_generation: u32,
+        failover_leader: NodeId,
         at: WallTime,
     },
     Close {
@@ -328,10 +328,10 @@ impl From<OldCommand> for Command {
             SetAddress { master address expected }
             Reset { masters }
             AddReplicas { master listed_by replicas at }
-            OpenFailover { master config_epoch failover_epoch executor cause evidence before choice at }
-            Choose { master failover_epoch executor_generation replica failed refused at }
+            OpenFailover { master config_epoch failover_epoch failover_leader cause evidence before choice at }
+            Choose { master failover_epoch leader_generation replica failed refused at }
             Switch { master failover_epoch address steps at }
-            Reassign { master failover_epoch executor_generation executor at }
+            Reassign { master failover_epoch leader_generation failover_leader at }
             Close { master failover_epoch outcome loss_bound_bytes at }
         )
     }

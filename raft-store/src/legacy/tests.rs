@@ -72,7 +72,7 @@ fn open_failover(master: &str, failover_epoch: u64, replica: Option<u16>) -> Com
         master: name(master),
         config_epoch: 0,
         failover_epoch,
-        executor: NodeId(NODE),
+        failover_leader: NodeId(NODE),
         cause: PlanCause::Forced,
         evidence: Vec::new(),
         before: Vec::new(),

@@ -124,7 +124,7 @@ mod tests {
             master: name(),
             config_epoch: 0,
             failover_epoch: 1,
-            executor: NodeId(1),
+            failover_leader: NodeId(1),
             cause,
             evidence: Vec::new(),
             before: Vec::new(),

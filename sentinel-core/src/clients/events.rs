@@ -90,7 +90,7 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
         | Change::Dissolved(_) => of_sentinels(change, Seen { state: before, me }, seen),
         Change::PlanOpened(_)
         | Change::ReplicaChosen(..)
-        | Change::ExecutorChanged { .. }
+        | Change::FailoverLeaderChanged { .. }
         | Change::Switched { .. }
         | Change::PlanClosed { .. } => of_plan(change, before, seen),
         Change::Monitored(group) => about_watched(seen, &group.name, |_| monitored(group, seen)),
@@ -152,7 +152,11 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
     match change {
         Change::PlanOpened(master) => about_watched(seen, master, |group| plan_opened(group, after, me)),
         Change::ReplicaChosen(master, replica) => about_watched(seen, master, |group| {
-            if group.plan.as_deref().is_none_or(|plan| plan.executor != me) {
+            if group
+                .plan
+                .as_deref()
+                .is_none_or(|plan| plan.failover_leader != me)
+            {
                 return Vec::new();
             }
             let replica = replica_of(group, replica);
@@ -161,22 +165,22 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
                 Event::about(EventName::FailoverStateSendSlaveofNoone, &replica),
             ]
         }),
-        Change::ExecutorChanged { master, to, .. } => {
-            about_watched(seen, master, |group| executor_changed(group, *to, after, me))
-        }
+        Change::FailoverLeaderChanged { master, to, .. } => about_watched(seen, master, |group| {
+            failover_leader_changed(group, *to, after, me)
+        }),
         Change::Switched {
             master,
             from,
             to,
-            executor,
+            failover_leader,
             ..
         } => about_group(after, master, |group| {
             let mut events = match seen.watches(master) {
-                true => before_switch(group, (from, to), *executor, before, me),
+                true => before_switch(group, (from, to), *failover_leader, before, me),
                 false => Vec::new(),
             };
             events.extend(moved(group, from, to));
-            if *executor == me {
+            if *failover_leader == me {
                 events.push(Event::about(
                     EventName::FailoverStateReconfSlaves,
                     &master_of(group),
@@ -186,11 +190,11 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
         }),
         Change::PlanClosed {
             master,
-            executor,
+            failover_leader,
             outcome,
             ..
         } => about_group(after, master, |group| {
-            if *executor == me {
+            if *failover_leader == me {
                 plan_closed(group, outcome)
             } else {
                 Vec::new()
@@ -396,14 +400,14 @@ fn plan_opened(group: &Group, after: &State, me: NodeId) -> Vec<Event> {
     };
     let master = master_of(group);
     let mut events = vec![Event::new_epoch(&group.name, plan.failover_epoch)];
-    let executes = plan.executor == me;
+    let executes = plan.failover_leader == me;
     if executes {
         events.push(Event::about(EventName::TryFailover, &master));
     }
-    if let Some(executor) = after.members.get(&plan.executor) {
+    if let Some(failover_leader) = after.members.get(&plan.failover_leader) {
         events.push(Event::vote_for_leader(
             &group.name,
-            &executor.myid,
+            &failover_leader.myid,
             plan.failover_epoch,
         ));
     }
@@ -415,15 +419,15 @@ fn plan_opened(group: &Group, after: &State, me: NodeId) -> Vec<Event> {
 }
 
 /// The new executor says where it takes over; `+try-failover` is not repeated, for it is the same attempt.
-fn executor_changed(group: &Group, to: NodeId, after: &State, me: NodeId) -> Vec<Event> {
+fn failover_leader_changed(group: &Group, to: NodeId, after: &State, me: NodeId) -> Vec<Event> {
     let Some(plan) = &group.plan else {
         return Vec::new();
     };
     let mut events = Vec::new();
-    if let Some(executor) = after.members.get(&to) {
+    if let Some(failover_leader) = after.members.get(&to) {
         events.push(Event::vote_for_leader(
             &group.name,
-            &executor.myid,
+            &failover_leader.myid,
             plan.failover_epoch,
         ));
     }
@@ -446,15 +450,15 @@ fn executor_changed(group: &Group, to: NodeId, after: &State, me: NodeId) -> Vec
 fn before_switch(
     group: &Group,
     (from, to): (&HostPort, &HostPort),
-    executor: NodeId,
+    failover_leader: NodeId,
     before: &State,
     me: NodeId,
 ) -> Vec<Event> {
-    if executor == me {
+    if failover_leader == me {
         let promoted = InstanceRef::replica(to, &group.name, from);
         return vec![Event::about(EventName::PromotedSlave, &promoted)];
     }
-    let Some(member) = before.members.get(&executor) else {
+    let Some(member) = before.members.get(&failover_leader) else {
         return Vec::new();
     };
     let sentinel = InstanceRef::sentinel(&member.myid, &member.address, &group.name, from);

@@ -4,7 +4,7 @@ use super::*;
 use crate::commit::{Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, configured};
 use sentinel_proto::{SentinelId, WallTime};
 
-const EXECUTOR: NodeId = NodeId(1);
+const FAILOVER_LEADER: NodeId = NodeId(1);
 const OBSERVER: NodeId = NodeId(2);
 
 fn at(port: u16) -> HostPort {
@@ -26,7 +26,7 @@ fn lines_of(events: &[Event]) -> Vec<String> {
 /// A node that applies commands and keeps what each of two nodes would log.
 struct Transcript {
     state: State,
-    executor: Vec<String>,
+    failover_leader: Vec<String>,
     observer: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ impl Transcript {
                 membership: Arc::new(membership),
                 ..State::default()
             },
-            executor: Vec::new(),
+            failover_leader: Vec::new(),
             observer: Vec::new(),
         }
     }
@@ -55,14 +55,14 @@ impl Transcript {
             let (before, after) = (seen(&before, me), seen(&self.state, me));
             lines_of(&of_entry(&changes, before, after))
         };
-        self.executor.extend(lines(EXECUTOR));
+        self.failover_leader.extend(lines(FAILOVER_LEADER));
         self.observer.extend(lines(OBSERVER));
         self
     }
 
     /// Forgets what was logged so far.
     fn fresh(&mut self) -> &mut Self {
-        self.executor.clear();
+        self.failover_leader.clear();
         self.observer.clear();
         self
     }
@@ -99,7 +99,7 @@ fn open(choice: Option<u16>) -> Command {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
-        executor: EXECUTOR,
+        failover_leader: FAILOVER_LEADER,
         cause: PlanCause::ObjectivelyDown {
             agreeing: 2,
             odown_quorum: 2,
@@ -111,11 +111,11 @@ fn open(choice: Option<u16>) -> Command {
     }
 }
 
-fn choose(port: u16, executor_generation: u32) -> Command {
+fn choose(port: u16, leader_generation: u32) -> Command {
     Command::Choose {
         master: name(),
         failover_epoch: 1,
-        executor_generation,
+        leader_generation,
         replica: at(port),
         failed: None,
         refused: Vec::new(),
@@ -161,7 +161,7 @@ fn assert_lines(lines: &[String], golden: &str) {
 #[test]
 fn a_first_start_reads_as_in_sentinel() {
     assert_lines(
-        &reference().executor,
+        &reference().failover_leader,
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379
          * +slave slave 127.0.0.1:6380 127.0.0.1 6380 @ redis-master-node 127.0.0.1 6379
@@ -178,7 +178,7 @@ fn a_failover_reads_as_the_leaders_and_a_followers_log() {
         .apply(&switch(6380))
         .apply(&close(PlanOutcome::Done));
     assert_lines(
-        &t.executor,
+        &t.failover_leader,
         "# +new-epoch 1
          # +try-failover master redis-master-node 127.0.0.1 6379
          # +vote-for-leader 0101010101010101010101010101010101010101 1
@@ -209,7 +209,7 @@ fn a_choice_that_came_with_the_opening_reads_the_same() {
     let (mut one, mut two) = (reference(), reference());
     one.fresh().apply(&open(Some(6380)));
     two.fresh().apply(&open(None)).apply(&choose(6380, 1));
-    assert_eq!(one.executor, two.executor);
+    assert_eq!(one.failover_leader, two.failover_leader);
     assert_eq!(one.observer, two.observer);
 }
 
@@ -218,8 +218,8 @@ fn a_new_executor_says_where_it_takes_over() {
     let reassign = Command::Reassign {
         master: name(),
         failover_epoch: 1,
-        executor_generation: 1,
-        executor: OBSERVER,
+        leader_generation: 1,
+        failover_leader: OBSERVER,
         at: WallTime(3),
     };
     let mut t = reference();
@@ -242,7 +242,7 @@ fn a_new_executor_says_where_it_takes_over() {
          # +failover-end master redis-master-node 127.0.0.1 6380",
     );
     assert_lines(
-        &t.executor,
+        &t.failover_leader,
         "# +vote-for-leader 0202020202020202020202020202020202020202 1
          # +config-update-from sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379
          # +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
@@ -263,7 +263,7 @@ fn each_way_to_give_up_has_its_event_on_the_executor_only() {
         let mut t = reference();
         t.apply(&open(None)).fresh().apply(&close(outcome));
         assert_lines(
-            &t.executor,
+            &t.failover_leader,
             &format!("# {event} master redis-master-node 127.0.0.1 6379"),
         );
         assert!(t.observer.is_empty());
@@ -298,13 +298,13 @@ fn administration_is_told_by_every_node() {
          * +sentinel-address-switch master redis-master-node 127.0.0.1 6379 ip 127.0.0.1 port 17000 for 0303030303030303030303030303030303030303
          * +sentinel-address-update sentinel 0303030303030303030303030303030303030303 127.0.0.1 17000 @ redis-master-node 127.0.0.1 6379 1 additional matching instances
          # -monitor master second 127.0.0.1 7000";
-    assert_lines(&t.executor, golden);
+    assert_lines(&t.failover_leader, golden);
     assert_lines(&t.observer, golden);
     t.fresh().apply(&Command::Reset {
         masters: vec![name()],
     });
     assert_eq!(
-        t.executor[0],
+        t.failover_leader[0],
         "# +reset-master master redis-master-node 127.0.0.1 6379"
     );
 }
@@ -313,7 +313,7 @@ fn administration_is_told_by_every_node() {
 fn a_node_does_not_announce_itself() {
     let mut t = reference();
     t.fresh().apply(&member(1, 17000));
-    assert!(t.executor.is_empty());
+    assert!(t.failover_leader.is_empty());
     assert_eq!(t.observer.len(), 1);
 }
 
@@ -321,12 +321,12 @@ fn a_node_does_not_announce_itself() {
 fn start_and_sentinels_down() {
     let t = reference();
     assert_lines(
-        &lines_of(&startup_events(seen(&t.state, EXECUTOR))),
+        &lines_of(&startup_events(seen(&t.state, FAILOVER_LEADER))),
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
     let sdown = |me| sentinel_sdown(&t.state.members[&OBSERVER], true, seen(&t.state, me));
     assert_lines(
-        &lines_of(&sdown(EXECUTOR)),
+        &lines_of(&sdown(FAILOVER_LEADER)),
         "# +sdown sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",
     );
     assert!(sdown(NodeId(9)).is_empty(), "one that watches nothing");

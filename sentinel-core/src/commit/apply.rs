@@ -85,10 +85,10 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::Reassign {
             master,
             failover_epoch,
-            executor_generation: generation,
-            executor,
+            leader_generation: generation,
+            failover_leader,
             at,
-        } => reassign(state, master, *failover_epoch, *generation, *executor, *at),
+        } => reassign(state, master, *failover_epoch, *generation, *failover_leader, *at),
         Command::Close {
             master,
             failover_epoch,
@@ -147,7 +147,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
         master,
         config_epoch,
         failover_epoch,
-        executor,
+        failover_leader,
         cause,
         evidence,
         before,
@@ -160,8 +160,8 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
     if !state.may_act(master) {
         return Err(Rejection::NotEnabled);
     }
-    if !state.watches(*executor, master) {
-        return Err(Rejection::NotAMember(*executor));
+    if !state.watches(*failover_leader, master) {
+        return Err(Rejection::NotAMember(*failover_leader));
     }
     // Epochs are one counter for all groups; gaps are harmless, so proposals for several groups may be on their way at once.
     if *failover_epoch <= state.current_epoch {
@@ -191,9 +191,9 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
     group.plan = Some(Box::new(Plan {
         failover_epoch: *failover_epoch,
         cause: cause.clone(),
-        executor: *executor,
-        executor_generation: 1,
-        previous_executor: None,
+        failover_leader: *failover_leader,
+        leader_generation: 1,
+        previous_failover_leader: None,
         old_address: group.address.clone(),
         phase,
         evidence: evidence.clone(),
@@ -208,7 +208,7 @@ fn choose(state: &mut State, command: &Command) -> Applied {
     let Command::Choose {
         master,
         failover_epoch,
-        executor_generation,
+        leader_generation,
         replica,
         failed,
         refused,
@@ -220,7 +220,7 @@ fn choose(state: &mut State, command: &Command) -> Applied {
     let group = group_mut(state, master)?;
     let known = group.replicas.contains_key(replica);
     let plan = open_plan(group, *failover_epoch)?;
-    if plan.executor_generation != *executor_generation {
+    if plan.leader_generation != *leader_generation {
         return Err(Rejection::StalePlan);
     }
     let failed_before = plan.failed.contains(replica) || failed.as_ref() == Some(replica);
@@ -255,7 +255,7 @@ fn conclude(state: &mut State, command: &Command) -> Applied {
     let Command::Conclude {
         master,
         failover_epoch,
-        executor_generation,
+        leader_generation,
         conclusion,
         at,
     } = command
@@ -267,7 +267,7 @@ fn conclude(state: &mut State, command: &Command) -> Applied {
         .plan
         .as_deref()
         .filter(|p| p.failover_epoch == *failover_epoch);
-    if plan.is_none_or(|plan| plan.executor_generation != *executor_generation) {
+    if plan.is_none_or(|plan| plan.leader_generation != *leader_generation) {
         return Err(Rejection::StalePlan);
     }
     match conclusion {
@@ -320,7 +320,7 @@ fn switch(
     };
     plan.timeline.extend_from_slice(steps);
     plan.timeline.push((Step::Switched, at));
-    let executor = plan.executor;
+    let failover_leader = plan.failover_leader;
     let gives_up_others = plan.cause == PlanCause::Named { accept_loss: true };
     let from = std::mem::replace(&mut group.address, address.clone());
     group.config_epoch = failover_epoch;
@@ -336,7 +336,7 @@ fn switch(
         master: master.clone(),
         from,
         to: address.clone(),
-        executor,
+        failover_leader,
         config_epoch: failover_epoch,
     }])
 }
@@ -345,26 +345,26 @@ fn reassign(
     state: &mut State,
     master: &MasterName,
     failover_epoch: u64,
-    executor_generation: u32,
-    executor: NodeId,
+    leader_generation: u32,
+    failover_leader: NodeId,
     at: WallTime,
 ) -> Applied {
-    if !state.watches(executor, master) {
-        return Err(Rejection::NotAMember(executor));
+    if !state.watches(failover_leader, master) {
+        return Err(Rejection::NotAMember(failover_leader));
     }
     let group = group_mut(state, master)?;
     let plan = open_plan(group, failover_epoch)?;
-    if plan.executor_generation != executor_generation {
+    if plan.leader_generation != leader_generation {
         return Err(Rejection::StalePlan);
     }
-    let from = std::mem::replace(&mut plan.executor, executor);
-    plan.executor_generation = plan.executor_generation.saturating_add(1);
-    plan.previous_executor = Some(from);
+    let from = std::mem::replace(&mut plan.failover_leader, failover_leader);
+    plan.leader_generation = plan.leader_generation.saturating_add(1);
+    plan.previous_failover_leader = Some(from);
     plan.timeline.push((Step::Reassigned, at));
-    Ok(vec![Change::ExecutorChanged {
+    Ok(vec![Change::FailoverLeaderChanged {
         master: master.clone(),
         from,
-        to: executor,
+        to: failover_leader,
     }])
 }
 
@@ -389,7 +389,7 @@ pub(super) fn close(
     let change = Change::PlanClosed {
         master: master.clone(),
         failover_epoch,
-        executor: plan.executor,
+        failover_leader: plan.failover_leader,
         outcome: outcome.clone(),
         replica: plan.phase.replica().cloned(),
     };

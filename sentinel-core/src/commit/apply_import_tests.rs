@@ -112,7 +112,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
         master: name(),
         config_epoch,
         failover_epoch,
-        executor: node,
+        failover_leader: node,
         cause: crate::commit::PlanCause::Forced,
         evidence: Vec::new(),
         before: Vec::new(),

@@ -22,7 +22,7 @@ pub enum LedgerChange {
         /// With the choice.
         ledger: Ledger,
         /// The failover leader's generation.
-        executor_generation: u32,
+        leader_generation: u32,
         /// The other replicas.
         refused: Vec<Refusal>,
         /// Proposer's clock.
@@ -33,7 +33,7 @@ pub enum LedgerChange {
         /// With those.
         ledger: Ledger,
         /// The failover leader's generation.
-        executor_generation: u32,
+        leader_generation: u32,
         /// A switch; or the end of the plan, if the address stays the same.
         conclusion: Conclusion,
         /// Proposer's clock.
@@ -81,17 +81,17 @@ pub(super) fn apply_ledger(
     let (mut next, changes) = match change {
         LedgerChange::Choose {
             ledger,
-            executor_generation,
+            leader_generation,
             refused,
             at,
         } => {
             replaced(ledger)?;
-            let changes = choose(group, ledger, *executor_generation, refused, *at)?;
+            let changes = choose(group, ledger, *leader_generation, refused, *at)?;
             (ledger.clone(), changes)
         }
         LedgerChange::Conclude {
             ledger,
-            executor_generation,
+            leader_generation,
             conclusion,
             at,
         } => {
@@ -99,7 +99,7 @@ pub(super) fn apply_ledger(
             let conclude = Command::Conclude {
                 master: master.clone(),
                 failover_epoch,
-                executor_generation: *executor_generation,
+                leader_generation: *leader_generation,
                 conclusion: conclusion.clone(),
                 at: *at,
             };
@@ -150,7 +150,7 @@ fn choose(
     let plan = group
         .plan
         .as_deref_mut()
-        .filter(|plan| (plan.failover_epoch, plan.executor_generation) == (failover_epoch, generation))
+        .filter(|plan| (plan.failover_epoch, plan.leader_generation) == (failover_epoch, generation))
         .ok_or(Rejection::StalePlan)?;
     if !group.replicas.contains_key(&replica) || plan.phase.replica() == Some(&replica) {
         return Ok(Vec::new());

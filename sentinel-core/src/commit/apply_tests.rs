@@ -14,7 +14,7 @@ fn open(failover_epoch: u64, choice: Option<HostPort>) -> Command {
         master: name(),
         config_epoch: 0,
         failover_epoch,
-        executor: NodeId(1),
+        failover_leader: NodeId(1),
         cause: PlanCause::ObjectivelyDown {
             agreeing: 2,
             odown_quorum: 2,
@@ -132,7 +132,7 @@ fn only_the_chosen_replica_can_become_the_master() {
     let choose = |port, generation, failed| Command::Choose {
         master: name(),
         failover_epoch: 1,
-        executor_generation: generation,
+        leader_generation: generation,
         replica: at(port),
         failed,
         refused: Vec::new(),
@@ -171,11 +171,11 @@ fn only_the_chosen_replica_can_become_the_master() {
 fn a_reassigned_plan_refuses_choices_of_the_former_executor() {
     let mut state = group_of_three();
     apply(&mut state, 10, &open(1, None));
-    let reassign = |generation, executor| Command::Reassign {
+    let reassign = |generation, failover_leader| Command::Reassign {
         master: name(),
         failover_epoch: 1,
-        executor_generation: generation,
-        executor: NodeId(executor),
+        leader_generation: generation,
+        failover_leader: NodeId(failover_leader),
         at: WallTime(4),
     };
     assert_eq!(
@@ -186,7 +186,11 @@ fn a_reassigned_plan_refuses_choices_of_the_former_executor() {
     assert_eq!(rejected(&mut state, &reassign(1, 3)), Rejection::StalePlan);
     let plan = state.groups[&name()].plan.clone().unwrap();
     assert_eq!(
-        (plan.executor, plan.executor_generation, plan.previous_executor),
+        (
+            plan.failover_leader,
+            plan.leader_generation,
+            plan.previous_failover_leader
+        ),
         (NodeId(2), 2, Some(NodeId(1)))
     );
 }
@@ -281,7 +285,7 @@ fn any_command() -> impl Strategy<Value = Command> {
             match open(failover, choice.map(at)) {
                 Command::OpenFailover {
                     master,
-                    executor,
+                    failover_leader,
                     cause,
                     evidence,
                     before,
@@ -292,7 +296,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                     master,
                     config_epoch: config,
                     failover_epoch: failover,
-                    executor,
+                    failover_leader,
                     cause,
                     evidence,
                     before,
@@ -302,11 +306,11 @@ fn any_command() -> impl Strategy<Value = Command> {
                 other => other,
             }
         }),
-        (epoch.clone(), port.clone(), 1..3u32).prop_map(|(failover_epoch, p, executor_generation)| {
+        (epoch.clone(), port.clone(), 1..3u32).prop_map(|(failover_epoch, p, leader_generation)| {
             Command::Choose {
                 master: name(),
                 failover_epoch,
-                executor_generation,
+                leader_generation,
                 replica: at(p),
                 failed: None,
                 refused: Vec::new(),
@@ -314,12 +318,12 @@ fn any_command() -> impl Strategy<Value = Command> {
             }
         }),
         (epoch.clone(), port.clone()).prop_map(|(e, p)| switch_to(e, p)),
-        (epoch.clone(), 1..3u32, 1..4u64).prop_map(|(failover_epoch, executor_generation, n)| {
+        (epoch.clone(), 1..3u32, 1..4u64).prop_map(|(failover_epoch, leader_generation, n)| {
             Command::Reassign {
                 master: name(),
                 failover_epoch,
-                executor_generation,
-                executor: NodeId(n),
+                leader_generation,
+                failover_leader: NodeId(n),
                 at: WallTime(0),
             }
         }),

@@ -45,7 +45,7 @@ pub enum Change {
     /// `+selected-slave`, `+failover-state-send-slaveof-noone`.
     ReplicaChosen(MasterName, HostPort),
     /// `+elected-leader` of the new executor (with `+vote-for-leader`).
-    ExecutorChanged {
+    FailoverLeaderChanged {
         /// Group.
         master: MasterName,
         /// Before.
@@ -62,7 +62,7 @@ pub enum Change {
         /// New address.
         to: HostPort,
         /// Who executed.
-        executor: NodeId,
+        failover_leader: NodeId,
         /// Epoch of the new address.
         config_epoch: u64,
     },
@@ -88,7 +88,7 @@ pub enum Change {
         /// Plan.
         failover_epoch: u64,
         /// Who executed.
-        executor: NodeId,
+        failover_leader: NodeId,
         /// How it ended.
         outcome: PlanOutcome,
         /// The chosen replica, if any.

@@ -81,7 +81,7 @@ pub enum Command {
         /// Must be above `current_epoch`.
         failover_epoch: u64,
         /// Who executes.
-        executor: NodeId,
+        failover_leader: NodeId,
         /// Why.
         cause: PlanCause,
         /// By whom it was seen.
@@ -100,7 +100,7 @@ pub enum Command {
         /// Plan.
         failover_epoch: u64,
         /// The executor's generation.
-        executor_generation: u32,
+        leader_generation: u32,
         /// Chosen replica.
         replica: HostPort,
         /// A replica whose promotion failed before.
@@ -130,9 +130,9 @@ pub enum Command {
         /// Plan.
         failover_epoch: u64,
         /// Generation the proposer saw; another one rejects the command.
-        executor_generation: u32,
+        leader_generation: u32,
         /// New executor.
-        executor: NodeId,
+        failover_leader: NodeId,
         /// Proposer's clock.
         at: WallTime,
     },
@@ -264,7 +264,7 @@ pub enum Command {
         /// Plan.
         failover_epoch: u64,
         /// The executor's generation.
-        executor_generation: u32,
+        leader_generation: u32,
         /// What it ends with.
         conclusion: Conclusion,
         /// Proposer's clock.

@@ -198,11 +198,11 @@ pub struct Plan {
     /// Why it was opened.
     pub cause: PlanCause,
     /// The sentinel that executes it.
-    pub executor: NodeId,
+    pub failover_leader: NodeId,
     /// 1 at opening, raised by each reassignment: an executor of an earlier generation must not act.
-    pub executor_generation: u32,
+    pub leader_generation: u32,
     /// The executor before the last reassignment, whose connections the present one cuts first.
-    pub previous_executor: Option<NodeId>,
+    pub previous_failover_leader: Option<NodeId>,
     /// The master that is being replaced.
     pub old_address: HostPort,
     /// How far.

@@ -30,8 +30,8 @@ impl super::Engine {
             observations.opinions.clear();
             observations.proposing = Proposing::default();
         }
-        for executor in self.executor.all() {
-            executor.forget_plan();
+        for failover_leader in self.reconciler.all() {
+            failover_leader.forget_plan();
         }
     }
 
@@ -54,17 +54,17 @@ impl super::Engine {
             };
             let before = self.core.state.groups.get(name);
             let observations = self.core.groups.entry(name.clone()).or_default();
-            let (opinions, executor) = (observations.opinions.len(), self.executor.group(name));
+            let (opinions, failover_leader) = (observations.opinions.len(), self.reconciler.group(name));
             match before {
                 Some(before) if other_cluster_id => {
                     observations.change_cluster(group, before.address == group.address, now);
-                    executor.forget_plan();
+                    failover_leader.forget_plan();
                 }
                 _ if observations.incarnation != group.incarnation => {
                     observations.begin(group, now);
-                    *executor = Default::default();
+                    *failover_leader = Default::default();
                 }
-                _ if observations.config_epoch != group.config_epoch => executor.forget_repairs(None),
+                _ if observations.config_epoch != group.config_epoch => failover_leader.forget_repairs(None),
                 _ => {}
             }
             // The listing may be older than a replica's removal, and would bring it back. The master's monitor lists anew.
@@ -78,7 +78,7 @@ impl super::Engine {
             }
             observations.evaluation.invalidate();
             observations.follow(group, now);
-            executor.follow(group, observations, now);
+            failover_leader.follow(group, observations, now);
             if observations.opinions.len() < opinions {
                 self.core.refresh.forget_hashes();
             }
@@ -87,7 +87,7 @@ impl super::Engine {
         if self.core.groups.len() > state.groups.len() {
             self.core.groups.retain(|name, _| state.groups.contains_key(name));
             self.core.refresh.forget_hashes();
-            self.executor.retain(|name| state.groups.contains_key(name));
+            self.reconciler.retain(|name| state.groups.contains_key(name));
             self.core.attended.keep(|name| state.groups.contains_key(name));
         }
         touched.extend(self.see_applied(state.last_applied));
@@ -112,7 +112,7 @@ impl super::Engine {
         let waited = |name: &MasterName| {
             self.core.groups.get_mut(name).is_some_and(|observations| {
                 let recorded = observations.proposing.see(index);
-                self.executor.group(name).proposing().see(index) || recorded
+                self.reconciler.group(name).proposing().see(index) || recorded
             })
         };
         names.flatten().filter(waited).collect()

@@ -40,7 +40,7 @@ use crate::observe::monitor::{CROWD, Conditions, Periods};
 use crate::observe::repair_delay::Presence;
 use crate::operation::FailoverRequest;
 use crate::operators::Explanation;
-use crate::reconcile::Executor;
+use crate::reconcile::Reconciler;
 use crate::time::MonoTime;
 
 /// With fewer masters a start takes a few seconds anyway.
@@ -50,7 +50,7 @@ const MANY: usize = 400;
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) core: GroupsCore,
-    pub(crate) executor: Executor,
+    pub(crate) reconciler: Reconciler,
 }
 
 impl Engine {
@@ -80,7 +80,7 @@ impl Engine {
         };
         let mut engine = Self {
             core,
-            executor: Executor::default(),
+            reconciler: Reconciler::default(),
         };
         for name in engine.adopt(state, now) {
             engine.core.agenda.evaluated_at(&name, Some(now), now);
@@ -219,7 +219,7 @@ impl Engine {
                 guard,
                 result,
             } => {
-                self.executor.take_result(
+                self.reconciler.take_result(
                     &mut self.core,
                     (operation, &instance, &guard),
                     &result,
@@ -246,15 +246,15 @@ impl Engine {
     }
 
     fn take_departure(&mut self, name: MasterName, address: &HostPort) -> Touched {
-        if let Some(executor) = self.executor.get(&name) {
-            executor.forget_repairs(Some(address));
+        if let Some(failover_leader) = self.reconciler.get(&name) {
+            failover_leader.forget_repairs(Some(address));
         }
         self.tell(name, |observations| observations.forget_instance(address))
     }
 
     fn take_drained(&mut self, name: MasterName, failover_epoch: u64) -> Touched {
-        if let Some(executor) = self.executor.get(&name) {
-            executor.take_drained(failover_epoch);
+        if let Some(failover_leader) = self.reconciler.get(&name) {
+            failover_leader.take_drained(failover_epoch);
         }
         Touched::One(name)
     }
@@ -266,7 +266,7 @@ impl Engine {
         effects: &mut Vec<GroupsEffect>,
     ) -> Touched {
         let name = requested.master.clone();
-        if self.executor.ask(&self.core, number, requested, effects) {
+        if self.reconciler.ask(&self.core, number, requested, effects) {
             Touched::One(name)
         } else {
             Touched::None
@@ -311,7 +311,9 @@ impl Engine {
         self.core
             .unreachable
             .note(observations.instances.get(&facts.address), &facts);
-        match observations.take_facts(facts) || observations.is_attended() || !self.executor.is_at_rest(&name)
+        match observations.take_facts(facts)
+            || observations.is_attended()
+            || !self.reconciler.is_at_rest(&name)
         {
             true => Touched::One(name),
             // Nothing new of a group for which nothing is done: its turn comes.
@@ -340,7 +342,7 @@ impl Engine {
         if observations.chronicle.awaits_write(now) && is_master() {
             observations.chronicle.look_for_write(facts, wall);
         }
-        (observations.is_attended() || !self.executor.is_at_rest(&name)).then_some(name)
+        (observations.is_attended() || !self.reconciler.is_at_rest(&name)).then_some(name)
     }
 
     fn take_state(
@@ -373,8 +375,8 @@ impl Engine {
         for observations in self.core.groups.values_mut() {
             observations.proposing = Proposing::default();
         }
-        for executor in self.executor.all() {
-            *executor.proposing() = Proposing::default();
+        for failover_leader in self.reconciler.all() {
+            *failover_leader.proposing() = Proposing::default();
         }
         Touched::All
     }
@@ -397,7 +399,7 @@ impl Engine {
         if let Some(observations) = self.core.groups.get_mut(name) {
             let slot = match proposer {
                 Proposer::Judge => &mut observations.proposing,
-                Proposer::Executor => self.executor.group(name).proposing(),
+                Proposer::Reconciler => self.reconciler.group(name).proposing(),
             };
             *slot = Proposing::answered(answer, self.core.state.last_applied, now);
         }
@@ -420,12 +422,14 @@ impl Engine {
             return self.core.agenda.forget(name);
         };
         self.core.judge(&group, now, wall, changed, effects);
-        let wake = self.executor.evaluate(&mut self.core, name, (now, wall), effects);
+        let wake = self
+            .reconciler
+            .evaluate(&mut self.core, name, (now, wall), effects);
         let leads = self.core.leads();
         if let Some(observations) = self.core.groups.get(name) {
             let forgotten = next_to_forget(&group, observations, now);
             let next = observations
-                .next_look(leads, self.executor.is_at_rest(name), now)
+                .next_look(leads, self.reconciler.is_at_rest(name), now)
                 .into_iter()
                 .chain(forgotten);
             self.core.agenda.evaluated_at(name, next.chain(wake).min(), now);

@@ -75,7 +75,7 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
 
 /// Who looks after a name between failovers: the raft_leader, or the first watcher that `me` can reach.
 #[must_use]
-pub fn caretaker(
+pub fn repairer(
     state: &State,
     me: NodeId,
     raft_leader: Option<NodeId>,
@@ -95,11 +95,11 @@ pub fn caretaker(
 #[must_use]
 pub fn stand_in(
     opinions: &Opinions,
-    caretaker: NodeId,
+    repairer: NodeId,
     me: NodeId,
     connected: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
-    let (blind, _) = opinions.get(&caretaker)?;
+    let (blind, _) = opinions.get(&repairer)?;
     if !blind.down || blind.class == EvidenceClass::Foreign {
         return None;
     }
@@ -115,17 +115,17 @@ pub fn stand_in(
 pub fn successor(
     state: &State,
     me: NodeId,
-    executor: NodeId,
+    failover_leader: NodeId,
     connected: &BTreeSet<NodeId>,
     master: &MasterName,
 ) -> Option<NodeId> {
     if counts(state, me, me, master) {
         return Some(me);
     }
-    let reached = |node: &NodeId| connected.contains(node) && *node != executor;
+    let reached = |node: &NodeId| connected.contains(node) && *node != failover_leader;
     let later = state
         .watchers(master)
-        .find(|node| reached(node) && *node > executor);
+        .find(|node| reached(node) && *node > failover_leader);
     later.or_else(|| state.watchers(master).find(reached))
 }
 
@@ -155,7 +155,7 @@ mod tests {
         let me = NodeId(77);
         assert!(watches_here(&state, me, &name()));
         assert!(!counts(&state, me, NodeId(1), &name()));
-        assert_eq!(caretaker(&state, me, Some(me), &nodes(&[]), &name()), Some(me));
+        assert_eq!(repairer(&state, me, Some(me), &nodes(&[]), &name()), Some(me));
         state.groups = Default::default();
         assert!(!watches_here(&state, me, &name()));
     }
@@ -188,7 +188,7 @@ mod tests {
         let mut state = three_nodes(options());
         let (me, all) = (NodeId(3), nodes(&[1, 2]));
         let of = |state: &State, raft_leader: u64, connected: &BTreeSet<NodeId>| {
-            caretaker(state, me, Some(NodeId(raft_leader)), connected, &name())
+            repairer(state, me, Some(NodeId(raft_leader)), connected, &name())
         };
         assert_eq!(
             of(&state, 1, &nodes(&[])),
@@ -198,7 +198,7 @@ mod tests {
         watched_by(&mut state, &[2, 3]);
         assert_eq!(of(&state, 1, &all), Some(NodeId(2)));
         assert_eq!(of(&state, 1, &nodes(&[1])), Some(me));
-        assert_eq!(caretaker(&state, me, None, &all, &name()), None);
+        assert_eq!(repairer(&state, me, None, &all, &name()), None);
         watched_by(&mut state, &[]);
         assert_eq!(of(&state, 1, &all), None);
     }

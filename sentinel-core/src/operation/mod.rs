@@ -292,7 +292,7 @@ pub struct PlanMark {
     /// Which plan.
     pub failover_epoch: u64,
     /// The executor's generation.
-    pub executor_generation: u32,
+    pub leader_generation: u32,
     /// The replica that it is about; `None` = none is chosen.
     pub replica: Option<HostPort>,
     /// The address is switched.
@@ -305,7 +305,7 @@ impl PlanMark {
     pub fn of(plan: &Plan) -> Self {
         Self {
             failover_epoch: plan.failover_epoch,
-            executor_generation: plan.executor_generation,
+            leader_generation: plan.leader_generation,
             replica: plan.phase.replica().cloned(),
             switched: matches!(plan.phase, Phase::Switched { .. }),
         }
@@ -329,7 +329,7 @@ pub struct FailoverRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailoverPreview {
     /// Who would execute it.
-    pub executor: NodeId,
+    pub failover_leader: NodeId,
     /// Whom it would promote at this moment; `None` = that is for another node to say.
     pub target: Option<HostPort>,
 }

@@ -98,7 +98,7 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
     match (has_recovered, may_be_promoted(cx, promotion)) {
         (false, Some(false)) if is_recovering(cx) => cx.wait(REEVALUATE_MS),
         (true, None) => cx.wait(REEVALUATE_MS),
-        (true, Some(false)) if plan.executor_generation <= 1 => {
+        (true, Some(false)) if plan.leader_generation <= 1 => {
             cx.close(plan, PlanOutcome::MasterReturned);
             Err(Stop::Wait)
         }

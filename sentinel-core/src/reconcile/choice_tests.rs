@@ -108,7 +108,7 @@ fn who_does_not_answer_is_waited_for_only_for_a_moment() {
     let answer = GroupsEffect::Answer {
         number: 1,
         answer: Ok(crate::operation::FailoverPreview {
-            executor: ME,
+            failover_leader: ME,
             target: Some(at(6380)),
         }),
     };
@@ -218,7 +218,7 @@ fn a_replica_that_may_be_promoted_already_is_asked_before_it_is_told_again() {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
-        executor: ME,
+        failover_leader: ME,
         cause: PlanCause::Coordinated,
         evidence: vec![],
         before: vec![],

@@ -239,7 +239,7 @@ impl<'a> Context<'a> {
         let (node, term) = (self.node, &self.work.term);
         let myid = |of| node.state.members.get(&of).map(|member| member.myid.clone());
         let previous = plan
-            .previous_executor
+            .previous_failover_leader
             .filter(|previous| *previous != node.me && !term.fenced.contains(server));
         let of = if let Some(own) = myid(node.me).filter(|_| term.unanswered.contains(server)) {
             own
@@ -261,7 +261,7 @@ impl<'a> Context<'a> {
             self.work.proposing = Proposing::sent(self.now);
             self.effects.push(GroupsEffect::Propose(
                 self.group.name.clone(),
-                Proposer::Executor,
+                Proposer::Reconciler,
                 command,
             ));
         }
@@ -275,7 +275,7 @@ impl<'a> Context<'a> {
         self.propose(Command::Conclude {
             master: self.group.name.clone(),
             failover_epoch: plan.failover_epoch,
-            executor_generation: plan.executor_generation,
+            leader_generation: plan.leader_generation,
             conclusion,
             at: self.wall,
         })
@@ -295,12 +295,12 @@ impl<'a> Context<'a> {
     }
 
     /// Proposes a new generation of the plan, which voids every proposal of the old one that is not committed first.
-    pub(super) fn reassign(&mut self, plan: &Plan, executor: sentinel_proto::NodeId) {
+    pub(super) fn reassign(&mut self, plan: &Plan, failover_leader: sentinel_proto::NodeId) {
         self.propose(Command::Reassign {
             master: self.group.name.clone(),
             failover_epoch: plan.failover_epoch,
-            executor_generation: plan.executor_generation,
-            executor,
+            leader_generation: plan.leader_generation,
+            failover_leader,
             at: self.wall,
         });
     }

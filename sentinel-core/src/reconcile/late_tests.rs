@@ -110,7 +110,7 @@ struct Late {
 
 /// More were tried; each takes a tenth of a second.
 const SEEDS: u64 = 100;
-const EXECUTOR: NodeId = NodeId(1);
+const FAILOVER_LEADER: NodeId = NodeId(1);
 const LEADER: NodeId = NodeId(2);
 
 impl Late {
@@ -138,7 +138,7 @@ impl Late {
             now: 1_000_000,
             rng: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
             count: 100,
-            nodes: BTreeMap::from([(EXECUTOR, node(EXECUTOR)), (LEADER, node(LEADER))]),
+            nodes: BTreeMap::from([(FAILOVER_LEADER, node(FAILOVER_LEADER)), (LEADER, node(LEADER))]),
             state,
             servers: BTreeMap::from([
                 (at(6379), data(None)),
@@ -151,13 +151,13 @@ impl Late {
             told: String::new(),
             trouble: 0,
         };
-        for id in [EXECUTOR, LEADER] {
+        for id in [FAILOVER_LEADER, LEADER] {
             let raft = GroupsInput::Raft {
                 raft_leader: Some(LEADER),
                 has_majority: true,
             };
             world.tell(id, raft);
-            let others = BTreeSet::from([EXECUTOR, LEADER, NodeId(3)]);
+            let others = BTreeSet::from([FAILOVER_LEADER, LEADER, NodeId(3)]);
             world.tell(id, GroupsInput::Peers(others));
         }
         world.probe();
@@ -241,7 +241,7 @@ impl Late {
                 let (outcome, _) = apply(&mut self.state, index, &command);
                 self.say(&format!("{id:?} {outcome:?} {command:?}"));
                 let state = Arc::new(self.state.clone());
-                for node in [EXECUTOR, LEADER] {
+                for node in [FAILOVER_LEADER, LEADER] {
                     let after = self.random(3);
                     self.put(after, Due::Tell(node, GroupsInput::State(Arc::clone(&state))));
                 }
@@ -466,7 +466,7 @@ impl Late {
                 offset_at: now,
                 at: now,
             });
-            for id in [EXECUTOR, LEADER] {
+            for id in [FAILOVER_LEADER, LEADER] {
                 if !stopped || self.now % 500 == 0 {
                     self.tell(id, GroupsInput::Instance(name(), Arc::new(facts.clone())));
                 }
@@ -492,7 +492,7 @@ impl Late {
             if self.now % 50 == 0 {
                 self.probe();
             }
-            for id in [EXECUTOR, LEADER] {
+            for id in [FAILOVER_LEADER, LEADER] {
                 let node = &self.nodes[&id];
                 let now = MonoTime(self.now);
                 if node.core.poll_timeout(now) <= now {
@@ -507,19 +507,19 @@ impl Late {
             master: name(),
             config_epoch: self.state.groups[&name()].config_epoch,
             failover_epoch: self.state.current_epoch + 1,
-            executor: EXECUTOR,
+            failover_leader: FAILOVER_LEADER,
             cause,
             evidence: vec![],
             before: vec![],
             choice: choice.map(|c| (c, vec![])),
             at: WallTime(1),
         };
-        self.put(0, Due::Commit(EXECUTOR, Proposer::Judge, command, true));
+        self.put(0, Due::Commit(FAILOVER_LEADER, Proposer::Judge, command, true));
     }
 
-    fn kill_executor(&mut self) {
+    fn kill_failover_leader(&mut self) {
         self.say("the executor is killed");
-        self.nodes.get_mut(&EXECUTOR).unwrap().up = false;
+        self.nodes.get_mut(&FAILOVER_LEADER).unwrap().up = false;
         self.tell(LEADER, GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
     }
 
@@ -572,7 +572,7 @@ fn a_planned_failover_loses_nothing_whatever_comes_late() {
             world.servers.get_mut(&at(6380)).unwrap().stopped_until = until;
         }
         if fault == 2 || fault == 3 {
-            world.kill_executor();
+            world.kill_failover_leader();
         }
         world.run(9_000);
         world.trouble = 0;

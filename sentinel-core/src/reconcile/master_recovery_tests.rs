@@ -17,13 +17,13 @@ fn opened_by(mut world: World, observer: NodeId, class: EvidenceClass) -> World 
     world
 }
 
-fn commit_of(world: &mut World, executor: NodeId, observer: NodeId, class: EvidenceClass) {
+fn commit_of(world: &mut World, failover_leader: NodeId, observer: NodeId, class: EvidenceClass) {
     let observer = world.state.members[&observer].myid.clone();
     let command = Command::OpenFailover {
         master: name(),
         config_epoch: world.group().config_epoch,
         failover_epoch: world.state.current_epoch + 1,
-        executor,
+        failover_leader,
         cause: PlanCause::ObjectivelyDown {
             agreeing: 2,
             odown_quorum: 2,

@@ -38,7 +38,7 @@ mod sync;
 mod take_over;
 mod work;
 
-pub(crate) use reconciler::Executor;
+pub(crate) use reconciler::Reconciler;
 
 #[cfg(test)]
 mod late_tests;

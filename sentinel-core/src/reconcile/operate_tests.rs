@@ -48,7 +48,7 @@ impl World {
                 }
                 // Only the replica of an applied choice, and only by its executor.
                 let plan = self.state.groups[&name()].plan.as_deref().expect("an open plan");
-                assert_eq!(plan.executor, ME);
+                assert_eq!(plan.failover_leader, ME);
                 assert_eq!(
                     plan.phase,
                     Phase::Chosen {

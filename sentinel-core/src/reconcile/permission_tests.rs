@@ -7,7 +7,7 @@ use crate::fixture::{every_membership, watched_by};
 use crate::model::history::{Position, Record};
 
 /// A group with a plan in this phase, executed by this node; a replica that goes astray; and a dead executor.
-fn busy(phase: usize, executor: NodeId) -> World {
+fn busy(phase: usize, failover_leader: NodeId) -> World {
     let mut world = World::new();
     world.commits = false;
     world.servers.get_mut(&at(6379)).unwrap().up = phase == 0;
@@ -18,7 +18,7 @@ fn busy(phase: usize, executor: NodeId) -> World {
             master: name(),
             config_epoch: 0,
             failover_epoch: 1,
-            executor,
+            failover_leader,
             cause: PlanCause::Forced,
             evidence: vec![],
             before: vec![],
@@ -30,7 +30,7 @@ fn busy(phase: usize, executor: NodeId) -> World {
         commands.push(Command::Conclude {
             master: name(),
             failover_epoch: 1,
-            executor_generation: 1,
+            leader_generation: 1,
             conclusion: Conclusion::Switch {
                 address: at(6380),
                 steps: vec![],
@@ -63,9 +63,9 @@ fn exhaustive_nothing_is_done_where_nothing_may_be_done() {
     let mut quiet_worlds = 0;
     for membership in every_membership() {
         for phase in 0..4 {
-            for executor in [ME, OTHER] {
+            for failover_leader in [ME, OTHER] {
                 for watchers in [&[1, 2, 3][..], &[2, 3], &[1], &[]] {
-                    let mut world = busy(phase, executor);
+                    let mut world = busy(phase, failover_leader);
                     watched_by(&mut world.state, watchers);
                     world.state.membership = Arc::new(membership.clone());
                     let may_act = world.state.may_act(&name());
@@ -85,16 +85,19 @@ fn exhaustive_nothing_is_done_where_nothing_may_be_done() {
                             matches!(
                                 c,
                                 Command::Reassign {
-                                    executor: NodeId(3),
+                                    failover_leader: NodeId(3),
                                     ..
                                 }
                             )
                         });
                         assert!(!did && only_reassigned, "{proposals:?} {}", world.transcript);
                     }
-                    let nobody_else = phase == 0 || executor == ME || watchers != [1];
+                    let nobody_else = phase == 0 || failover_leader == ME || watchers != [1];
                     if may_act && watchers.contains(&1) && nobody_else {
-                        assert!(did || !proposals.is_empty(), "{phase} {executor} {watchers:?}");
+                        assert!(
+                            did || !proposals.is_empty(),
+                            "{phase} {failover_leader} {watchers:?}"
+                        );
                     }
                 }
             }
@@ -124,7 +127,7 @@ fn proposals(world: &mut World) -> Vec<Command> {
         core.step(now, WallTime(1), GroupsInput::Timer, &mut effects);
     }
     let commands = effects.into_iter().filter_map(|effect| match effect {
-        GroupsEffect::Propose(_, Proposer::Executor, command) => Some(command),
+        GroupsEffect::Propose(_, Proposer::Reconciler, command) => Some(command),
         _ => None,
     });
     commands.collect()
@@ -233,7 +236,7 @@ fn an_executor_that_no_longer_watches_the_name_gives_its_plan_away() {
         matches!(
             c,
             Command::Reassign {
-                executor: NodeId(3),
+                failover_leader: NodeId(3),
                 ..
             }
         )
@@ -278,11 +281,11 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     world.probe();
     world.commits = false;
     world.open(ME, false, None);
-    *world.core.executor.group(&name()).proposing() = Proposing::default();
-    assert!(world.core.executor.group(&name()).procedure.is_some());
+    *world.core.failover_leader.group(&name()).proposing() = Proposing::default();
+    assert!(world.core.failover_leader.group(&name()).procedure.is_some());
     let (before, me) = (world.state.clone(), NodeId(77));
     world.input(GroupsInput::Identity(me));
-    assert!(world.core.executor.group(&name()).procedure.is_none());
+    assert!(world.core.failover_leader.group(&name()).procedure.is_none());
     // The same master under another incarnation, in a group where this node is another one.
     let member = world.state.members.remove(&ME).unwrap();
     world.state.members.insert(me, member);
@@ -300,8 +303,8 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
         (observations.instances.values().count(), observations.incarnation),
         (3, 99)
     );
-    let executor = world.core.executor.group(&name());
-    assert!(executor.procedure.is_none() && executor.work.seen.is_none());
+    let failover_leader = world.core.failover_leader.group(&name());
+    assert!(failover_leader.procedure.is_none() && failover_leader.work.seen.is_none());
     // It leads the new group, and puts things right there.
     world.input(GroupsInput::Raft {
         raft_leader: Some(me),

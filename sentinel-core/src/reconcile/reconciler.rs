@@ -25,14 +25,14 @@ const REPLY_PATIENCE_MS: u64 = 15_000;
 
 /// One per node, for all groups.
 #[derive(Debug, Default)]
-pub(crate) struct Executor {
-    groups: BTreeMap<MasterName, Box<GroupExecutor>>,
+pub(crate) struct Reconciler {
+    groups: BTreeMap<MasterName, Box<GroupReconciler>>,
     last_command: u64,
 }
 
 /// The executor's state for one group.
 #[derive(Debug, Default)]
-pub(crate) struct GroupExecutor {
+pub(crate) struct GroupReconciler {
     pub(super) work: Work,
     pub(super) procedure: Option<Box<Procedure>>,
 }
@@ -65,16 +65,16 @@ impl Procedure {
     }
 }
 
-impl Executor {
-    pub(crate) fn group(&mut self, name: &MasterName) -> &mut GroupExecutor {
+impl Reconciler {
+    pub(crate) fn group(&mut self, name: &MasterName) -> &mut GroupReconciler {
         self.groups.entry(name.clone()).or_default()
     }
 
-    pub(crate) fn get(&mut self, name: &MasterName) -> Option<&mut GroupExecutor> {
+    pub(crate) fn get(&mut self, name: &MasterName) -> Option<&mut GroupReconciler> {
         self.groups.get_mut(name).map(Box::as_mut)
     }
 
-    pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut GroupExecutor> {
+    pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut GroupReconciler> {
         self.groups.values_mut().map(Box::as_mut)
     }
 
@@ -180,7 +180,7 @@ impl Executor {
         effects: &'a mut Vec<GroupsEffect>,
     ) -> Option<(Context<'a>, &'a mut Option<Box<Procedure>>)> {
         let (group, observations) = (node.state.groups.get(name)?, node.groups.get(name)?);
-        let GroupExecutor { work, procedure } = &mut **self.groups.get_mut(name)?;
+        let GroupReconciler { work, procedure } = &mut **self.groups.get_mut(name)?;
         let slack_ms = node.infrastructure.slack_ms(observations.round_trip_ms());
         let last_command = &mut self.last_command;
         Some((
@@ -200,7 +200,7 @@ impl Executor {
     }
 }
 
-impl GroupExecutor {
+impl GroupReconciler {
     /// Takes a new committed state of the group.
     pub(crate) fn follow(&mut self, group: &Group, observations: &GroupObservations, now: MonoTime) {
         self.work.follow(group, now);
@@ -240,8 +240,8 @@ impl GroupExecutor {
 fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     let (node, name, plan) = (cx.node, &cx.group.name, cx.group.plan.as_deref());
     let (may_act, neglected_since) = (node.state.may_act(name), cx.work.repairs.neglected_since.take());
-    if let Some(plan) =
-        plan.filter(|plan| may_act && plan.executor == node.me && watches_here(&node.state, node.me, name))
+    if let Some(plan) = plan
+        .filter(|plan| may_act && plan.failover_leader == node.me && watches_here(&node.state, node.me, name))
     {
         return lead(cx, plan, procedure);
     }
@@ -262,7 +262,7 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
 /// Steps the procedure for a plan that this node leads.
 fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>>) {
     let is_switched = matches!(plan.phase, Phase::Switched { .. });
-    let is_new = procedure.is_none() || cx.work.term.of != (plan.failover_epoch, plan.executor_generation);
+    let is_new = procedure.is_none() || cx.work.term.of != (plan.failover_epoch, plan.leader_generation);
     if is_new {
         *procedure = None;
         cx.work.term = LeaderTerm::new(cx, plan);

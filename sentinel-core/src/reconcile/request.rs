@@ -44,7 +44,7 @@ pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
 }
 
 /// The sentinel that leads a failover for which this node is asked.
-fn executor_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId, NoChoice> {
+fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId, NoChoice> {
     let (state, me) = (&*node.state, node.me);
     // The entry that added the master may not have been applied here yet.
     state.groups.get(master).ok_or(NoChoice::NotWatched)?;
@@ -70,18 +70,20 @@ pub(super) fn ask(
     number: u64,
     requested: FailoverRequest,
 ) -> Option<Result<FailoverPreview, NoChoice>> {
-    Some(match (executor_for(node, &requested.master), queue) {
+    Some(match (failover_leader_for(node, &requested.master), queue) {
         (Err(why), _) => Err(why),
-        (Ok(executor), Some(queue)) if executor == node.me => {
+        (Ok(failover_leader), Some(queue)) if failover_leader == node.me => {
             if queue.len() < MAX_QUESTIONS {
                 queue.push(Question { number, requested });
                 return None;
             }
             Err(NoChoice::Busy)
         }
-        (Ok(executor), _) if executor != node.me && requested.target.is_none() && !requested.accept_loss => {
+        (Ok(failover_leader), _)
+            if failover_leader != node.me && requested.target.is_none() && !requested.accept_loss =>
+        {
             Ok(FailoverPreview {
-                executor,
+                failover_leader,
                 target: None,
             })
         }
@@ -97,7 +99,7 @@ pub(super) fn answer_questions(cx: &mut Context<'_>) {
     }
     for Question { number, requested } in std::mem::take(&mut cx.work.questions) {
         let answer = target(cx, &requested).map(|target| FailoverPreview {
-            executor: cx.node.me,
+            failover_leader: cx.node.me,
             target,
         });
         cx.work.expects_plan |= answer.is_ok();
@@ -171,7 +173,7 @@ fn check_named(cx: &Context<'_>, named: &HostPort, accept_loss: bool) -> Result<
 pub fn open(
     state: &State,
     requested: &FailoverRequest,
-    executor: NodeId,
+    failover_leader: NodeId,
     at: WallTime,
 ) -> Result<Command, NoChoice> {
     let group = state
@@ -193,7 +195,7 @@ pub fn open(
         master: requested.master.clone(),
         config_epoch: group.config_epoch,
         failover_epoch: state.current_epoch.saturating_add(1),
-        executor,
+        failover_leader,
         cause: match (&requested.target, requested.coordinated) {
             (Some(_), _) => PlanCause::Named { accept_loss },
             (None, true) => PlanCause::Coordinated,

@@ -97,7 +97,11 @@ fn ask(mut core: Engine, target: Option<HostPort>) -> Result<FailoverPreview, No
 fn the_sentinel_that_was_asked_executes_what_it_watches() {
     for raft_leader in 1..=3 {
         let core = core(state(&[1, 2, 3]), Some(raft_leader), &[(2, 2), (3, 2)]);
-        assert_eq!(executor_for(&core.core, &name()), Ok(ME), "led by {raft_leader}");
+        assert_eq!(
+            failover_leader_for(&core.core, &name()),
+            Ok(ME),
+            "led by {raft_leader}"
+        );
     }
 }
 
@@ -105,7 +109,7 @@ fn the_sentinel_that_was_asked_executes_what_it_watches() {
 fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
     let leading = |heard| core(state(&[2, 3]), Some(1), heard);
     let left_to_3 = FailoverPreview {
-        executor: NodeId(3),
+        failover_leader: NodeId(3),
         target: None,
     };
     assert_eq!(ask(leading(&[(2, 1), (3, 2)]), None), Ok(left_to_3));

@@ -90,7 +90,7 @@ fn a_choice_that_comes_late_is_changed_if_that_replica_is_gone() {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
-        executor: ME,
+        failover_leader: ME,
         cause: PlanCause::ObjectivelyDown {
             agreeing: 2,
             odown_quorum: 2,

@@ -301,7 +301,7 @@ impl SyncFailover {
         next.alarm = next.alarm.or(self.alarm.clone().map(|(_, server)| server));
         Some(LedgerChange::Choose {
             ledger: next,
-            executor_generation: plan.executor_generation,
+            leader_generation: plan.leader_generation,
             refused: sync::refusals(&view, fenced, Some(&chosen)),
             at: cx.wall,
         })
@@ -368,7 +368,7 @@ impl Promoted {
         };
         let change = LedgerChange::Conclude {
             ledger: ledger.switched(&self.receipt, receipts(cx)),
-            executor_generation: plan.executor_generation,
+            leader_generation: plan.leader_generation,
             conclusion,
             at: cx.wall,
         };

@@ -20,11 +20,13 @@ pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
     let (node, name) = (cx.node, &cx.group.name);
     let Some(seen) = &mut cx.work.seen else { return };
     let stalled = &node.infrastructure.stalled;
-    let is_stalled = stalled.contains(&plan.executor) && !stalled.contains(&node.me);
-    let is_present =
-        node.state.watches(plan.executor, name) && node.connected.contains(&plan.executor) && !is_stalled;
+    let is_stalled = stalled.contains(&plan.failover_leader) && !stalled.contains(&node.me);
+    let is_present = node.state.watches(plan.failover_leader, name)
+        && node.connected.contains(&plan.failover_leader)
+        && !is_stalled;
     // Followers note this too, so that a new Raft leader need not wait again.
-    seen.executor_missing_since = (!is_present).then(|| seen.executor_missing_since.unwrap_or(cx.now));
+    seen.failover_leader_missing_since =
+        (!is_present).then(|| seen.failover_leader_missing_since.unwrap_or(cx.now));
     let patience = match (&plan.phase, &plan.cause) {
         (Phase::Switched { .. }, _) | (_, PlanCause::Coordinated) => cx
             .group
@@ -39,13 +41,13 @@ pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
         .progressed
         .plus(patience.saturating_add(cx.slack_ms.saturating_mul(3)));
     let due = seen
-        .executor_missing_since
+        .failover_leader_missing_since
         .map_or(stuck, |since| since.plus(RECONNECT_GRACE_MS).min(stuck));
     if !node.leads() || !node.has_majority || cx.not_before(Some(due)).is_err() {
         return;
     }
-    match successor(&node.state, node.me, plan.executor, &node.connected, name) {
-        Some(executor) => cx.reassign(plan, executor),
+    match successor(&node.state, node.me, plan.failover_leader, &node.connected, name) {
+        Some(failover_leader) => cx.reassign(plan, failover_leader),
         None => cx.wake_in(NO_SUCCESSOR_MS),
     }
 }

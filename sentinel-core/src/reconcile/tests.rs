@@ -137,7 +137,7 @@ impl World {
         outcome == Outcome::Done
     }
 
-    fn open(&mut self, executor: NodeId, forced: bool, choice: Option<HostPort>) {
+    fn open(&mut self, failover_leader: NodeId, forced: bool, choice: Option<HostPort>) {
         let cause = if forced {
             PlanCause::Forced
         } else {
@@ -146,15 +146,15 @@ impl World {
                 odown_quorum: 2,
             }
         };
-        self.open_for(cause, executor, choice);
+        self.open_for(cause, failover_leader, choice);
     }
 
-    fn open_for(&mut self, cause: PlanCause, executor: NodeId, choice: Option<HostPort>) {
+    fn open_for(&mut self, cause: PlanCause, failover_leader: NodeId, choice: Option<HostPort>) {
         let command = Command::OpenFailover {
             master: name(),
             config_epoch: self.group().config_epoch,
             failover_epoch: self.state.current_epoch + 1,
-            executor,
+            failover_leader,
             cause,
             evidence: vec![],
             before: vec![],
@@ -323,7 +323,7 @@ fn summary(command: &Command, outcome: &Outcome) -> String {
             }
             Conclusion::Close { outcome, .. } => format!("close {}", outcome.name()),
         },
-        Command::Reassign { executor, .. } => format!("reassign to {executor}"),
+        Command::Reassign { failover_leader, .. } => format!("reassign to {failover_leader}"),
         other => format!("{other:?}"),
     };
     match outcome {

@@ -56,7 +56,7 @@ pub(super) struct SeenPlan {
     opened: MonoTime,
     /// When its phase, replica or generation last changed.
     pub(super) progressed: MonoTime,
-    pub(super) executor_missing_since: Option<MonoTime>,
+    pub(super) failover_leader_missing_since: Option<MonoTime>,
 }
 
 impl Work {
@@ -75,7 +75,7 @@ impl Work {
                 mark,
                 opened: same.map_or(now, |before| before.opened),
                 progressed: now,
-                executor_missing_since: None,
+                failover_leader_missing_since: None,
             })
         });
     }
@@ -125,7 +125,7 @@ pub(super) enum Sent {
 impl LeaderTerm {
     pub(super) fn new(cx: &Context<'_>, plan: &Plan) -> Self {
         let (is_resumed, opened) = (is_resumed(cx, plan), witnessed_opening(cx, plan));
-        let is_first_leader = plan.executor_generation <= 1;
+        let is_first_leader = plan.leader_generation <= 1;
         let origin = match opened {
             Some(_) if is_first_leader => Origin::Own,
             Some(opened) => Origin::TakenOver { opened },
@@ -138,7 +138,7 @@ impl LeaderTerm {
             false => Sent::No,
         };
         Self {
-            of: (plan.failover_epoch, plan.executor_generation),
+            of: (plan.failover_epoch, plan.leader_generation),
             started: cx.now,
             origin,
             is_inherited: is_resumed || !is_first_leader,
@@ -173,7 +173,7 @@ fn witnessed_opening(cx: &Context<'_>, plan: &Plan) -> Option<MonoTime> {
     } else {
         JUST_OPENED_MS
     };
-    let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.executor_generation <= 1;
+    let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.leader_generation <= 1;
     let is_witnessed =
         is_proposer(cx, plan) || !is_resumed(cx, plan) && (is_expected || plan.age_ms(cx.wall) <= recent_ms);
     is_witnessed.then_some(cx.work.seen.as_ref()?.opened)

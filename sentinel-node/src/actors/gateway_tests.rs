@@ -68,7 +68,7 @@ fn open_failover() -> Command {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
-        executor: ME,
+        failover_leader: ME,
         cause: PlanCause::Forced,
         evidence: Vec::new(),
         before: Vec::new(),

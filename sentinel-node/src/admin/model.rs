@@ -264,9 +264,11 @@ pub struct Plan {
     /// Sentinels that agreed, for `odown`.
     pub agreeing: Option<u32>,
     /// `myid` of the executor.
-    pub executor: String,
+    #[serde(rename = "executor")]
+    pub failover_leader: String,
     /// 1, more after a take-over.
-    pub executor_generation: u32,
+    #[serde(rename = "executor_generation")]
+    pub leader_generation: u32,
     /// Address before.
     pub from: String,
     /// Chosen replica.

@@ -28,11 +28,11 @@ pub(super) fn plan(plan: &Plan, state: &State, seen: &Chronicle) -> model::Plan 
         failover_epoch: plan.failover_epoch,
         cause: cause.to_owned(),
         agreeing,
-        executor: state
-            .members
-            .get(&plan.executor)
-            .map_or_else(|| plan.executor.to_string(), |member| member.myid.to_string()),
-        executor_generation: plan.executor_generation,
+        failover_leader: state.members.get(&plan.failover_leader).map_or_else(
+            || plan.failover_leader.to_string(),
+            |member| member.myid.to_string(),
+        ),
+        leader_generation: plan.leader_generation,
         from: plan.old_address.to_string(),
         to: plan.phase.replica().map(ToString::to_string),
         phase: phase(&plan.phase).to_owned(),

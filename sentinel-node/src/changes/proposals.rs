@@ -40,7 +40,7 @@ const RESET_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct ForcedChoice {
     /// Who executes.
-    pub executor: NodeId,
+    pub failover_leader: NodeId,
     /// What was asked for, with the replica as the group spells it.
     pub requested: FailoverRequest,
     /// Whom it would promote at this moment; `None` = that is for another node to say.
@@ -228,11 +228,14 @@ impl Proposals {
 
     async fn failover(&self, by: Signature, requested: FailoverRequest) -> Result<(), ControlError> {
         let ForcedChoice {
-            executor, requested, ..
+            failover_leader,
+            requested,
+            ..
         } = (self.forced_choice)(requested).await?;
         for attempt in 0..EPOCH_ATTEMPTS {
             let (state, at) = (self.raft.state(), self.clock.wall());
-            let command = request::open(&state, &requested, executor, at).map_err(ControlError::from)?;
+            let command =
+                request::open(&state, &requested, failover_leader, at).map_err(ControlError::from)?;
             if attempt == 0 {
                 // Sentinel's log line for this command: after the checks, before the events.
                 tracing::info!("Executing user requested FAILOVER of '{}'", requested.master);
@@ -252,7 +255,7 @@ impl Proposals {
     async fn try_dry(self, requested: FailoverRequest) -> Result<Option<HostPort>, ControlError> {
         let chosen = (self.forced_choice)(requested).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
-        request::open(&state, &chosen.requested, chosen.executor, at).map_err(ControlError::from)?;
+        request::open(&state, &chosen.requested, chosen.failover_leader, at).map_err(ControlError::from)?;
         Ok(chosen.target)
     }
 }

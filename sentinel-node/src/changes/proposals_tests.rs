@@ -80,13 +80,13 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
     (handle, raft, me, root)
 }
 
-fn choosing(executor: NodeId, target: Option<HostPort>) -> ForcedChoicePort {
+fn choosing(failover_leader: NodeId, target: Option<HostPort>) -> ForcedChoicePort {
     Arc::new(move |mut requested| {
         requested.target.clone_from(&target);
         let target = target.clone();
         Box::pin(async move {
             Ok(ForcedChoice {
-                executor,
+                failover_leader,
                 requested,
                 target,
             })
@@ -170,7 +170,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
     assert_eq!(handle.change(by(), failover(name())).await, Ok(()));
     let plan = raft.state().groups[&name()].plan.clone().expect("open");
     assert_eq!(
-        (plan.executor, plan.cause, plan.failover_epoch),
+        (plan.failover_leader, plan.cause, plan.failover_epoch),
         (me, PlanCause::Forced, 1)
     );
     assert_eq!(

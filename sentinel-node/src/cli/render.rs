@@ -157,8 +157,8 @@ fn open_plan(plan: &Plan) -> String {
         "  failover in epoch {} ({}), led by {}{}: {}\n{}",
         plan.failover_epoch,
         descriptions::cause(&plan.cause),
-        short(&plan.executor),
-        if plan.executor_generation > 1 {
+        short(&plan.failover_leader),
+        if plan.leader_generation > 1 {
             " after a change of failover leader"
         } else {
             ""

@@ -333,11 +333,11 @@ fn is_master_down(reader: &Reader<'_>, address: &HostPort) -> Frame {
     let sdown = reader
         .instance(group, &group.address)
         .is_some_and(|view| view.sdown_since.is_some());
-    let executor = group.plan.as_deref().and_then(|plan| {
-        let member = reader.state.members.get(&plan.executor)?;
+    let failover_leader = group.plan.as_deref().and_then(|plan| {
+        let member = reader.state.members.get(&plan.failover_leader)?;
         Some((&member.myid, plan.failover_epoch))
     });
-    replies::is_master_down(sdown && !tilt, executor)
+    replies::is_master_down(sdown && !tilt, failover_leader)
 }
 
 fn info_cache(reader: &Reader<'_>, names: &[String]) -> Frame {

@@ -14,7 +14,7 @@ pub struct ClientReconfig {
     /// Group.
     pub master: MasterName,
     /// This node executed the failover: role `leader`, else `observer`.
-    pub as_executor: bool,
+    pub as_failover_leader: bool,
     /// Old address.
     pub from: HostPort,
     /// New address.
@@ -28,7 +28,12 @@ impl ClientReconfig {
         vec![
             path,
             self.master.to_string(),
-            if self.as_executor { "leader" } else { "observer" }.to_owned(),
+            if self.as_failover_leader {
+                "leader"
+            } else {
+                "observer"
+            }
+            .to_owned(),
             "start".to_owned(),
             self.from.host.to_string(),
             self.from.port.to_string(),
@@ -57,11 +62,11 @@ pub fn client_reconfigs(
             master,
             from,
             to,
-            executor,
+            failover_leader,
             ..
         } => Some(ClientReconfig {
             master: master.clone(),
-            as_executor: *executor == me,
+            as_failover_leader: *failover_leader == me,
             from: from.clone(),
             to: to.clone(),
         }),
@@ -76,7 +81,7 @@ fn jumped(before: &State, after: &State) -> Vec<ClientReconfig> {
         let moved = group.config_epoch > known.config_epoch && group.address != known.address;
         (moved && by_failover(group)).then(|| ClientReconfig {
             master: group.name.clone(),
-            as_executor: false,
+            as_failover_leader: false,
             from: known.address.clone(),
             to: group.address.clone(),
         })

@@ -101,7 +101,7 @@ fn failover() -> [Command; 3] {
         master: m(),
         config_epoch: 0,
         failover_epoch: 1,
-        executor: ME,
+        failover_leader: ME,
         cause: PlanCause::Forced,
         evidence: Vec::new(),
         choice: None,
@@ -111,7 +111,7 @@ fn failover() -> [Command; 3] {
     let choose = Command::Choose {
         master: m(),
         failover_epoch: 1,
-        executor_generation: 1,
+        leader_generation: 1,
         replica: at(6380),
         failed: None,
         refused: Vec::new(),

@@ -243,12 +243,15 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
         async move {
             let answer = tokio::time::timeout(crate::deadlines::STEP, asked?).await;
             let answer = answer.ok().and_then(Result::ok).unwrap_or(Err(NoChoice::Busy));
-            let FailoverPreview { executor, target } = answer?;
+            let FailoverPreview {
+                failover_leader,
+                target,
+            } = answer?;
             if requested.accept_loss {
                 requested.target = requested.target.or(target.clone());
             }
             Ok(ForcedChoice {
-                executor,
+                failover_leader,
                 requested,
                 target,
             })

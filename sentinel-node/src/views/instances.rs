@@ -260,7 +260,10 @@ impl<'a> Reader<'a> {
 
     /// Whether this node is promoting the replica (flag `promoted`): only its executor shows a plan, as in Sentinel.
     fn promotes(&self, group: &Group, address: &HostPort) -> bool {
-        let plan = group.plan.as_deref().filter(|plan| plan.executor == self.me);
+        let plan = group
+            .plan
+            .as_deref()
+            .filter(|plan| plan.failover_leader == self.me);
         plan.is_some_and(|plan| matches!(&plan.phase, Phase::Chosen { replica } if replica == address))
     }
 

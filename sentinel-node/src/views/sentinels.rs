@@ -94,7 +94,7 @@ impl Reader<'_> {
 
     fn member(&self, group: &Group, node: NodeId, member: &Member) -> SentinelDescription {
         let plan = group.plan.as_deref();
-        let executor = plan.and_then(|plan| self.state.members.get(&plan.executor));
+        let failover_leader = plan.and_then(|plan| self.state.members.get(&plan.failover_leader));
         let observations = self.group_view(group).unwrap_or_default();
         let peer = self.peer(node);
         let opinion = observations.opinions.get(&node);
@@ -128,7 +128,7 @@ impl Reader<'_> {
                 down_after_ms: group.options.down_after_ms,
             },
             last_hello_ms: peer.map_or(0, |peer| self.age(peer.last_opinions)),
-            voted_executor: executor.map(|member| member.myid.to_string()),
+            voted_failover_leader: failover_leader.map(|member| member.myid.to_string()),
             voted_epoch: plan.map_or(0, |plan| plan.failover_epoch),
         }
     }
@@ -159,7 +159,7 @@ impl Reader<'_> {
                 down_after_ms: group.options.down_after_ms,
             },
             last_hello_ms: silent_ms,
-            voted_executor: None,
+            voted_failover_leader: None,
             voted_epoch: 0,
         }
     }

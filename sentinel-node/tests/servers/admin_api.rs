@@ -105,9 +105,9 @@ fn finished() -> ClosedPlan {
                 agreeing: 2,
                 odown_quorum: 2,
             },
-            executor: NodeId(2),
-            executor_generation: 1,
-            previous_executor: None,
+            failover_leader: NodeId(2),
+            leader_generation: 1,
+            previous_failover_leader: None,
             old_address: at(6379),
             phase: Phase::Switched { replica: at(6380) },
             evidence: vec![EvidenceNote {

@@ -693,13 +693,13 @@ async fn maxclients_and_shutdown() {
 async fn the_executor_flags_the_replica_that_it_promotes() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
-    for (executor, expected) in [(1, "slave,promoted"), (2, "slave")] {
+    for (failover_leader, expected) in [(1, "slave,promoted"), (2, "slave")] {
         let mut next = State::clone(&state(2, 6379));
         let open = Command::OpenFailover {
             master: name("m"),
             config_epoch: 0,
             failover_epoch: 1,
-            executor: NodeId(executor),
+            failover_leader: NodeId(failover_leader),
             cause: PlanCause::Forced,
             evidence: Vec::new(),
             before: Vec::new(),

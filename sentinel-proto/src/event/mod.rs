@@ -193,10 +193,10 @@ impl Event {
 
     /// `+vote-for-leader`: the executor of a failover epoch was committed.
     #[must_use]
-    pub fn vote_for_leader(master: &MasterName, executor: &SentinelId, failover_epoch: u64) -> Self {
+    pub fn vote_for_leader(master: &MasterName, failover_leader: &SentinelId, failover_epoch: u64) -> Self {
         Self::new(
             EventName::VoteForLeader,
-            format!("{executor} {failover_epoch}"),
+            format!("{failover_leader} {failover_epoch}"),
             Some(master),
         )
     }

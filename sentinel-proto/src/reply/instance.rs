@@ -190,7 +190,7 @@ pub struct SentinelDescription {
     /// `last-hello-message`: age of the last sign of life.
     pub last_hello_ms: u64,
     /// `voted-leader`: the executor that it stands for; `None` = `?`.
-    pub voted_executor: Option<String>,
+    pub voted_failover_leader: Option<String>,
     /// `voted-leader-epoch`.
     pub voted_epoch: u64,
 }
@@ -294,7 +294,10 @@ impl From<&SentinelDescription> for Frame {
     fn from(sentinel: &SentinelDescription) -> Self {
         let mut fields = Fields::start(&sentinel.summary, None, None);
         fields.number("last-hello-message", sentinel.last_hello_ms);
-        fields.text("voted-leader", sentinel.voted_executor.as_deref().unwrap_or("?"));
+        fields.text(
+            "voted-leader",
+            sentinel.voted_failover_leader.as_deref().unwrap_or("?"),
+        );
         fields.number("voted-leader-epoch", sentinel.voted_epoch);
         Self::Map(fields.0)
     }

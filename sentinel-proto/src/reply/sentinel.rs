@@ -38,9 +38,9 @@ pub fn myid(id: &SentinelId) -> Frame {
 
 /// IS-MASTER-DOWN-BY-ADDR: whether it is down here, and the executor and epoch of the open plan (`*` and 0 = none).
 #[must_use]
-pub fn is_master_down(down: bool, executor: Option<(&SentinelId, u64)>) -> Frame {
+pub fn is_master_down(down: bool, failover_leader: Option<(&SentinelId, u64)>) -> Frame {
     let (id, failover_epoch) =
-        executor.map_or(("*", 0), |(id, failover_epoch)| (id.as_str(), failover_epoch));
+        failover_leader.map_or(("*", 0), |(id, failover_epoch)| (id.as_str(), failover_epoch));
     Frame::Array(vec![
         Frame::Integer(i64::from(down)),
         Frame::bulk(id),

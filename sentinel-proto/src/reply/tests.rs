@@ -87,7 +87,7 @@ fn descriptions_are_those_of_a_real_sentinel() {
     let sentinel = SentinelDescription {
         summary: summary(id, 40381, id, InstanceKind::Sentinel, 759),
         last_hello_ms: 807,
-        voted_executor: None,
+        voted_failover_leader: None,
         voted_epoch: 0,
     };
     let sentinels = Frame::Array(vec![Frame::from(&sentinel)]);

@@ -75,7 +75,7 @@ impl World {
                 self.cut(fault, true)
             }
             Fault::CrashNodes { .. }
-            | Fault::CrashExecutor { .. }
+            | Fault::CrashFailoverLeader { .. }
             | Fault::StandStill { .. }
             | Fault::SetClock { .. }
             | Fault::Starve { .. }
@@ -107,15 +107,15 @@ impl World {
                     }
                 }
             }
-            Fault::CrashExecutor { lasts } => {
+            Fault::CrashFailoverLeader { lasts } => {
                 let plan = self
                     .log
                     .last()
                     .groups
                     .get(&self.master)
                     .and_then(|g| g.plan.as_deref());
-                let executor = plan.map(|plan| plan.executor);
-                let node = (0..self.nodes.len()).find(|n| Some(super::log::node_id(*n)) == executor);
+                let failover_leader = plan.map(|plan| plan.failover_leader);
+                let node = (0..self.nodes.len()).find(|n| Some(super::log::node_id(*n)) == failover_leader);
                 if let Some(node) = node {
                     self.fault(Fault::CrashNodes {
                         nodes: 1 << node,
@@ -407,16 +407,16 @@ impl World {
                 if requested.accept_loss {
                     requested.target = requested.target.or(preview.target);
                 }
-                self.open_by_hand(node, &requested, preview.executor);
+                self.open_by_hand(node, &requested, preview.failover_leader);
             }
             Ok(_) | Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
         }
     }
 
-    fn open_by_hand(&mut self, node: usize, requested: &FailoverRequest, executor: NodeId) {
+    fn open_by_hand(&mut self, node: usize, requested: &FailoverRequest, failover_leader: NodeId) {
         let state = std::sync::Arc::clone(&self.log.states[self.nodes[node].applied]);
         let wall = self.nodes[node].wall(self.now);
-        match request::open(&state, requested, executor, wall) {
+        match request::open(&state, requested, failover_leader, wall) {
             Ok(command) => {
                 self.coverage.note("SENTINEL FAILOVER taken");
                 self.propose(node, None, command);

@@ -153,7 +153,7 @@ impl DataCoverage {
             Fault::CutServer { .. } => "fault: cut server",
             Fault::CutReplication { .. } => "fault: cut replication",
             Fault::CutNodes { .. } => "fault: cut nodes",
-            Fault::CrashNodes { .. } | Fault::CrashExecutor { .. } => "fault: crash nodes",
+            Fault::CrashNodes { .. } | Fault::CrashFailoverLeader { .. } => "fault: crash nodes",
             Fault::StandStill { .. } | Fault::Stall { .. } => "fault: stand still",
             Fault::SetClock { .. } => "fault: clock set",
             Fault::MoveLeader => "fault: raft_leader moves",

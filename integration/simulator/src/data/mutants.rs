@@ -95,7 +95,12 @@ macro_rules! scenario {
 }
 
 const ROWS: &[Row] = &[
-    ("no-permit", M::NoPermit, &[K::Permit, K::Executors], seed(495)),
+    (
+        "no-permit",
+        M::NoPermit,
+        &[K::Permit, K::FailoverLeaders],
+        seed(495),
+    ),
     (
         "no-majority",
         M::NoMajority,
@@ -136,7 +141,7 @@ const ROWS: &[Row] = &[
     (
         "generation-unread",
         M::GenerationUnread,
-        &[K::Executors],
+        &[K::FailoverLeaders],
         scenario!("generation-unread"),
     ),
     (

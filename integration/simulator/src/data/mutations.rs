@@ -126,7 +126,7 @@ impl World {
             ) if plan.failover_epoch == failover_epoch => Some(Command::Conclude {
                 master,
                 failover_epoch,
-                executor_generation: plan.executor_generation,
+                leader_generation: plan.leader_generation,
                 conclusion,
                 at,
             }),

@@ -82,7 +82,7 @@ pub(crate) enum Fault {
         lasts: u64,
     },
     /// The node that executes the open plan.
-    CrashExecutor {
+    CrashFailoverLeader {
         lasts: u64,
     },
     /// SIGSTOP.

@@ -249,7 +249,7 @@ fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
             way: Way::Both,
             lasts: ms(lasts)?,
         },
-        ["crash", "executor", "for", lasts] => Fault::CrashExecutor { lasts: ms(lasts)? },
+        ["crash", "executor", "for", lasts] => Fault::CrashFailoverLeader { lasts: ms(lasts)? },
         ["crash", ref nodes @ .., "for", lasts] => Fault::CrashNodes {
             nodes: sentinel_set(nodes)?,
             lasts: ms(lasts)?,
@@ -350,7 +350,7 @@ impl Fault {
             Self::CutReplication { at, lasts } => format!("isolate {} from servers for {lasts}ms", at.word()),
             Self::CutNodes { nodes, lasts, .. } => format!("split {} for {lasts}ms", sentinel_words(nodes)),
             Self::CrashNodes { nodes, lasts } => format!("crash {} for {lasts}ms", sentinel_words(nodes)),
-            Self::CrashExecutor { lasts } => format!("crash executor for {lasts}ms"),
+            Self::CrashFailoverLeader { lasts } => format!("crash executor for {lasts}ms"),
             Self::StandStill { node, lasts } => format!("freeze s{} for {lasts}ms", node + 1),
             Self::SetClock { node, by } => {
                 let way = if by < 0 { "back" } else { "forward" };
@@ -513,7 +513,11 @@ mod tests {
         assert!(matches!(schedule.events[1].1, Fault::CutServer { nodes: 3, .. }));
         assert_eq!(
             schedule.on,
-            [("+odown".to_owned(), 0, Fault::CrashExecutor { lasts: 2_000 })]
+            [(
+                "+odown".to_owned(),
+                0,
+                Fault::CrashFailoverLeader { lasts: 2_000 }
+            )]
         );
         assert_eq!(schedule.ends_at, Some(20_000));
         for wrong in [

@@ -107,7 +107,7 @@ impl Schedule {
                     (time, switchover),
                     (
                         busy_stage(time) + rng.range(0, 30),
-                        Fault::CrashExecutor { lasts: back },
+                        Fault::CrashFailoverLeader { lasts: back },
                     ),
                 ]),
                 2 => events.push(crash),

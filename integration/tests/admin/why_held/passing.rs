@@ -86,11 +86,11 @@ fn a_failover_under_way_names_its_choice_and_who_failed() {
             &["ACL", "SETUSER", "default", "-slaveof", "-replicaof"],
         )?;
         // With the executor the majority goes, and the failover stands still.
-        let executor = cluster.raft_leader()?;
-        let (away, left) = ((executor + 1) % 3, (executor + 2) % 3);
+        let failover_leader = cluster.raft_leader()?;
+        let (away, left) = ((failover_leader + 1) % 3, (failover_leader + 2) % 3);
         kill_nodes(cluster, &[away])?;
         let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"];
-        cluster.node(executor)?.command(&arm)?;
+        cluster.node(failover_leader)?.command(&arm)?;
         cluster.server_at_mut(master)?.process()?.kill9()?;
         wait_for("the second choice is named", PATIENCE, || {
             let told = why(cluster, left)?;

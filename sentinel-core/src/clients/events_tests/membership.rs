@@ -32,12 +32,12 @@ fn second() -> MasterName {
 fn only_watched_names_are_spoken_of_but_new_addresses_of_all() {
     let mut t = two_names();
     assert_lines(
-        &t.executor,
+        &t.failover_leader,
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",
     );
     assert_lines(
-        &lines_of(&startup_events(seen(&t.state, EXECUTOR))),
+        &lines_of(&startup_events(seen(&t.state, FAILOVER_LEADER))),
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
     assert_eq!(t.observer.len(), 3, "{:?}", t.observer);
@@ -51,7 +51,7 @@ fn only_watched_names_are_spoken_of_but_new_addresses_of_all() {
         expected: at(6379),
     });
     assert_lines(
-        &t.executor,
+        &t.failover_leader,
         "# +switch-master second 127.0.0.1 6379 127.0.0.1 7000",
     );
     assert_eq!(t.observer.len(), 2);
@@ -62,7 +62,7 @@ fn a_name_that_a_node_begins_to_watch_is_monitored_from_then_on() {
     let mut t = two_names();
     t.fresh().apply(&Command::WatchByAll { master: second() });
     assert_lines(
-        &t.executor,
+        &t.failover_leader,
         "# +monitor master second 127.0.0.1 6379 quorum 2
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ second 127.0.0.1 6379",
     );
@@ -71,24 +71,27 @@ fn a_name_that_a_node_begins_to_watch_is_monitored_from_then_on() {
         "* +sentinel sentinel 0101010101010101010101010101010101010101 127.0.0.1 16379 @ second 127.0.0.1 6379",
     );
     t.fresh().apply(&watching(1, 16379, &[]));
-    assert_lines(&t.executor, "# -monitor master redis-master-node 127.0.0.1 6379");
+    assert_lines(
+        &t.failover_leader,
+        "# -monitor master redis-master-node 127.0.0.1 6379",
+    );
     assert_lines(
         &t.observer,
         "* -sentinel sentinel 0101010101010101010101010101010101010101 127.0.0.1 16379 @ redis-master-node 127.0.0.1 6379",
     );
     // The same within an entry that changes something else, too.
     t.fresh().apply(&Command::Remove { master: second() });
-    assert_lines(&t.executor, "# -monitor master second 127.0.0.1 6379");
+    assert_lines(&t.failover_leader, "# -monitor master second 127.0.0.1 6379");
 }
 
 #[test]
 fn a_sentinel_that_is_gone_is_said_for_each_name_that_both_watched() {
     let mut t = two_names();
     let before = t.state.clone();
-    let changes = configured(&mut t.state, &[EXECUTOR].into(), &Default::default());
+    let changes = configured(&mut t.state, &[FAILOVER_LEADER].into(), &Default::default());
     let lines = |me| lines_of(&of_entry(&changes, seen(&before, me), seen(&t.state, me)));
     assert_lines(
-        &lines(EXECUTOR),
+        &lines(FAILOVER_LEADER),
         "* -sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",
     );
     // Who was taken out watches nothing any more.
@@ -109,7 +112,7 @@ fn what_may_be_acted_on_is_said() {
     let golden = "* +settled second 0000000000000abc
          # +suspended second 0000000000000def
          # -suspended second 0000000000000def";
-    assert_lines(&t.executor, golden);
+    assert_lines(&t.failover_leader, golden);
     assert_lines(&t.observer, golden);
 }
 
@@ -131,21 +134,25 @@ fn in_another_group_only_the_difference_is_news() {
          # +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
     let group = reference().state;
-    let going_over = jumped(seen(&unjoined, unjoined_me), seen(&group, EXECUTOR));
+    let going_over = jumped(seen(&unjoined, unjoined_me), seen(&group, FAILOVER_LEADER));
     let golden = "# -monitor master mine 127.0.0.1 6379
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6379
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379";
     assert_lines(&lines_of(&going_over), golden);
     // The first state that is shown may be that after any entry.
     let changes = [Change::FailoverEnabled(name())];
-    let entry = of_entry(&changes, seen(&unjoined, unjoined_me), seen(&group, EXECUTOR));
+    let entry = of_entry(
+        &changes,
+        seen(&unjoined, unjoined_me),
+        seen(&group, FAILOVER_LEADER),
+    );
     assert_eq!(entry, going_over);
     // The same sentinels in a third group, under other identities, and a master that moved meanwhile.
     let mut refounded = State::clone(&group);
     let members = std::mem::take(&mut refounded.members).into_values();
     refounded.members = (5..).map(NodeId).zip(members).collect();
     Arc::make_mut(&mut refounded.membership).cluster_id = 5;
-    let again = jumped(seen(&group, EXECUTOR), seen(&refounded, NodeId(5)));
+    let again = jumped(seen(&group, FAILOVER_LEADER), seen(&refounded, NodeId(5)));
     assert_eq!(again, Vec::new());
     let moved = Command::SetAddress {
         master: name(),
@@ -154,12 +161,15 @@ fn in_another_group_only_the_difference_is_news() {
     };
     apply(&mut refounded, 100, &moved);
     assert_lines(
-        &lines_of(&jumped(seen(&group, EXECUTOR), seen(&refounded, NodeId(5)))),
+        &lines_of(&jumped(
+            seen(&group, FAILOVER_LEADER),
+            seen(&refounded, NodeId(5)),
+        )),
         "# +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380",
     );
     // Out of the group.
-    let left = jumped(seen(&group, EXECUTOR), seen(&unjoined, NodeId(78)));
+    let left = jumped(seen(&group, FAILOVER_LEADER), seen(&unjoined, NodeId(78)));
     assert_lines(
         &lines_of(&left),
         "# +monitor master mine 127.0.0.1 6379 quorum 2

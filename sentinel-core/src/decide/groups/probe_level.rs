@@ -171,7 +171,7 @@ pub(crate) fn attend(
         true => Attention::Suspect,
     };
     let is_to_act = match &group.plan {
-        Some(plan) => plan.executor == me && !is_switched(group),
+        Some(plan) => plan.failover_leader == me && !is_switched(group),
         None => {
             leads
                 && observations.is_suspect()

@@ -16,7 +16,7 @@ pub enum Proposer {
     /// What is recorded, and the opening of a failover.
     Judge,
     /// The steps of a failover.
-    Executor,
+    Reconciler,
 }
 
 /// A proposal without an answer, or whose effect is not seen, for this long is made again.

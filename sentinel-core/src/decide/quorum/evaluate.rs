@@ -12,7 +12,7 @@ use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::probe_level::attend;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
-use crate::observe::delegation::{caretaker, counts, stand_in, watches_here};
+use crate::observe::delegation::{counts, repairer, stand_in, watches_here};
 use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
 use crate::time::MonoTime;
 
@@ -106,15 +106,15 @@ impl GroupsCore {
 
     /// Whether this node records what the group's servers report, and repairs them between failovers.
     pub(crate) fn records(&self, name: &MasterName) -> bool {
-        let caretaker = caretaker(&self.state, self.me, self.raft_leader, &self.connected, name);
+        let repairer = repairer(&self.state, self.me, self.raft_leader, &self.connected, name);
         // Nothing is applied any more after a dissolution.
         let takes = self.has_majority && self.state.membership.dissolved.is_none();
-        let stands_in = |caretaker| {
+        let stands_in = |repairer| {
             let opinions = self.groups.get(name).map(|observations| &observations.opinions);
-            opinions.and_then(|opinions| stand_in(opinions, caretaker, self.me, &self.connected))
+            opinions.and_then(|opinions| stand_in(opinions, repairer, self.me, &self.connected))
                 == Some(self.me)
         };
-        takes && caretaker.is_some_and(|caretaker| caretaker == self.me || stands_in(caretaker))
+        takes && repairer.is_some_and(|repairer| repairer == self.me || stands_in(repairer))
     }
 }
 

@@ -69,7 +69,7 @@ pub(crate) fn consider(
         presence: core.presence,
         round_trip_ms: core.infrastructure.round_trip_ms,
     };
-    let (executor, selection) = match decide(group, observations, &council, odown_since, (now, wall)) {
+    let (failover_leader, selection) = match decide(group, observations, &council, odown_since, (now, wall)) {
         Ok(decision) => decision,
         Err(hold) => {
             announce(&hold, observations, group, effects);
@@ -85,7 +85,7 @@ pub(crate) fn consider(
         master: name.clone(),
         config_epoch: group.config_epoch,
         failover_epoch,
-        executor,
+        failover_leader,
         cause: PlanCause::ObjectivelyDown {
             agreeing: observations.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,

@@ -59,7 +59,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
             for command in world.opened() {
                 opened += 1;
                 let Command::OpenFailover {
-                    executor,
+                    failover_leader,
                     evidence,
                     cause: PlanCause::ObjectivelyDown { agreeing, .. },
                     ..
@@ -67,7 +67,10 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
                 else {
                     panic!("{command:?}");
                 };
-                assert!(watchers.contains(&executor.0), "{executor} {watchers:?}");
+                assert!(
+                    watchers.contains(&failover_leader.0),
+                    "{failover_leader} {watchers:?}"
+                );
                 assert!(evidence.len() <= watchers.len() && *agreeing as usize <= watchers.len());
                 let mut state = world.state.clone();
                 assert_eq!(apply(&mut state, 6, command).0, Outcome::Done);
@@ -119,7 +122,7 @@ fn a_raft_leader_that_does_not_watch_opens_at_once_with_the_watcher_that_sees_mo
         matches!(
             world.opened()[..],
             [Command::OpenFailover {
-                executor: NodeId(3),
+                failover_leader: NodeId(3),
                 choice: None,
                 ..
             }]

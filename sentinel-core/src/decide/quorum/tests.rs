@@ -166,7 +166,7 @@ fn two_of_three_opinions_open_a_failover_at_once_with_the_choice_at_hand() {
         [
             Command::OpenFailover {
                 failover_epoch: 1,
-                executor: NodeId(1),
+                failover_leader: NodeId(1),
                 choice,
                 evidence,
                 ..
@@ -364,7 +364,7 @@ fn an_executor_that_sees_replicas_is_preferred_to_a_blind_raft_leader() {
     match world.proposals()[..] {
         [
             Command::OpenFailover {
-                executor: NodeId(2),
+                failover_leader: NodeId(2),
                 choice: None,
                 ..
             },

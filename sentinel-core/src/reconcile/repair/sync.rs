@@ -53,7 +53,7 @@ impl LedgerWork {
             match group.plan.as_deref().filter(|_| group.is_replacing_master()) {
                 Some(plan) => Scope::Plan {
                     failover_epoch: plan.failover_epoch,
-                    generation: plan.executor_generation,
+                    generation: plan.leader_generation,
                 },
                 None => Scope::Ledger(ledger.version),
             }

@@ -246,7 +246,7 @@ impl Promotion {
             return cx.wait(ASK_AGAIN_MS);
         }
         if self.is_replacement_proposed {
-            cx.reassign(plan, plan.executor);
+            cx.reassign(plan, plan.failover_leader);
             return WAIT;
         }
         let chosen = cx.work.candidates.snapshot(&self.replica).cloned();

@@ -60,7 +60,7 @@ fn restore_master(
     revocation: Option<&Revocation>,
 ) -> Flow {
     if promotion.is_switch_proposed {
-        cx.reassign(plan, plan.executor);
+        cx.reassign(plan, plan.failover_leader);
         return WAIT;
     }
     let master = Some(&plan.old_address).filter(|master| cx.may_answer(master));

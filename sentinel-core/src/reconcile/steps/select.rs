@@ -132,7 +132,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     let mut selection = cx.select(&failures, started);
     // The log distinguishes replicas that were never sent a promotion: if one of those becomes a master, it was promoted manually.
     let is_own =
-        plan.executor_generation <= 1 && cx.observations.own_plan.proposed == Some(plan.failover_epoch);
+        plan.leader_generation <= 1 && cx.observations.own_plan.proposed == Some(plan.failover_epoch);
     let untouched = replaced
         .filter(|_| is_own && !cx.work.term.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
     for Refusal { replica, reason } in &mut selection.refused {
@@ -168,7 +168,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     cx.propose(Command::Choose {
         master: cx.group.name.clone(),
         failover_epoch: plan.failover_epoch,
-        executor_generation: plan.executor_generation,
+        leader_generation: plan.leader_generation,
         replica,
         failed: replaced.cloned(),
         refused,

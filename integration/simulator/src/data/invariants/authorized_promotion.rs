@@ -62,10 +62,10 @@ pub(crate) fn sent(
         return Err(format!("n{node} promotes {to} without an open plan"));
     };
     match &plan.phase {
-        Phase::Chosen { replica } if replica == to && plan.executor == node_id(node) => Ok(()),
+        Phase::Chosen { replica } if replica == to && plan.failover_leader == node_id(node) => Ok(()),
         phase => Err(format!(
             "n{node} promotes {to} while the plan of {:?} is at {phase:?}",
-            plan.executor
+            plan.failover_leader
         )),
     }
 }

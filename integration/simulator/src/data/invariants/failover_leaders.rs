@@ -13,14 +13,14 @@ use super::super::world::World;
 use super::Kind;
 
 #[derive(Debug, Default)]
-pub(crate) struct Executors(BTreeMap<(u64, u32), usize>);
+pub(crate) struct FailoverLeaders(BTreeMap<(u64, u32), usize>);
 
-impl Executors {
+impl FailoverLeaders {
     pub(crate) fn ordered(&mut self, node: usize, guard: &Guard) -> Result<(), String> {
         let Some(plan) = &guard.plan else {
             return Ok(());
         };
-        let plan = (plan.failover_epoch, plan.executor_generation);
+        let plan = (plan.failover_epoch, plan.leader_generation);
         let first = *self.0.entry(plan).or_insert(node);
         if first == node {
             return Ok(());
@@ -37,7 +37,7 @@ impl World {
     pub(crate) fn judge_conclusion(&mut self, node: usize, proposed: &Command) {
         let Command::Conclude {
             failover_epoch,
-            executor_generation,
+            leader_generation,
             ..
         } = proposed
         else {
@@ -46,10 +46,10 @@ impl World {
         let before = &self.log.states[self.log.len() - 1];
         let plan = before.groups.get(&self.master).and_then(|g| g.plan.as_deref());
         let is_current = plan
-            .is_some_and(|p| p.executor == node_id(node) && p.executor_generation == *executor_generation);
+            .is_some_and(|p| p.failover_leader == node_id(node) && p.leader_generation == *leader_generation);
         if !is_current {
             let what = format!("n{node} concludes plan {failover_epoch}, and does not execute it any more");
-            self.invariants.fail(Kind::Executors, what);
+            self.invariants.fail(Kind::FailoverLeaders, what);
         }
     }
 }

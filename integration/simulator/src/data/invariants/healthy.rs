@@ -85,14 +85,14 @@ impl World {
         };
         let Command::OpenFailover {
             cause: PlanCause::ObjectivelyDown { agreeing, .. },
-            executor,
+            failover_leader,
             failover_epoch,
             ..
         } = &entry.command
         else {
             return;
         };
-        let (agreeing, executor, master) = (*agreeing, *executor, self.committed_master());
+        let (agreeing, failover_leader, master) = (*agreeing, *failover_leader, self.committed_master());
         let since = self.now.saturating_sub(SETTLED_MS + self.schedule.down_after);
         let grace = self
             .log
@@ -111,7 +111,7 @@ impl World {
         };
         let serves =
             self.servers.process(master).is_some_and(well) && !self.servers.list[master].is_foreign();
-        let node = (0..self.nodes.len()).find(|n| super::super::log::node_id(*n) == executor);
+        let node = (0..self.nodes.len()).find(|n| super::super::log::node_id(*n) == failover_leader);
         let receiving = self.servers.attached(master).find(|replica| {
             let is_whole = |server: usize| {
                 self.servers.cut[server] == 0 && self.now >= self.whole_since[server] + NOTICED_MS

@@ -34,7 +34,7 @@ use super::world::World;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// One executor for each generation of a plan.
-    Executors,
+    FailoverLeaders,
     /// At most one address for each config epoch; epochs never fall.
     Addresses,
     /// Only the chosen replica is promoted, by the executor, under an applied plan.
@@ -72,7 +72,7 @@ pub enum Kind {
 impl Kind {
     /// All, with their names.
     pub const ALL: [(&'static str, Self); 17] = [
-        ("executors", Self::Executors),
+        ("executors", Self::FailoverLeaders),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
         ("planned-loss", Self::PlannedLoss),
@@ -115,7 +115,7 @@ impl Kind {
 pub(crate) struct Invariants {
     pub(crate) broken: BTreeMap<Kind, String>,
     now: u64,
-    executors: failover_leaders::Executors,
+    failover_leaders: failover_leaders::FailoverLeaders,
     addresses: addresses::Addresses,
     events: events::Events,
     deposed: Option<planned_loss::Deposed>,
@@ -195,8 +195,8 @@ impl World {
         self.note_masters();
         self.judge_addressee(server, what);
 
-        let result = self.invariants.executors.ordered(node, guard);
-        self.invariants.check(Kind::Executors, result);
+        let result = self.invariants.failover_leaders.ordered(node, guard);
+        self.invariants.check(Kind::FailoverLeaders, result);
         let result = authorized_promotion::arrived(what, guard, self.log.last());
         self.invariants.check(Kind::Permit, result);
         self.invariants.orders.insert(number);

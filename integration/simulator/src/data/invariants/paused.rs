@@ -17,7 +17,7 @@ impl World {
             .groups
             .get(&self.master)
             .and_then(|group| group.plan.as_ref());
-        if let Some(generation) = plan.map(|plan| plan.executor_generation) {
+        if let Some(generation) = plan.map(|plan| plan.leader_generation) {
             for server in 0..self.servers.list.len() {
                 let process = self.servers.process_mut(server);
                 if let Some(process) = process.filter(|process| process.paused_by != Some(generation)) {
