@@ -15,7 +15,7 @@ pub use recheck::{Condition, Recheck, Unfit};
 
 /// An order is sent no later than this after a majority was asked whether it stands behind the sender: its answer counts for half of that
 /// time, and the look at the server beside it may take the other half.
-pub const PERMITS_LAST_MS: u64 = 20;
+pub const LEASE_MS: u64 = 20;
 
 /// A pause of writes waits no longer than this for the file of the replica that is to be promoted, in milliseconds.
 pub const REHEARSAL_MS: u64 = 100;

@@ -14,7 +14,7 @@ use crate::decide::groups::candidates::Occasion;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
 use crate::model::instance::InstanceFacts;
-use crate::operation::{Crash, Guard, Operation, OperationResult, PERMITS_LAST_MS, Remembered};
+use crate::operation::{Crash, Guard, LEASE_MS, Operation, OperationResult, Remembered};
 use crate::time::MonoTime;
 
 /// How often to look again while waiting for a monitor's report.
@@ -245,7 +245,7 @@ impl<'a> Context<'a> {
             own
         } else if let Some(previous) = previous.and_then(myid) {
             // Its last lease must expire first, or its command could arrive on a new connection.
-            self.not_before(Some(term.started.plus(PERMITS_LAST_MS)))?;
+            self.not_before(Some(term.started.plus(LEASE_MS)))?;
             previous
         } else {
             return Ok(());

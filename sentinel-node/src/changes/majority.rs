@@ -7,7 +7,7 @@
 //!
 //! An answer counts for 10 ms from the *question*, by clocks that go on while the process is stopped or its machine
 //! suspended. Whoever takes over a failover waits for twice that before it closes the connections of its predecessor
-//! ([`sentinel_core::operation::PERMITS_LAST_MS`]): nothing that was permitted before comes behind that.
+//! ([`sentinel_core::operation::LEASE_MS`]): nothing that was permitted before comes behind that.
 //!
 //! Replaced: a question for each order. A planned failover gives four in a row while clients wait, and many masters that die at once
 //! want thousands.
@@ -17,13 +17,13 @@ use std::time::Duration;
 
 use raft_store::{Authority, RaftHandle};
 use sentinel_core::commit::State;
-use sentinel_core::operation::PERMITS_LAST_MS;
+use sentinel_core::operation::LEASE_MS;
 use tokio::sync::watch;
 
 use crate::clock::Moment;
 
 /// For so long after the question an answer counts.
-const COUNTS_FOR: Duration = Duration::from_millis(PERMITS_LAST_MS / 2);
+const COUNTS_FOR: Duration = Duration::from_millis(LEASE_MS / 2);
 /// How long to wait for a majority that is not heard. The command is then decided again.
 const WITHIN: Duration = Duration::from_millis(500);
 

@@ -21,7 +21,7 @@ use tokio::time::Sleep;
 use super::channel::{Channel, Relay};
 use super::connect::{Connection, connect};
 use super::hello::PublishResult;
-use super::link::{CommandRequest, Deliver, LinkPorts, LinkSettings, Permit, Retirement};
+use super::link::{CommandRequest, Deliver, LeaseCheck, LinkPorts, LinkSettings, Retirement};
 use super::operate;
 use super::recheck::{AT_ONCE, look, prefetch_info};
 
@@ -124,10 +124,15 @@ impl Commands {
             Ok(connection) => connection,
             Err(why) => return refuse(request, why),
         };
-        let CommandRequest::Operate { what, permit, answer } = request else {
+        let CommandRequest::Operate {
+            what,
+            lease_check,
+            answer,
+        } = request
+        else {
             return;
         };
-        let result = carry_out(&current, connection, &what, &permit).await;
+        let result = carry_out(&current, connection, &what, &lease_check).await;
         if matches!(
             result,
             OperationResult::Unfit(Unfit::OtherProcess)
@@ -253,12 +258,12 @@ async fn carry_out(
     settings: &LinkSettings,
     connection: &mut Connection,
     what: &Operation,
-    permit: &Permit,
+    lease_check: &LeaseCheck,
 ) -> OperationResult {
     if matches!(what, Operation::PauseWrites { .. }) {
         let _ = tokio::time::timeout(AT_ONCE, prefetch_info(connection, settings)).await;
     }
-    if let Err(why) = prepare(settings, connection, what, permit).await {
+    if let Err(why) = prepare(settings, connection, what, lease_check).await {
         return why;
     }
     let result = operate_within(settings, connection, what).await;
@@ -274,10 +279,10 @@ async fn prepare(
     settings: &LinkSettings,
     connection: &mut Connection,
     what: &Operation,
-    permit: &Permit,
+    lease_check: &LeaseCheck,
 ) -> Result<(), OperationResult> {
     let permitted = || async {
-        permit().await.map_err(OperationResult::Denied)?;
+        lease_check().await.map_err(OperationResult::Denied)?;
         Ok(Moment::now().plus(AT_ONCE))
     };
     // A strict change needs a permit that was requested after the server answered on this connection.

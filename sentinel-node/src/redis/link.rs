@@ -86,14 +86,14 @@ pub(super) enum CommandRequest {
     Connect,
     Operate {
         what: Operation,
-        permit: Permit,
+        lease_check: LeaseCheck,
         answer: oneshot::Sender<OperationResult>,
     },
 }
 
 /// Asked when the connection is there and nothing else is waiting, right before the first byte is sent, and again if that
 /// had to wait: an error is why the operation must not be done any more.
-pub type Permit = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+pub type LeaseCheck = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// Delivers what a link learned to its monitor. Awaited: nothing is lost, a slow monitor slows its link down.
 pub type Deliver = Arc<dyn Fn(MonitorInput) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -230,9 +230,13 @@ impl LinkHandle {
     }
 
     /// Does one operation. Always ends, within a few seconds at most.
-    pub async fn operate(&self, what: Operation, permit: Permit) -> OperationResult {
+    pub async fn operate(&self, what: Operation, lease_check: LeaseCheck) -> OperationResult {
         let (answer, result) = oneshot::channel();
-        let request = Box::new(CommandRequest::Operate { what, permit, answer });
+        let request = Box::new(CommandRequest::Operate {
+            what,
+            lease_check,
+            answer,
+        });
         if self.commands().requests.try_send(request).is_err() {
             return OperationResult::Unreachable(
                 "too many commands are waiting for this instance".to_owned(),

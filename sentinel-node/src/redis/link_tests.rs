@@ -8,7 +8,7 @@ use super::super::hello::{HelloEvent, PublishResult};
 use super::*;
 use crate::redis::recheck::AT_ONCE;
 
-fn granted() -> Permit {
+fn granted() -> LeaseCheck {
     Box::new(|| std::future::ready(Ok(())).boxed())
 }
 
@@ -41,9 +41,9 @@ fn text(text: &str) -> Arc<str> {
 #[tokio::test]
 async fn an_operation_that_is_no_longer_permitted_is_not_sent() {
     let (fake, link, _reports) = world().await;
-    let permit: Permit = Box::new(|| std::future::ready(Err("revoked".to_owned())).boxed());
+    let lease_check: LeaseCheck = Box::new(|| std::future::ready(Err("revoked".to_owned())).boxed());
     let (result, mut peer) = tokio::join!(
-        link.operate(Operation::ResumeWrites, permit),
+        link.operate(Operation::ResumeWrites, lease_check),
         fake.accept_named("cmd")
     );
     assert_eq!(result, OperationResult::Denied("revoked".to_owned()));
@@ -56,7 +56,7 @@ async fn an_operation_that_is_no_longer_permitted_is_not_sent() {
 async fn a_replica_is_looked_at_while_the_permission_is_asked_for() {
     let (fake, link, _reports) = world().await;
     let (grant, granted) = tokio::sync::watch::channel(false);
-    let permit: Permit = Box::new(move || {
+    let lease_check: LeaseCheck = Box::new(move || {
         let mut granted = granted.clone();
         async move {
             granted
@@ -75,7 +75,7 @@ async fn a_replica_is_looked_at_while_the_permission_is_asked_for() {
         peer.expect(&["MULTI"]).await;
     };
     tokio::select! {
-        result = link.operate(promotion(), permit) => panic!("{result:?}"),
+        result = link.operate(promotion(), lease_check) => panic!("{result:?}"),
         () = server => {}
     }
 }
@@ -86,7 +86,7 @@ async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
     let (fake, link, _reports) = world().await;
     let is_revoked = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let revoked = Arc::clone(&is_revoked);
-    let permit: Permit = Box::new(move || {
+    let lease_check: LeaseCheck = Box::new(move || {
         let answer = match revoked.load(std::sync::atomic::Ordering::SeqCst) {
             true => Err("revoked".to_owned()),
             false => Ok(()),
@@ -102,7 +102,7 @@ async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
         peer.say("$9\r\nrun_id:a\n\r\n").await;
         peer
     };
-    let (result, mut peer) = tokio::join!(link.operate(promotion(), permit), server);
+    let (result, mut peer) = tokio::join!(link.operate(promotion(), lease_check), server);
     assert_eq!(result, OperationResult::Denied("revoked".to_owned()));
     drop(link);
     assert_eq!(peer.next().await, None);
@@ -112,7 +112,7 @@ async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
 #[tokio::test]
 async fn a_look_that_waited_for_the_permission_is_repeated() {
     let (fake, link, _reports) = world().await;
-    let permit: Permit = Box::new(|| {
+    let lease_check: LeaseCheck = Box::new(|| {
         async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             Ok(())
@@ -127,7 +127,7 @@ async fn a_look_that_waited_for_the_permission_is_repeated() {
         peer.expect(&["INFO"]).await;
         peer.say("$9\r\nrun_id:b\n\r\n").await;
     };
-    let (result, ()) = tokio::join!(link.operate(promotion(), permit), server);
+    let (result, ()) = tokio::join!(link.operate(promotion(), lease_check), server);
     assert!(matches!(result, OperationResult::Unfit(_)), "{result:?}");
 }
 

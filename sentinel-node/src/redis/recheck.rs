@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use sentinel_core::operation::{Condition, Operation, OperationResult, PERMITS_LAST_MS};
+use sentinel_core::operation::{Condition, LEASE_MS, Operation, OperationResult};
 use sentinel_proto::info::InstanceReport;
 
 use super::connect::Connection;
@@ -14,7 +14,7 @@ use super::operate::read_all;
 use crate::clock::Moment;
 
 /// What is this old is as good as asked for right before an order.
-pub(super) const AT_ONCE: Duration = Duration::from_millis(PERMITS_LAST_MS / 2);
+pub(super) const AT_ONCE: Duration = Duration::from_millis(LEASE_MS / 2);
 
 /// What a server showed on this connection.
 #[derive(Debug)]

@@ -77,11 +77,11 @@ pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock)
                 backing.renew().await;
             }
             let (is_read, instance) = (what.is_read(), link.address());
-            let permit = move || match is_read {
+            let lease_check = move || match is_read {
                 true => std::future::ready(Ok(())).boxed(),
-                false => permit(backing.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
+                false => lease_check(backing.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
             };
-            let result = link.operate(what, Box::new(permit)).await;
+            let result = link.operate(what, Box::new(lease_check)).await;
             match &result {
                 // Said when it matters: after the promotion.
                 OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
@@ -107,7 +107,7 @@ pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
         let backing = backing.clone();
         let address = link.address();
         let work = main.spawn(async move {
-            let permit = move || {
+            let lease_check = move || {
                 let (backing, master) = (backing.clone(), master.clone());
                 async move {
                     backing.confirm().await?;
@@ -116,7 +116,7 @@ pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
                 }
                 .boxed()
             };
-            let result = link.operate(Operation::KillScript, Box::new(permit)).await;
+            let result = link.operate(Operation::KillScript, Box::new(lease_check)).await;
             let outcome = ScriptKill::from(&result);
             match (outcome, &result) {
                 (ScriptKill::Killed, _) => tracing::warn!("{address} is busy: its script was killed"),
@@ -158,7 +158,7 @@ fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &
 }
 
 /// A Raft majority stands behind this node, and what it has applied since still wants the operation.
-async fn permit(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
+async fn lease_check(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
     match guard.ledger {
         Some(_) => backing.confirm_afresh().await?,
         None => backing.confirm().await?,

@@ -364,7 +364,7 @@ impl World {
 
     /// A majority stands behind this node, and it has applied what that has committed.
     pub(crate) fn authority(&self, node: usize) -> bool {
-        if self.is_out(DataMutant::NoPermit) || self.is_out(DataMutant::NoMajority) {
+        if self.is_out(DataMutant::NoLease) || self.is_out(DataMutant::NoMajority) {
             return true;
         }
         let Some(leader) = self.log.leader else {
@@ -378,12 +378,12 @@ impl World {
     fn permitted(&mut self, node: usize, instance: usize, number: u64) {
         let boot = self.nodes[node].boot;
         let authority = self.authority(node);
-        let unasked = self.is_out(DataMutant::NoPermit);
+        let unasked = self.is_out(DataMutant::NoLease);
         let trusted = self.is_out(DataMutant::PauseTrusted);
         let clock = self.nodes[node].mono(self.now);
         let committed = std::sync::Arc::clone(self.log.last());
         let applied = &self.log.states[self.nodes[node].applied];
-        let asked = if self.is_out(DataMutant::StalePermit) || self.is_out(DataMutant::NoMajority) {
+        let asked = if self.is_out(DataMutant::StaleLease) || self.is_out(DataMutant::NoMajority) {
             std::sync::Arc::clone(applied)
         } else {
             std::sync::Arc::clone(&committed)

@@ -11,11 +11,11 @@ use super::invariants::Kind as K;
 pub enum DataMutant {
     /// Operations are sent without asking whether a majority stands behind this node, and whether the plan is still the
     /// applied one.
-    NoPermit,
+    NoLease,
     /// ... without asking for a majority, by what this node has applied.
     NoMajority,
     /// ... if the plan is still the one that this node has applied, whatever is committed.
-    StalePermit,
+    StaleLease,
     /// A restarted node tells again what it had told.
     ReplayTells,
     /// Writes are paused for ten times as long as was asked for, and never let go.
@@ -97,7 +97,7 @@ macro_rules! scenario {
 const ROWS: &[Row] = &[
     (
         "no-permit",
-        M::NoPermit,
+        M::NoLease,
         &[K::Permit, K::FailoverLeaders],
         seed(495),
     ),
@@ -109,7 +109,7 @@ const ROWS: &[Row] = &[
     ),
     (
         "stale-permit",
-        M::StalePermit,
+        M::StaleLease,
         &[K::Permit],
         scenario!("stale-permit"),
     ),
