@@ -21,7 +21,7 @@ use crate::election;
 use crate::error::OpenError;
 use crate::generation::{self, Generation};
 use crate::identity;
-use crate::log::{Found, LogStore};
+use crate::log::{LogStore, Recovered};
 use crate::machine::{Machine, View};
 use crate::network::{Links, Peers};
 use crate::observe::Observer;
@@ -315,7 +315,7 @@ impl GroupEngine {
 /// The files that an engine of a group works on.
 pub(crate) struct Stores {
     pub(crate) log: LogStore,
-    pub(crate) found: Found,
+    pub(crate) found: Recovered,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) replay_until: Option<u64>,
 }

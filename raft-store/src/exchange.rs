@@ -70,7 +70,7 @@ impl RaftHandle {
     where
         F: FnOnce(NodeId, State) -> State + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.found(cluster_id, rank, base).await })
+        self.perform(move |shared| async move { shared.bootstrap(cluster_id, rank, base).await })
             .await
     }
 
@@ -82,7 +82,7 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`].
-    pub async fn refound<F>(
+    pub async fn rebuild<F>(
         &self,
         cluster_id: u64,
         others: Vec<HostPort>,
@@ -91,11 +91,11 @@ impl RaftHandle {
     where
         F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.refound(cluster_id, false, others, base).await })
+        self.perform(move |shared| async move { shared.rebuild(cluster_id, false, others, base).await })
             .await
     }
 
-    /// As [`RaftHandle::refound`], for an automatic recovery. The new cluster takes the next rank, and this node does not tell the
+    /// As [`RaftHandle::rebuild`], for an automatic recovery. The new cluster takes the next rank, and this node does not tell the
     /// old one's members that it has ended.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ impl RaftHandle {
     where
         F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
     {
-        self.perform(move |shared| async move { shared.refound(cluster_id, true, others, base).await })
+        self.perform(move |shared| async move { shared.rebuild(cluster_id, true, others, base).await })
             .await
     }
 
@@ -176,7 +176,7 @@ impl Shared {
         let next = unjoined.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
         let state = base(next.raft_id, State::clone(&settings));
-        let prepared = match founding(&next, state) {
+        let prepared = match bootstrapping(&next, state) {
             Ok(content) => with_dir(&mut slot, move |dir| dir.prepare(&next, &content).map(|()| next)).await,
             Err(e) => Err(e),
         };
@@ -256,7 +256,7 @@ impl Shared {
                     dir.unjoined_settings(&base)?,
                     (&held.state, held.applied),
                 )),
-                LeftBecause::Refounded | LeftBecause::Removed | LeftBecause::Upgraded => None,
+                LeftBecause::Rebuilt | LeftBecause::Removed | LeftBecause::Upgraded => None,
             };
             if let Some(settings) = settings {
                 layout::write(&dir.unjoined_file(), crate::sealed::Kind::Unjoined, &settings)?;
@@ -276,7 +276,7 @@ impl Shared {
         Ok(running.generation.clone())
     }
 
-    async fn refound<F>(
+    async fn rebuild<F>(
         &self,
         cluster_id: u64,
         is_automatic: bool,
@@ -301,7 +301,7 @@ impl Shared {
                 member.generation.rank.saturating_add(1),
                 LeftBecause::SuccessorSeen,
             ),
-            false => (member.generation.rank, LeftBecause::Refounded),
+            false => (member.generation.rank, LeftBecause::Rebuilt),
         };
         let next = member
             .generation
@@ -312,9 +312,8 @@ impl Shared {
             Ok(held) if held.state.membership.dissolved.is_some() => {
                 Err("the cluster was dissolved".to_owned())
             }
-            Ok(held) => {
-                base(next.raft_id, held).and_then(|state| founding(&next, state).map_err(|e| e.to_string()))
-            }
+            Ok(held) => base(next.raft_id, held)
+                .and_then(|state| bootstrapping(&next, state).map_err(|e| e.to_string())),
         };
         let content = match content {
             Ok(content) => content,
@@ -505,7 +504,7 @@ fn left(generation: &Generation, why: LeftBecause, others: Vec<HostPort>) -> Lef
 
 /// What the log of a group of one begins with: a snapshot of term 0, which no Raft leader wrote, with this node as the only
 /// voter. So a single rename makes the whole group.
-fn founding(next: &Generation, mut state: State) -> Result<Content, ExchangeError> {
+fn bootstrapping(next: &Generation, mut state: State) -> Result<Content, ExchangeError> {
     let me = next.raft_id;
     if !state.members.contains_key(&me) {
         return Err(ExchangeError::Refused(
@@ -528,7 +527,7 @@ fn founding(next: &Generation, mut state: State) -> Result<Content, ExchangeErro
         last_log_id: Some(id),
         last_membership: StoredMembership::new(Some(id), membership),
     };
-    Ok(Content::Founded(meta, Arc::new(state)))
+    Ok(Content::Bootstrapped(meta, Arc::new(state)))
 }
 
 /// Works on the data directory, on a thread that may block.

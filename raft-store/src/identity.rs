@@ -103,7 +103,7 @@ pub(crate) enum Content {
     /// An empty log: entries will come.
     EmptyLog,
     /// A log that begins with this snapshot.
-    Founded(SnapshotMeta, Arc<State>),
+    Bootstrapped(SnapshotMeta, Arc<State>),
 }
 
 /// An opened data directory: held exclusively until dropped.
@@ -244,7 +244,7 @@ impl DataDir {
         }
         let path = generation::make_empty(&self.path, next.number)?;
         self.step("directory")?;
-        if let Content::Founded(meta, state) = content {
+        if let Content::Bootstrapped(meta, state) = content {
             snapshot::create(&path.join(SNAPSHOT), meta, state)?;
             self.step("snapshot")?;
         }

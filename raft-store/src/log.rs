@@ -56,7 +56,7 @@ pub(crate) struct LogStore {
 
 /// What was found when the log was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct Recovered {
     /// Last entry removed because a snapshot contains it.
     pub(crate) purged: Option<LogId>,
     /// Entries up to this index were applied, and their changes published, before: the remembered committed
@@ -68,7 +68,11 @@ pub(crate) struct Found {
 
 impl LogStore {
     /// Opens the log at `path`. Blocks on the disk.
-    pub(crate) fn open(path: &Path, committed_path: &Path, owner: u64) -> Result<(Self, Found), OpenError> {
+    pub(crate) fn open(
+        path: &Path,
+        committed_path: &Path,
+        owner: u64,
+    ) -> Result<(Self, Recovered), OpenError> {
         check_present(path)?;
         let has_failed_sync = Arc::default();
         let db = ReservedFile::open(path, Arc::clone(&has_failed_sync))
@@ -89,7 +93,7 @@ impl LogStore {
         committed_path: &Path,
         owner: u64,
         db: Database,
-    ) -> Result<(Self, Found), OpenError> {
+    ) -> Result<(Self, Recovered), OpenError> {
         let (mut mirror, tail) = load::<wire::Entry>(path, &db, owner, CODEC_VERSION)?;
         let (committed_file, committed) = CommittedFile::open(committed_path)?;
         mirror.committed = committed;
@@ -98,7 +102,7 @@ impl LogStore {
             (Some(committed), Some(_)) => Some(committed.index),
             _ => last.map(|id| id.index),
         };
-        let found = Found {
+        let found = Recovered {
             purged: mirror.purged,
             replay_until,
             has_voted: mirror.vote.is_some(),

@@ -107,7 +107,7 @@ impl World {
             | Chaos::Pause { node, .. }
             | Chaos::DiskFull { node, .. }
             | Chaos::Reset { node }
-            | Chaos::Found { node }
+            | Chaos::Bootstrap { node }
             | Chaos::Failover { node } => {
                 if let Some(i) = self.alive(node) {
                     self.happens_to(i, &event);
@@ -139,7 +139,7 @@ impl World {
             Chaos::Pause { ms, .. } => self.nodes[i].paused_until = self.now + ms,
             Chaos::DiskFull { ms, .. } => self.nodes[i].disk_full_until = self.now + ms,
             Chaos::Reset { .. } => self.with(i, |node, cx| node.reset(cx)),
-            Chaos::Found { .. } if self.nodes[i].storage.disk.cluster_id == 0 => {
+            Chaos::Bootstrap { .. } if self.nodes[i].storage.disk.cluster_id == 0 => {
                 self.with(i, |node, cx| node.step([Input::Operator(Request::Bootstrap)], cx));
             }
             Chaos::Failover { .. } => self.with(i, Node::fail_over),

@@ -15,7 +15,7 @@ pub(crate) enum WorldMutant {
     /// A newcomer's file moves the address of a name that is settled.
     ImportMoves,
     /// A group that is made anew begins with what was known to be committed.
-    RefoundDropsTail,
+    RebuildDropsTail,
     /// The raft_leader acts without Settle.
     ActWhileDisabled,
     /// Dissolve is applied after Settle.
@@ -49,11 +49,11 @@ const CORE: [(&str, Mutant); 16] = [
     ("settle-deaf", Mutant::EnableDeaf),
     ("settle-unheard", Mutant::EnableUnheard),
     ("settle-unread", Mutant::EnableUnread),
-    ("found-beside-group", Mutant::FoundBesideGroup),
+    ("found-beside-group", Mutant::BootstrapBesideCluster),
     ("left-unread", Mutant::LeftUnread),
     ("gone-by-silence", Mutant::GoneBySilence),
-    ("refound-deaf", Mutant::RefoundDeaf),
-    ("no-refound", Mutant::NoRefound),
+    ("refound-deaf", Mutant::RebuildDeaf),
+    ("no-refound", Mutant::NoRebuild),
     ("never-leave", Mutant::NeverLeave),
     ("yields-in-vain", Mutant::YieldsInVain),
     ("never-stuck", Mutant::NeverStuck),
@@ -63,7 +63,7 @@ const CORE: [(&str, Mutant); 16] = [
 const WORLD: [(&str, WorldMutant); 8] = [
     ("raft-id-again", WorldMutant::RaftIdAgain),
     ("import-moves", WorldMutant::ImportMoves),
-    ("refound-drops-tail", WorldMutant::RefoundDropsTail),
+    ("refound-drops-tail", WorldMutant::RebuildDropsTail),
     ("act-unsettled", WorldMutant::ActWhileDisabled),
     ("dissolve-applied", WorldMutant::DissolveApplied),
     ("ranks-tie", WorldMutant::RanksTie),

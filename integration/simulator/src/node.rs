@@ -139,7 +139,7 @@ pub(crate) enum Note {
         half_made: bool,
     },
     /// Entries of the old group that are in the state of the new one.
-    Refounds {
+    Rebuilds {
         old: u64,
         new: u64,
         kept: Vec<u64>,

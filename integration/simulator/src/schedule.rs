@@ -122,7 +122,7 @@ pub(crate) enum Chaos {
     Reset {
         node: u8,
     },
-    Found {
+    Bootstrap {
         node: u8,
     },
     /// Its group moves an address by a plan, if it may.
@@ -482,7 +482,7 @@ impl Schedule {
                 running: bits(rng, 5_000),
             },
             86..90 => Chaos::Reset { node },
-            90..91 if rng.chance(3_000) => Chaos::Found { node },
+            90..91 if rng.chance(3_000) => Chaos::Bootstrap { node },
             91..93 => Chaos::DiskFull {
                 node,
                 ms: rng.range(1_000, 20_000),

@@ -192,7 +192,7 @@ fn event(words: &[&str]) -> Result<Chaos, String> {
         ["destroy", node] => Chaos::Die { node: index(node)? },
         ["damage", node] => Chaos::Upkeep(Step::Damage(index(node)?)),
         ["reset", node] => Chaos::Reset { node: index(node)? },
-        ["bootstrap", node] => Chaos::Found { node: index(node)? },
+        ["bootstrap", node] => Chaos::Bootstrap { node: index(node)? },
         ["failover", node] => Chaos::Failover { node: index(node)? },
         [verb, node, "for", time] => outage(verb, index(node)?, parse_ms(time)?)?,
         _ => return Err("unknown event".to_owned()),

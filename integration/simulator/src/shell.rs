@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use sentinel_core::commit::bootstrap::{departed, founded, refounded};
+use sentinel_core::commit::bootstrap::{bootstrapped, departed, rebuilt};
 use sentinel_core::commit::{Command, Member, Outcome, State};
 use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
 use sentinel_proto::hello::GroupHello;
@@ -389,7 +389,7 @@ impl Node {
                 let cluster_id = self.rng.next() | 1;
                 let rank = self.draw_rank(cluster_id, cx);
                 let raft_id = self.storage.disk.raft_id;
-                let state = founded(&base, cluster_id, raft_id, &member);
+                let state = bootstrapped(&base, cluster_id, raft_id, &member);
                 self.begin(cluster_id, rank, raft_id, Some(state), cx);
             }
             Effect::Enter { cluster_id, rank } => {
@@ -412,7 +412,7 @@ impl Node {
                 member,
                 others,
                 cause,
-            } => self.refound(&member, others, cause, applied, cx),
+            } => self.rebuild(&member, others, cause, applied, cx),
             _ => {}
         }
     }
@@ -422,7 +422,7 @@ impl Node {
         let (mut held, log) = (applied.clone(), &self.storage.disk.log);
         let from = usize::try_from(held.last_applied).unwrap_or(usize::MAX);
         let mut kept: Vec<u64> = log.iter().take(from).map(|entry| entry.id).collect();
-        if cx.world_mutant() != Some(WorldMutant::RefoundDropsTail) {
+        if cx.world_mutant() != Some(WorldMutant::RebuildDropsTail) {
             for (entry, index) in log.iter().zip(1..).skip(from) {
                 mutants::apply(&mut held, index, &entry.payload, cx.world_mutant());
                 kept.push(entry.id);
@@ -431,7 +431,7 @@ impl Node {
         (held, kept)
     }
 
-    fn refound(
+    fn rebuild(
         &mut self,
         member: &Member,
         others: Vec<HostPort>,
@@ -451,18 +451,18 @@ impl Node {
         let (rank, why) = match cause {
             RebuildCause::Automatic => (self.storage.disk.rank + 1, LeftBecause::SuccessorSeen),
             RebuildCause::Operator | RebuildCause::PartnerGone => {
-                (self.storage.disk.rank, LeftBecause::Refounded)
+                (self.storage.disk.rank, LeftBecause::Rebuilt)
             }
         };
         self.note_left(why, others, cx);
         let raft_id = self.fresh_raft_id(cx);
-        let mut state = refounded((&held, applied.last_applied), cluster_id, raft_id, member);
+        let mut state = rebuilt((&held, applied.last_applied), cluster_id, raft_id, member);
         let roles = self.roles(&held, cx);
         let at = sentinel_proto::WallTime(cx.now);
         match cause {
             RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
             RebuildCause::Automatic => recovery::resume(&mut state, &roles, &recovery::Reports::new(), at),
-            RebuildCause::PartnerGone => cx.notes.push(Note::Refounds {
+            RebuildCause::PartnerGone => cx.notes.push(Note::Rebuilds {
                 old,
                 new: cluster_id,
                 kept,

@@ -339,7 +339,7 @@ impl World {
             Note::Applied(applied) => {
                 applied.cluster_id == disk.cluster_id && applied.index <= disk.committed
             }
-            Note::Enters { cluster_id, .. } | Note::Refounds { new: cluster_id, .. } => {
+            Note::Enters { cluster_id, .. } | Note::Rebuilds { new: cluster_id, .. } => {
                 *cluster_id == disk.cluster_id
             }
             Note::Leaves { raft_id, .. } => disk.left.iter().any(|left| left.raft_id == *raft_id),

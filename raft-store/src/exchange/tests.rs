@@ -32,8 +32,8 @@ fn first_state(node: NodeId, state: State) -> State {
 }
 
 /// What a group of one begins with.
-pub(crate) fn founded_by(generation: &Generation) -> Content {
-    founding(generation, first_state(generation.raft_id, State::default())).unwrap()
+pub(crate) fn bootstrapped_by(generation: &Generation) -> Content {
+    bootstrapping(generation, first_state(generation.raft_id, State::default())).unwrap()
 }
 
 fn monitor(name: &str) -> Command {
@@ -85,7 +85,7 @@ async fn node(root: &TempDir, grouped: bool, hook: StepHook) -> (RaftHandle, mps
     let (node, _applied) = open(&path, StepHook::default()).await;
     must_set(&node, "lone").await;
     if grouped {
-        node.found(1, 1, first_state).await.unwrap();
+        node.bootstrap(1, 1, first_state).await.unwrap();
         must_set(&node, "grouped").await;
     }
     node.shutdown().await;
@@ -104,22 +104,22 @@ async fn wait(node: &RaftHandle, condition: impl FnMut(&RaftStatus) -> bool) {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exchange {
-    Found,
+    Recovered,
     Enter,
     Leave,
-    Refound,
+    Rebuild,
 }
 
 impl Exchange {
-    const ALL: [Self; 4] = [Self::Found, Self::Enter, Self::Leave, Self::Refound];
+    const ALL: [Self; 4] = [Self::Recovered, Self::Enter, Self::Leave, Self::Rebuild];
 
     fn is_of_group(self) -> bool {
-        matches!(self, Self::Leave | Self::Refound)
+        matches!(self, Self::Leave | Self::Rebuild)
     }
 
     fn steps(self) -> &'static [&'static str] {
         match self {
-            Self::Found | Self::Refound => &["directory", "snapshot", "log", "CURRENT"],
+            Self::Recovered | Self::Rebuild => &["directory", "snapshot", "log", "CURRENT"],
             Self::Enter => &["directory", "log", "CURRENT"],
             Self::Leave => &["directory", "CURRENT"],
         }
@@ -127,12 +127,12 @@ impl Exchange {
 
     async fn perform(self, node: &RaftHandle) -> Result<Generation, ExchangeError> {
         match self {
-            Self::Found => node.found(7, 7, first_state).await,
+            Self::Recovered => node.bootstrap(7, 7, first_state).await,
             Self::Enter => node.enter(7, 7).await,
             Self::Leave => node.leave(LeftBecause::HalfMade, Vec::new()).await,
-            Self::Refound => {
+            Self::Rebuild => {
                 let base = |id, held: Held| Ok(first_state(id, held.state));
-                node.refound(7, Vec::new(), base).await
+                node.rebuild(7, Vec::new(), base).await
             }
         }
     }
@@ -155,7 +155,7 @@ impl Exchange {
         match self {
             Self::Leave => assert_eq!((node.cluster_id(), status.role), (0, RaftRole::Unjoined)),
             Self::Enter => assert_eq!((node.cluster_id(), status.role), (7, RaftRole::Learner)),
-            Self::Found | Self::Refound => {
+            Self::Recovered | Self::Rebuild => {
                 assert_eq!(node.cluster_id(), 7);
                 assert_eq!(has(&node.state(), "grouped"), self.is_of_group());
                 wait(node, |s| s.role == RaftRole::Leader).await;
@@ -193,7 +193,7 @@ async fn a_crash_at_any_step_leaves_the_old_generation_or_the_new_one() {
             } else {
                 assert_eq!(found.identity(), before);
                 exchange.check_old(&found).await;
-                if exchange == Exchange::Found {
+                if exchange == Exchange::Recovered {
                     enters_with_an_empty_log(&path).await;
                 }
                 // What is left of the attempt is in nobody's way.
@@ -242,9 +242,9 @@ async fn a_disk_that_fails_at_any_step_is_said_and_costs_nothing() {
             assert!(error.to_string().contains("the disk is gone"), "{error}");
             failing.store(false, Ordering::SeqCst);
             let goes_on = match exchange {
-                Exchange::Found | Exchange::Enter => *step != "CURRENT",
+                Exchange::Recovered | Exchange::Enter => *step != "CURRENT",
                 Exchange::Leave => *step == "directory",
-                Exchange::Refound => false,
+                Exchange::Rebuild => false,
             };
             if goes_on {
                 assert!(matches!(error, ExchangeError::Store(_)), "{error:?}");
@@ -287,20 +287,20 @@ async fn stopped(node: &RaftHandle) {
 async fn a_first_state_without_this_node_is_refused_and_a_dissolved_group_is_not_made_anew() {
     let root = tempfile::tempdir().unwrap();
     let (live, _applied) = node(&root, false, StepHook::default()).await;
-    let refused = live.found(7, 7, |_, state| state).await;
+    let refused = live.bootstrap(7, 7, |_, state| state).await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
     must_set(&live, "goes-on").await;
     assert!(
-        live.found(0, 0, first_state).await.is_err(),
+        live.bootstrap(0, 0, first_state).await.is_err(),
         "0 is not a cluster ID"
     );
-    live.found(7, 7, first_state).await.unwrap();
+    live.bootstrap(7, 7, first_state).await.unwrap();
     let dissolve = Command::Dissolve { into: 3 };
     let answer = live.propose(dissolve, SECOND).await;
     assert!(matches!(answer, Proposal::Yes { .. }), "{answer:?}");
     assert!(live.status().dissolve_in_log);
     let refused = live
-        .refound(8, Vec::new(), |id, held| Ok(first_state(id, held.state)))
+        .rebuild(8, Vec::new(), |id, held| Ok(first_state(id, held.state)))
         .await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
     live.leave(LeftBecause::Dissolved, Vec::new()).await.unwrap();
@@ -319,7 +319,7 @@ async fn a_receiver_that_hangs_does_not_keep_the_engine() {
         let opened = RaftHandle::open(dir, settings, Arc::new(Nobody), sender, State::default());
         (opened.await.unwrap().0, applied)
     };
-    live.found(7, 7, first_state).await.unwrap();
+    live.bootstrap(7, 7, first_state).await.unwrap();
     for n in 0..6 {
         // The channel is full after some; the rest is committed, and waits to be applied.
         let answer = live.propose(monitor(&format!("m{n}")), SECOND / 5).await;

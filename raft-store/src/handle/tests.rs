@@ -59,7 +59,7 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
     let root = tempfile::tempdir().unwrap();
     let mut dir = DataDir::open(&root.path().join("raft-1"), &DirOptions::default()).unwrap();
     let generation = dir.generation().joined(5, 5);
-    let content = exchange::tests::founded_by(&generation);
+    let content = exchange::tests::bootstrapped_by(&generation);
     dir.prepare(&generation, &content).unwrap();
     dir.put_in_force(generation.clone()).unwrap();
     let disk = Arc::new(Failing::default());

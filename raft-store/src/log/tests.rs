@@ -46,7 +46,7 @@ fn entry(term: u64, index: u64) -> Entry {
     }
 }
 
-fn open(dir: &Path) -> Result<(LogStore, Found), OpenError> {
+fn open(dir: &Path) -> Result<(LogStore, Recovered), OpenError> {
     LogStore::open(&dir.join("log.redb"), &dir.join("committed"), 1)
 }
 
@@ -132,7 +132,7 @@ async fn everything_reported_durable_is_found_again() {
     assert_eq!(log.read_committed().await.unwrap(), Some(id(2, 8)));
     assert_eq!(
         found,
-        Found {
+        Recovered {
             purged: Some(id(1, 3)),
             replay_until: Some(8),
             has_voted: true
@@ -279,7 +279,7 @@ impl redb::StorageBackend for Disk {
 }
 
 /// A log in `dir` whose writes fail when `switch` says so.
-pub(crate) fn on_failing_disk(dir: &Path, owner: u64, switch: Arc<Failing>) -> (LogStore, Found) {
+pub(crate) fn on_failing_disk(dir: &Path, owner: u64, switch: Arc<Failing>) -> (LogStore, Recovered) {
     let path = dir.join("log.redb");
     create(&path, owner).unwrap();
     let file = fs::File::options().read(true).write(true).open(&path).unwrap();

@@ -148,7 +148,7 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
         keep_entries: 20,
         ..RaftSettings::default()
     };
-    let mut cluster = Cluster::founded(3, settings).await;
+    let mut cluster = Cluster::bootstrapped(3, settings).await;
     cluster.leader().await;
     let handles: Handles = Arc::new(RwLock::new(
         cluster.nodes.iter().map(|n| n.handle.clone()).collect(),

@@ -11,7 +11,7 @@ use sentinel_core::commit::{Change, Rejection};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn any_node_proposes_and_every_node_applies_in_the_same_order() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     for (n, node) in cluster.nodes.iter().enumerate() {
         let name = format!("m{n}");
@@ -70,7 +70,7 @@ async fn any_node_proposes_and_every_node_applies_in_the_same_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lost_raft_leader_is_replaced_and_its_lease_ends_first() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let old = cluster.leader().await;
     cluster.get(old).must_set("before").await;
     cluster
@@ -105,7 +105,7 @@ async fn a_lost_raft_leader_is_replaced_and_its_lease_ends_first() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn without_a_majority_nothing_is_accepted_and_the_answer_names_what_is_missing() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     for node in cluster.ids() {
         cluster.net.isolate(node, &cluster.ids()).await;
@@ -150,7 +150,7 @@ async fn without_a_majority_nothing_is_accepted_and_the_answer_names_what_is_mis
 /// Its lease still runs: without looking at its connections it would append, and could not say what becomes of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_raft_leader_that_knows_that_nobody_hears_it_appends_nothing() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster.get(leader).must_set("before").await;
     for other in cluster.followers(leader) {
@@ -172,7 +172,7 @@ async fn a_raft_leader_that_knows_that_nobody_hears_it_appends_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_restart_of_all_nodes_forgets_nothing_and_repeats_no_change() {
-    let mut cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let mut cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     cluster.leader().await;
     for n in 0..10 {
         cluster.nodes[n % 3].must_set(&format!("m{n}")).await;
@@ -218,7 +218,7 @@ async fn a_restart_of_all_nodes_forgets_nothing_and_repeats_no_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn without_the_committed_file_all_entries_at_boot_count_as_replayed() {
-    let mut cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let mut cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     cluster.leader().await;
     cluster.nodes[0].must_set("old").await;
     cluster
@@ -271,7 +271,7 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
         keep_entries: 10,
         ..RaftSettings::default()
     };
-    let mut cluster = Cluster::founded(3, settings).await;
+    let mut cluster = Cluster::bootstrapped(3, settings).await;
     let leader = cluster.leader().await;
     let away = cluster.followers(leader)[0].id;
     cluster.get(leader).must_set("first").await;
@@ -321,7 +321,7 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_peer_that_hangs_delays_nobody() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let [hung, other] = [cluster.followers(leader)[0].id, cluster.followers(leader)[1].id];
     cluster.net.silence(hung, leader).await;
@@ -349,7 +349,7 @@ async fn a_peer_that_hangs_delays_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_follower_that_returns_is_contacted_quickly() {
-    let mut cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let mut cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let at = cluster.nodes.iter().position(|n| n.id != leader).unwrap();
     let path = cluster.nodes.remove(at).stop(&cluster.net).await;
@@ -379,7 +379,7 @@ async fn a_follower_that_returns_is_contacted_quickly() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn authority_is_granted_on_every_node_and_ends_with_the_contact() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let Proposal::Yes { index } = cluster.get(leader).set("m").await else {
         panic!("not accepted")
@@ -402,7 +402,7 @@ async fn authority_is_granted_on_every_node_and_ends_with_the_contact() {
 /// Clocks may run at other speeds, and a machine may have been suspended within its lease.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn authority_rests_on_a_majority_that_is_asked_and_on_no_lease() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster
         .wait("a lease", SECOND, || cluster.get(leader).handle.leads())
@@ -421,7 +421,7 @@ async fn authority_rests_on_a_majority_that_is_asked_and_on_no_lease() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn leadership_moves_on_request_and_the_lease_ends_before() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster
         .wait("a lease", SECOND, || cluster.get(leader).handle.leads())
@@ -444,7 +444,7 @@ async fn leadership_moves_on_request_and_the_lease_ends_before() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_raft_leader_that_is_heard_but_does_not_hear_is_replaced() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let deaf = cluster.leader().await;
     for other in cluster.followers(deaf) {
         cluster.net.cut(other.id, deaf).await;
@@ -466,7 +466,7 @@ async fn a_raft_leader_that_is_heard_but_does_not_hear_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_single_node_founds_alone_and_comes_back() {
-    let mut cluster = Cluster::founded(1, RaftSettings::default()).await;
+    let mut cluster = Cluster::bootstrapped(1, RaftSettings::default()).await;
     cluster.nodes[0].must_set("m").await;
     cluster = cluster.restart().await;
     cluster.nodes[0].must_set("n").await;
@@ -478,7 +478,7 @@ async fn a_single_node_founds_alone_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_of_another_group_is_not_served() {
-    let cluster = Cluster::founded(2, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(2, RaftSettings::default()).await;
     cluster.leader().await;
     let net = &cluster.net;
     let stranger = crate::common::open(net, cluster.root.path().join("raft-x"), RaftSettings::default())
@@ -496,10 +496,10 @@ async fn a_node_of_another_group_is_not_served() {
         .enter(crate::common::CLUSTER, crate::common::CLUSTER)
         .await;
     assert!(matches!(again, Err(ExchangeError::InGroup(0xbad))), "{again:?}");
-    let founded = stranger.handle.found(1, 1, crate::common::first_state).await;
+    let bootstrapped = stranger.handle.bootstrap(1, 1, crate::common::first_state).await;
     assert!(
-        matches!(founded, Err(ExchangeError::InGroup(0xbad))),
-        "{founded:?}"
+        matches!(bootstrapped, Err(ExchangeError::InGroup(0xbad))),
+        "{bootstrapped:?}"
     );
     // Added under its raft id, it refuses what comes: it belongs elsewhere.
     let leader = &cluster.nodes[0].handle;
@@ -522,7 +522,7 @@ async fn the_log_file_does_not_grow_with_the_number_of_entries() {
         keep_entries: 50,
         ..RaftSettings::default()
     };
-    let cluster = Cluster::founded(1, settings).await;
+    let cluster = Cluster::bootstrapped(1, settings).await;
     cluster.leader().await;
     let node = &cluster.nodes[0];
     let file = node.generation_dir().join("log.redb");

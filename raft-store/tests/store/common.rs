@@ -188,8 +188,11 @@ pub(crate) fn first_state(node: NodeId, state: State) -> State {
 }
 
 /// Founds a group on a lone node.
-pub(crate) async fn found(node: &Node) {
-    node.handle.found(CLUSTER, CLUSTER, first_state).await.unwrap();
+pub(crate) async fn bootstrap(node: &Node) {
+    node.handle
+        .bootstrap(CLUSTER, CLUSTER, first_state)
+        .await
+        .unwrap();
 }
 
 /// Adds a lone node to the group that `leader` leads.
@@ -256,7 +259,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) async fn founded(size: usize, settings: RaftSettings) -> Self {
+    pub(crate) async fn bootstrapped(size: usize, settings: RaftSettings) -> Self {
         let root = tempfile::tempdir().unwrap();
         let net = Arc::new(Net::default());
         let mut nodes = Vec::new();

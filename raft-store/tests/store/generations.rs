@@ -139,7 +139,7 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
         CLUSTER,
         "one channel for all generations"
     );
-    let again = node.handle.found(9, 9, first_state).await;
+    let again = node.handle.bootstrap(9, 9, first_state).await;
     assert!(matches!(again, Err(ExchangeError::InGroup(CLUSTER))), "{again:?}");
     node.must_set("grouped").await;
     let applied = published(&node, "all", |a| {
@@ -287,17 +287,17 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     assert!(held.state.last_applied > held.applied);
     let refused = a
         .handle
-        .refound(2, peers(), |_, _| Err("not sure".to_owned()))
+        .rebuild(2, peers(), |_, _| Err("not sure".to_owned()))
         .await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
     assert_eq!((a.handle.cluster_id(), a.handle.status().node), (CLUSTER, a.id));
-    let generation = a.handle.refound(2, peers(), anew(2)).await.unwrap();
+    let generation = a.handle.rebuild(2, peers(), anew(2)).await.unwrap();
     assert_eq!(
         (generation.number, generation.cluster_id, generation.rank),
         (2, 2, CLUSTER)
     );
     assert_ne!(generation.raft_id, a.id);
-    assert_eq!(generation.left.last().unwrap().why, LeftBecause::Refounded);
+    assert_eq!(generation.left.last().unwrap().why, LeftBecause::Rebuilt);
     let state = a.handle.state();
     assert!(a.has("committed") && a.has("tail"));
     let Membership {
@@ -361,7 +361,7 @@ async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() 
     let finish = a.handle.finish_joint(index, SECOND / 10).await;
     assert!(finish.is_err(), "nobody answers: {finish:?}");
     // The wiped one of two does not end the group.
-    a.handle.refound(2, peers(), anew(2)).await.unwrap();
+    a.handle.rebuild(2, peers(), anew(2)).await.unwrap();
     a.must_set("m").await;
     a.stop(&net).await;
     b.stop(&net).await;
@@ -406,7 +406,7 @@ async fn a_promotion_that_was_late_is_finished_when_the_node_is_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let (out, other) = (cluster.followers(leader)[0].id, cluster.followers(leader)[1].id);
     let handle = &cluster.get(leader).handle;
@@ -526,17 +526,17 @@ async fn proposals_and_statuses_survive_every_exchange() {
     let mut statuses = node.handle.watch();
     let mut seen_ids = BTreeSet::new();
     for cluster_id in 1..=6 {
-        let founded = node
+        let bootstrapped = node
             .handle
-            .found(cluster_id, cluster_id, first_state)
+            .bootstrap(cluster_id, cluster_id, first_state)
             .await
             .unwrap();
-        assert!(seen_ids.insert(founded.raft_id), "a raft id came back");
+        assert!(seen_ids.insert(bootstrapped.raft_id), "a raft id came back");
         some_more(&mut accepted).await;
         let anew_cluster_id = cluster_id + 100;
         let anew = node
             .handle
-            .refound(anew_cluster_id, Vec::new(), anew(anew_cluster_id))
+            .rebuild(anew_cluster_id, Vec::new(), anew(anew_cluster_id))
             .await
             .unwrap();
         assert!(seen_ids.insert(anew.raft_id), "a raft id came back");
@@ -582,7 +582,7 @@ async fn an_exchange_ends_though_nobody_waits_for_it_and_none_follows_a_shutdown
     let handle = node.handle.clone();
     let asked = tokio::time::timeout(
         Duration::from_millis(1),
-        handle.found(CLUSTER, CLUSTER, first_state),
+        handle.bootstrap(CLUSTER, CLUSTER, first_state),
     );
     let _ = asked.await;
     wait("it is founded all the same", 5 * SECOND, || async {
@@ -611,7 +611,7 @@ async fn times() {
             a.must_set(&format!("{round}-{n}")).await;
         }
         lap("20 settings");
-        a.handle.found(round, round, first_state).await.unwrap();
+        a.handle.bootstrap(round, round, first_state).await.unwrap();
         lap("found");
         b.handle.enter(round, round).await.unwrap();
         lap("enter");
@@ -631,7 +631,7 @@ async fn times() {
         lap("leave");
         let cluster_id = round + 100;
         a.handle
-            .refound(cluster_id, Vec::new(), anew(cluster_id))
+            .rebuild(cluster_id, Vec::new(), anew(cluster_id))
             .await
             .unwrap();
         lap("refound");

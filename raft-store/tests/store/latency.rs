@@ -27,7 +27,7 @@ fn report(what: &str, mut times: Vec<Duration>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "a measurement"]
 async fn proposals() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers(leader)[0].id;
     for (who, at) in [("raft_leader", leader), ("follower", follower)] {
@@ -64,7 +64,7 @@ async fn proposals() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "a measurement"]
 async fn confirmations() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers(leader)[0].id;
     for (who, at) in [("raft_leader", leader), ("follower", follower)] {
@@ -91,7 +91,7 @@ async fn confirmations() {
 #[ignore = "a measurement"]
 async fn elections() {
     let mut times = Vec::new();
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     for _ in 0..20 {
         let old = cluster.leader().await;
         wait("a lease", SECOND, || async { cluster.get(old).handle.leads() }).await;
@@ -122,7 +122,7 @@ fn cpu_ticks() -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "a measurement"]
 async fn idle() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     cluster.leader().await;
     let before = cpu_ticks();
     tokio::time::sleep(10 * SECOND).await;
@@ -136,7 +136,7 @@ async fn idle() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "a measurement"]
 async fn many_groups() {
-    let cluster = Cluster::founded(3, RaftSettings::default()).await;
+    let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     for block in 0..4 {
         let mut answered = Vec::new();

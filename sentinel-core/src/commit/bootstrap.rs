@@ -14,7 +14,7 @@ const PREDECESSORS_KEPT: usize = 64;
 
 /// The first state of a new group: the settings of a lone node, with that node as the only member.
 #[must_use]
-pub fn founded(settings: &State, cluster_id: u64, node: NodeId, member: &Member) -> State {
+pub fn bootstrapped(settings: &State, cluster_id: u64, node: NodeId, member: &Member) -> State {
     let unjoined = &settings.membership;
     let mut state = settings.clone();
     state.members.clear();
@@ -34,7 +34,7 @@ pub fn founded(settings: &State, cluster_id: u64, node: NodeId, member: &Member)
 ///
 /// `committed` is the last index that is known to be committed. The old cluster may replace the entries after it.
 #[must_use]
-pub fn refounded((held, committed): (&State, u64), cluster_id: u64, node: NodeId, member: &Member) -> State {
+pub fn rebuilt((held, committed): (&State, u64), cluster_id: u64, node: NodeId, member: &Member) -> State {
     let mut state = held.clone();
     state.members.clear();
     state.recovery.unstored_sync = None;

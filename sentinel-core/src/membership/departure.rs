@@ -59,7 +59,7 @@ pub(super) fn on_notice(known: &Knowledge, now: MonoTime) -> Option<Transition> 
         // An automatic successor has a larger rank, and R19 decides between the two.
         let is_successor = succeeds(statement, raft.cluster_id)
             && (statement.rank <= raft.rank || !raft.has_log && !fellow_has_leader(known, now));
-        if is_successor || has_left(LeftBecause::Refounded) {
+        if is_successor || has_left(LeftBecause::Rebuilt) {
             return Some(LeftBecause::SuccessorSeen);
         }
         (has_left(LeftBecause::Dissolved) && raft.state.membership.dissolved.is_none())
@@ -78,7 +78,7 @@ fn succeeds(statement: &Statement, cluster_id: u64) -> bool {
 /// R10: rebuilds the cluster if the other of two voters is gone.
 pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     let (raft, voters) = (&known.raft, known.raft.config.voters());
-    if known.mutants.has(Mutant::NoRefound) || !voters.contains(&raft.raft_id) || voters.len() != 2 {
+    if known.mutants.has(Mutant::NoRebuild) || !voters.contains(&raft.raft_id) || voters.len() != 2 {
         return None;
     }
     if known

@@ -135,8 +135,8 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
         .min_by_key(|(_, peer)| &peer.statement.myid)
     {
         return Some(match first.statement.myid < known.local.myid {
-            true => Reason::WaitsForFounder(first.address.clone()),
-            false => Reason::Founding,
+            true => Reason::WaitsForBootstrapper(first.address.clone()),
+            false => Reason::Bootstrapping,
         });
     }
     let heard = known

@@ -20,15 +20,15 @@ pub enum Mutant {
     /// A member counts for a master without receiving its own hellos.
     EnableUnheard,
     /// A node bootstraps although it hears of a cluster.
-    FoundBesideGroup,
+    BootstrapBesideCluster,
     /// Statements that a member has left are ignored.
     LeftUnread,
     /// A silent member is gone even if no other key answers at its address.
     GoneBySilence,
     /// R10 rebuilds even if the other voter's hellos could not have been received.
-    RefoundDeaf,
+    RebuildDeaf,
     /// R10 never rebuilds.
-    NoRefound,
+    NoRebuild,
     /// A half-formed cluster is never left.
     NeverLeave,
     /// A half-formed cluster is not left while its majority is connected.

@@ -110,7 +110,7 @@ impl Knowledge {
             .watched()
             .into_iter()
             .filter(|name| self.raft.state.watches(node, name));
-        shared.any(|name| match self.mutants.has(Mutant::RefoundDeaf) {
+        shared.any(|name| match self.mutants.has(Mutant::RebuildDeaf) {
             true => self.hears_itself(&name, now) || self.hellos.echoed_within(&name, 3 * HELLO_MS, now),
             false => self.hellos.echoed_for(&name, GONE_MS, now),
         })

@@ -43,7 +43,7 @@ pub enum Reason {
     /// The sentinel at this address publishes hellos, but connecting to it has this result.
     NotReached(HostPort, String),
     /// The sentinel at this address will bootstrap the cluster.
-    WaitsForFounder(HostPort),
+    WaitsForBootstrapper(HostPort),
     /// These sentinels are in the file but not connected.
     WaitsForExpected(Vec<HostPort>),
     /// No other sentinel was found.
@@ -54,7 +54,7 @@ pub enum Reason {
     /// This node lost its place, and waits for its cluster.
     Rejoining,
     /// This node is about to bootstrap the cluster.
-    Founding,
+    Bootstrapping,
     /// The servers refuse this node's hellos with this error.
     HelloRefused(String),
     /// No server returns this node's hellos.
@@ -197,7 +197,7 @@ impl fmt::Display for Reason {
                 f,
                 "the sentinel at {at} is running, but cannot be reached: {why}. All sentinels need their own myid, the same requirepass, and open ports"
             ),
-            Self::WaitsForFounder(at) => write!(f, "waiting for the sentinel at {at} to bootstrap the cluster"),
+            Self::WaitsForBootstrapper(at) => write!(f, "waiting for the sentinel at {at} to bootstrap the cluster"),
             Self::WaitsForExpected(who) => write!(
                 f,
                 "waiting for the sentinels that the file names: {}. Start them, forget known-sentinel lines with SENTINEL RESET, or bootstrap without them with SENTINEL RAFT FOUND",
@@ -208,7 +208,7 @@ impl fmt::Display for Reason {
                 "no other sentinel was found, and the quorum is {odown_quorum}: start the others with the same 'sentinel monitor' line. If this is the only one, set 'sentinel alone yes' or run SENTINEL RAFT FOUND"
             ),
             Self::Rejoining => f.write_str("waiting to rejoin the cluster: start the other sentinels. If none has its data, run 'sentinel-node found' here"),
-            Self::Founding => f.write_str("about to bootstrap the cluster"),
+            Self::Bootstrapping => f.write_str("about to bootstrap the cluster"),
             Self::HelloRefused(why) => write!(
                 f,
                 "the servers refuse hello messages ({why}): allow the user PUBLISH and SUBSCRIBE on __sentinel__:hello. Alternatively, set requirepass and list all sentinels in 'sentinel peer' lines; this disables the detection of other clusters and the automatic repair of two-node clusters"

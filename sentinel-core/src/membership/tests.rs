@@ -8,7 +8,7 @@ use sentinel_proto::peer::{GroupStatement, JoinAnswer, JoinRefusal, LOG_VERSION,
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::*;
-use crate::commit::bootstrap::founded;
+use crate::commit::bootstrap::bootstrapped;
 use crate::commit::{Command, GroupOptions, KnownReplica, Member, State, apply};
 use crate::fixture::{at, name};
 use crate::time::{MonoTime, WallTime};
@@ -85,7 +85,7 @@ impl Node {
 
     /// Numbers 5 and these are voters.
     fn leading(others: &[u8]) -> Self {
-        let mut state = founded(&settings(2), 50, NodeId(5), &member(5));
+        let mut state = bootstrapped(&settings(2), 50, NodeId(5), &member(5));
         state.last_applied = 9;
         let mut voters = BTreeSet::from([NodeId(5)]);
         for n in others {
@@ -144,7 +144,7 @@ impl Node {
         self.tell(Input::PeerConnected(Box::new(met)));
     }
 
-    fn founds(&self) -> Option<BootstrapCause> {
+    fn bootstraps(&self) -> Option<BootstrapCause> {
         self.effects.iter().find_map(|effect| match effect {
             Effect::Bootstrap { by, .. } => Some(*by),
             _ => None,
@@ -236,13 +236,13 @@ fn the_smallest_of_trusted_lone_nodes_founds_after_a_second() {
     let mut node = Node::unjoined(2, false);
     node.meet(7, true, said(7, 0));
     node.wait(800, &[]);
-    assert_eq!(node.founds(), None);
+    assert_eq!(node.bootstraps(), None);
     node.wait(600, &[]);
-    assert_eq!(node.founds(), Some(BootstrapCause::Meeting));
+    assert_eq!(node.bootstraps(), Some(BootstrapCause::Meeting));
     let mut node = Node::unjoined(2, false);
     node.meet(3, true, said(3, 0));
     node.wait(5_000, &[]);
-    assert_eq!(node.founds(), None, "number 3 goes first");
+    assert_eq!(node.bootstraps(), None, "number 3 goes first");
 }
 
 #[test]
@@ -250,9 +250,9 @@ fn a_stranger_founds_nothing_until_it_is_heard_on_a_server() {
     let mut node = Node::unjoined(2, false);
     node.meet(7, false, said(7, 0));
     node.wait(4_000, &[]);
-    assert_eq!(node.founds(), None);
+    assert_eq!(node.bootstraps(), None);
     node.wait(2_000, &[7]);
-    assert_eq!(node.founds(), Some(BootstrapCause::Meeting));
+    assert_eq!(node.bootstraps(), Some(BootstrapCause::Meeting));
 }
 
 #[test]
@@ -261,10 +261,10 @@ fn nobody_founds_beside_a_group_that_is_heard() {
     node.meet(7, true, said(7, 0));
     node.tell(Input::Heard(name(), hello(9, 90)));
     node.wait(6_000, &[]);
-    assert_eq!(node.founds(), None);
+    assert_eq!(node.bootstraps(), None);
     node.wait(8_000, &[]);
     assert_eq!(
-        node.founds(),
+        node.bootstraps(),
         Some(BootstrapCause::Meeting),
         "it was not heard for 10 s"
     );
@@ -274,15 +274,15 @@ fn nobody_founds_beside_a_group_that_is_heard() {
 fn one_sentinel_founds_by_silence_only_where_its_file_says_that_one_is_enough() {
     let mut node = Node::unjoined(1, true);
     node.wait(4_000, &[]);
-    assert_eq!(node.founds(), None);
+    assert_eq!(node.bootstraps(), None);
     node.wait(2_000, &[]);
-    assert_eq!(node.founds(), Some(BootstrapCause::Silence));
+    assert_eq!(node.bootstraps(), Some(BootstrapCause::Silence));
     // A quorum of 2 in the file, and 1 by SENTINEL SET.
     let mut node = Node::unjoined(1, false);
     node.wait(60_000, &[]);
-    assert_eq!(node.founds(), None);
+    assert_eq!(node.bootstraps(), None);
     node.tell(Input::Operator(Request::Bootstrap));
-    assert_eq!(node.founds(), Some(BootstrapCause::Operator));
+    assert_eq!(node.bootstraps(), Some(BootstrapCause::Operator));
 }
 
 #[test]

@@ -84,7 +84,7 @@ struct Entries {
 }
 
 /// The state of a group of sentinels that may act.
-fn founded(cluster_id: u64) -> State {
+fn bootstrapped(cluster_id: u64) -> State {
     let membership = Membership {
         cluster_id,
         enabled: std::iter::once(name()).collect(),
@@ -129,7 +129,7 @@ impl Entries {
     }
 
     fn reference() -> Self {
-        let mut entries = Self::of(founded(1));
+        let mut entries = Self::of(bootstrapped(1));
         let myid = SentinelId::from_bytes([1; 20]);
         entries.add(&Command::SetMember {
             node: ME,
@@ -230,7 +230,7 @@ fn events(seen: &[Seen]) -> Vec<&str> {
 #[test]
 fn the_view_is_swapped_before_the_events_and_the_actors_come_last() {
     let entries = Entries::reference().all;
-    let seen = run(founded(1), entries);
+    let seen = run(bootstrapped(1), entries);
     let switched = seen
         .iter()
         .position(|s| matches!(s, Seen::Event(e, _) if e.starts_with("+switch-master")))
@@ -251,7 +251,7 @@ fn the_view_is_swapped_before_the_events_and_the_actors_come_last() {
 
 #[test]
 fn no_entry_is_lost_or_reordered_with_the_smallest_mailboxes() {
-    let mut entries = Entries::of(founded(1));
+    let mut entries = Entries::of(bootstrapped(1));
     for i in 0..500u16 {
         let myid = SentinelId::from_bytes([2; 20]);
         entries.add(&Command::SetMember {
@@ -261,7 +261,7 @@ fn no_entry_is_lost_or_reordered_with_the_smallest_mailboxes() {
         });
     }
     let mut told: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-    for one in run(founded(1), entries.all) {
+    for one in run(bootstrapped(1), entries.all) {
         match one {
             Seen::Supervisor(i) => told.entry("supervisor").or_default().push(i),
             Seen::Quorum(i) => told.entry("quorum").or_default().push(i),
@@ -275,7 +275,7 @@ fn no_entry_is_lost_or_reordered_with_the_smallest_mailboxes() {
 
 #[test]
 fn entries_that_come_at_once_are_told_together_but_no_step_of_a_group_is_left_out() {
-    let mut members = Entries::of(founded(1));
+    let mut members = Entries::of(bootstrapped(1));
     members.add(&Command::SetMember {
         node: ME,
         myid: SentinelId::from_bytes([1; 20]),
@@ -318,7 +318,7 @@ fn a_replay_publishes_nothing_but_the_masters_of_the_recovered_state() {
     for entry in &mut entries {
         entry.replayed = true;
     }
-    assert!(events(&run(founded(1), entries.clone())).is_empty());
+    assert!(events(&run(bootstrapped(1), entries.clone())).is_empty());
     let recovered = State::clone(&entries[3].state);
     let seen = run(recovered, after);
     let events = events(&seen);
@@ -414,7 +414,7 @@ fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
         address: at(u16::from(id)),
     };
     unjoined.add(&monitor).add(&replicas(&[6380]));
-    let mut group = Entries::of(founded(5));
+    let mut group = Entries::of(bootstrapped(5));
     group.add(&monitor).add(&admit(ME, 2)).all.clear();
     group
         .snapshot()

@@ -41,7 +41,7 @@ pub(super) async fn found(
         admin
             .context
             .operations
-            .change(by, Write::Members(MembersWrite::Found))
+            .change(by, Write::Members(MembersWrite::Bootstrap))
             .await,
     )
 }

@@ -87,7 +87,7 @@ impl From<Command> for Write {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembersWrite {
     /// `SENTINEL RAFT FOUND`: a group with this node alone.
-    Found,
+    Bootstrap,
     /// `SENTINEL RESET`: forgets members that are not connected.
     ForgetAbsent,
     /// `recover`; answered with what becomes of each master.

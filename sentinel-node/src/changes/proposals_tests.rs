@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
 use raft_store::{Applied, DataDir, DirOptions, RaftRole, RaftSettings, Transport, TransportError};
-use sentinel_core::commit::bootstrap::founded;
+use sentinel_core::commit::bootstrap::bootstrapped;
 use sentinel_core::commit::{
     Author, GroupOptions, Member, OptionChange, Outcome, PlanCause, Signature, apply,
 };
@@ -53,8 +53,10 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
     let opened = RaftHandle::open(dir, settings, Arc::new(Cut), tx, State::default()).await;
     let (raft, _) = opened.unwrap();
     let member = Member::unproven(SentinelId::from_bytes([9; 20]), at(26_379));
-    let founding = raft.found(7, 7, move |node, settings| founded(&settings, 7, node, &member));
-    founding.await.unwrap();
+    let bootstrapping = raft.bootstrap(7, 7, move |node, settings| {
+        bootstrapped(&settings, 7, node, &member)
+    });
+    bootstrapping.await.unwrap();
     let mut config = raft.status().config.index;
     for other in others.iter().map(|n| NodeId(*n)) {
         let within = Duration::from_secs(2);
@@ -322,9 +324,9 @@ async fn words_about_the_group_reach_who_changes_it_and_are_not_cut_off() {
     let removed = handle.write(by(), Write::Members(remove.clone())).await;
     assert_eq!(removed, Ok("after this, ...".to_owned()));
     assert_eq!(said.recv().await, Some(remove));
-    let late = handle.write(by(), Write::Members(MembersWrite::Found)).await;
+    let late = handle.write(by(), Write::Members(MembersWrite::Bootstrap)).await;
     assert!(matches!(late, Err(ControlError::Unknown(_))), "{late:?}");
     go_on.notify_one();
     let goes_on = tokio::time::timeout(Duration::from_secs(20), said.recv()).await;
-    assert_eq!(goes_on.unwrap(), Some(MembersWrite::Found));
+    assert_eq!(goes_on.unwrap(), Some(MembersWrite::Bootstrap));
 }

@@ -96,7 +96,7 @@ impl MembersHandle {
 
     async fn write(self, by: Signature, write: MembersWrite) -> Result<String, ControlError> {
         match write {
-            MembersWrite::Found => self.founded(by).await.map(|()| String::new()),
+            MembersWrite::Bootstrap => self.bootstrapped(by).await.map(|()| String::new()),
             MembersWrite::ForgetAbsent => retried(NO_MAJORITY, || self.forget_absent())
                 .await
                 .map(|()| String::new()),
@@ -154,12 +154,12 @@ impl MembersHandle {
             self.inputs.tell(Notice::Ask(Ask::Operator(Request::Recover)));
             let done = tokio::time::timeout(TASK, self.until(|| self.raft.cluster_id() != old)).await;
             done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
-            self.note_founder(by).await;
+            self.note_bootstrapper(by).await;
         }
         Ok(forecast)
     }
 
-    async fn founded(self, by: Signature) -> Result<(), ControlError> {
+    async fn bootstrapped(self, by: Signature) -> Result<(), ControlError> {
         if self.raft.identity().cluster_id != 0 {
             return Err(ControlError::Refused(
                 "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \
@@ -168,10 +168,10 @@ impl MembersHandle {
             ));
         }
         self.inputs.tell(Notice::Ask(Ask::Operator(Request::Bootstrap)));
-        let founded = self.until(|| self.raft.identity().cluster_id != 0);
-        let in_time = tokio::time::timeout(TASK, founded).await;
+        let bootstrapped = self.until(|| self.raft.identity().cluster_id != 0);
+        let in_time = tokio::time::timeout(TASK, bootstrapped).await;
         in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;
-        self.note_founder(by).await;
+        self.note_bootstrapper(by).await;
         Ok(())
     }
 
@@ -186,7 +186,7 @@ impl MembersHandle {
     }
 
     /// Who founded the group is the first entry of its audit. It is founded without that, too.
-    async fn note_founder(&self, by: Signature) {
+    async fn note_bootstrapper(&self, by: Signature) {
         let is_ready = |state: &State| !state.is_unjoined() && state.takes_signatures();
         let ready = self.until(|| is_ready(&self.raft.state()));
         // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.

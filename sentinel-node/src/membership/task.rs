@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
-use sentinel_core::commit::bootstrap::{founded, refounded};
+use sentinel_core::commit::bootstrap::{bootstrapped, rebuilt};
 use sentinel_core::commit::{Command, Member, State};
 use sentinel_core::membership::{
     BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
@@ -384,7 +384,7 @@ impl Task {
             // What is lost on the way is asked again.
             Effect::AskJoin(key, cluster_id) => peers.ask_join(key, cluster_id),
             Effect::AnswerJoin(key, cluster_id, answer) => peers.answer_join(key, cluster_id, answer),
-            Effect::Bootstrap { by, base, member } => self.found(by, *member, base.understood),
+            Effect::Bootstrap { by, base, member } => self.bootstrap(by, *member, base.understood),
             Effect::Enter { cluster_id, rank } => {
                 tracing::info!("joining cluster {cluster_id:016x}");
                 let raft = self.parts.raft.clone();
@@ -437,7 +437,7 @@ impl Task {
         });
     }
 
-    fn found(&self, by: BootstrapCause, member: Member, understood: u32) {
+    fn bootstrap(&self, by: BootstrapCause, member: Member, understood: u32) {
         let cluster_id = random_cluster_id();
         let how = match by {
             BootstrapCause::Meeting | BootstrapCause::Complete => "other sentinels were discovered",
@@ -448,9 +448,9 @@ impl Task {
         let raft = self.parts.raft.clone();
         // The settings as they are then: what was set since the core decided is in them, and was acknowledged.
         self.exchange(async move {
-            raft.found(cluster_id, cluster_id, move |raft_id, settings| State {
+            raft.bootstrap(cluster_id, cluster_id, move |raft_id, settings| State {
                 understood,
-                ..founded(&settings, cluster_id, raft_id, &member)
+                ..bootstrapped(&settings, cluster_id, raft_id, &member)
             })
             .await
         });
@@ -461,7 +461,7 @@ impl Task {
         let text = match why {
             LeftBecause::Dissolved => "it merged into another cluster",
             LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
-            LeftBecause::Refounded | LeftBecause::SuccessorSeen => "another cluster has taken its place",
+            LeftBecause::Rebuilt | LeftBecause::SuccessorSeen => "another cluster has taken its place",
             LeftBecause::Removed if self.core.raft().is_reverted => {
                 "this sentinel's log went backwards, so it keeps the old files and rejoins"
             }
@@ -491,7 +491,7 @@ impl Task {
             if held.config.voters() != voters || is_automatic && held.state.has_sync() {
                 return Err("the cluster's log has changed".to_owned());
             }
-            let mut state = refounded((&held.state, held.applied), cluster_id, raft_id, &member);
+            let mut state = rebuilt((&held.state, held.applied), cluster_id, raft_id, &member);
             match cause {
                 RebuildCause::PartnerGone => {}
                 RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
@@ -502,7 +502,7 @@ impl Task {
         self.exchange(async move {
             match is_automatic {
                 true => raft.succeed(cluster_id, others, begin).await,
-                false => raft.refound(cluster_id, others, begin).await,
+                false => raft.rebuild(cluster_id, others, begin).await,
             }
         });
     }

@@ -281,7 +281,7 @@ impl Control for Recorder {
                 format!("{other:?}")
             }
             Write::Override(master, server) => format!("override {master} {server:?}"),
-            Write::Members(MembersWrite::Found) => "found".to_owned(),
+            Write::Members(MembersWrite::Bootstrap) => "found".to_owned(),
             Write::Members(MembersWrite::Remove { myid, dry_run }) => {
                 return self.remove_sentinel(myid, dry_run);
             }

@@ -30,7 +30,7 @@ pub enum LeftBecause {
     /// A half-made group in which nothing was settled and that could not go on.
     HalfMade,
     /// This node made the group anew, alone, with all that it held.
-    Refounded,
+    Rebuilt,
     /// Another cluster took this one's place, through a rebuild or an automatic recovery.
     SuccessorSeen,
     /// An operator removed this node, or its store was damaged or rolled back.

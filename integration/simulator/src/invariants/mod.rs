@@ -77,8 +77,8 @@ impl Invariants {
                     self.majority_kept.half_made(raft_id, cluster_id);
                 }
             }
-            Note::Refounds { old, new: _, kept } => {
-                let result = self.nothing_lost.refounds(old, &kept);
+            Note::Rebuilds { old, new: _, kept } => {
+                let result = self.nothing_lost.rebuilds(old, &kept);
                 self.check(result);
             }
             Note::Succeeds(event) => {

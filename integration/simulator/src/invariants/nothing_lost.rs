@@ -20,7 +20,7 @@ impl NothingLost {
         group.insert(applied.index, applied.entry.id);
     }
 
-    pub(crate) fn refounds(&mut self, old: u64, kept: &[u64]) -> Result<(), String> {
+    pub(crate) fn rebuilds(&mut self, old: u64, kept: &[u64]) -> Result<(), String> {
         if !self.anew.insert(old) {
             return Err(format!("group {:x} was made anew twice", old >> 48));
         }

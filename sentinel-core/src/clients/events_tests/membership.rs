@@ -148,23 +148,20 @@ fn in_another_group_only_the_difference_is_news() {
     );
     assert_eq!(entry, going_over);
     // The same sentinels in a third group, under other identities, and a master that moved meanwhile.
-    let mut refounded = State::clone(&group);
-    let members = std::mem::take(&mut refounded.members).into_values();
-    refounded.members = (5..).map(NodeId).zip(members).collect();
-    Arc::make_mut(&mut refounded.membership).cluster_id = 5;
-    let again = jumped(seen(&group, FAILOVER_LEADER), seen(&refounded, NodeId(5)));
+    let mut rebuilt = State::clone(&group);
+    let members = std::mem::take(&mut rebuilt.members).into_values();
+    rebuilt.members = (5..).map(NodeId).zip(members).collect();
+    Arc::make_mut(&mut rebuilt.membership).cluster_id = 5;
+    let again = jumped(seen(&group, FAILOVER_LEADER), seen(&rebuilt, NodeId(5)));
     assert_eq!(again, Vec::new());
     let moved = Command::SetAddress {
         master: name(),
         address: at(6380),
         expected: at(6379),
     };
-    apply(&mut refounded, 100, &moved);
+    apply(&mut rebuilt, 100, &moved);
     assert_lines(
-        &lines_of(&jumped(
-            seen(&group, FAILOVER_LEADER),
-            seen(&refounded, NodeId(5)),
-        )),
+        &lines_of(&jumped(seen(&group, FAILOVER_LEADER), seen(&rebuilt, NodeId(5)))),
         "# +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380",
     );

@@ -73,7 +73,7 @@ impl Unjoined {
         let has_survivor = self
             .survivor_seen_at
             .is_some_and(|at| now.ms_since(at) < HEARD_MS);
-        let listens = !known.mutants.has(Mutant::FoundBesideGroup);
+        let listens = !known.mutants.has(Mutant::BootstrapBesideCluster);
         if may_only_join(&known.raft.left)
             || listens && (has_survivor || hears_of_an_enabled_cluster(known, now))
         {
