@@ -251,7 +251,7 @@ pub(crate) fn write(path: &Path, kind: Kind, state: &State) -> Result<(), OpenEr
 
 #[cfg(test)]
 mod tests {
-    use sentinel_core::commit::{Author, Command, Downtime, GroupOptions, Signature, apply};
+    use sentinel_core::commit::{Attribution, Author, Command, Downtime, GroupOptions, apply};
     use sentinel_proto::types::{HostPort, SentinelId, WallTime};
 
     use super::*;
@@ -265,13 +265,13 @@ mod tests {
         }
     }
 
-    fn signed(command: Command) -> Command {
-        let by = Signature {
+    fn attributed(command: Command) -> Command {
+        let by = Attribution {
             author: Author::default(),
             sentinel: SentinelId::from_bytes([1; 20]),
             at: WallTime(1),
         };
-        Command::Signed {
+        Command::Attributed {
             by: Box::new(by),
             command: Box::new(command),
         }
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn parts_survive_and_unknown_ones_are_kept() {
-        let mut state = with(&signed(monitor()));
+        let mut state = with(&attributed(monitor()));
         state.understood = 3;
         state.unknown = Arc::new([(70, vec![1, 2, 3]), (77, Vec::new())].into());
         let command = Command::SetDowntime {
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn damaged_parts_are_errors() {
-        let mut state = with(&signed(monitor()));
+        let mut state = with(&attributed(monitor()));
         state.unknown = Arc::new([(70, vec![1, 2, 3])].into());
         let whole = encode(&state).unwrap();
         let first = encode(&with(&monitor())).unwrap().len();
@@ -378,9 +378,9 @@ mod tests {
     /// Each level takes a few bytes, and would take a frame of the stack.
     #[test]
     fn a_signature_inside_of_a_signature_is_not_read() {
-        let once = signed(monitor());
+        let once = attributed(monitor());
         assert_eq!(codec::decode(&codec::encode(&once).unwrap()), Ok(once.clone()));
-        let twice = codec::encode(&signed(once)).unwrap();
+        let twice = codec::encode(&attributed(once)).unwrap();
         let refused = codec::decode::<Command>(&twice);
         assert!(
             matches!(&refused, Err(CodecError::Malformed(why)) if why.contains("two authors")),

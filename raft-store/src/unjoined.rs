@@ -166,7 +166,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
         | Command::Claim { .. }
         | Command::WatchByAll { .. } => true,
         Command::Admit { node, .. } => *node == me,
-        Command::Signed { command, .. } => is_setting(command, me),
+        Command::Attributed { command, .. } => is_setting(command, me),
         _ => false,
     }
 }

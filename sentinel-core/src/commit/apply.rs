@@ -104,7 +104,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
         Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
-        Command::Signed { by, command } => super::attributed::apply_signed(state, index, by, command),
+        Command::Attributed { by, command } => super::attributed::apply_attributed(state, index, by, command),
     }
 }
 

@@ -10,7 +10,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, I
 use super::BY_OPERATOR;
 use super::LedgerChange;
 use super::apply::apply_command;
-use super::audit::{Altered, Entry, Signature};
+use super::audit::{Altered, Attribution, Entry};
 use super::change::Change;
 use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
@@ -18,13 +18,13 @@ use super::plan::PlanCause;
 use super::state::State;
 
 /// Applies it; whatever it changed is in the audit, with whoever signed it.
-pub(super) fn apply_signed(
+pub(super) fn apply_attributed(
     state: &mut State,
     index: u64,
-    by: &Signature,
+    by: &Attribution,
     command: &Command,
 ) -> Result<Vec<Change>, Rejection> {
-    if matches!(command, Command::Signed { .. }) {
+    if matches!(command, Command::Attributed { .. }) {
         return Err(Rejection::WrongPhase);
     }
     let told = tell(state, command);
@@ -211,16 +211,16 @@ fn tell_of_sentinels(state: &State, command: &Command) -> Option<Told> {
 /// Reads a command that is not signed itself. One that is would hold another one, and so on, until the stack ends.
 pub(super) fn unsigned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Command>, D::Error> {
     deserializer
-        .deserialize_enum("Command", &[], Unsigned)
+        .deserialize_enum("Command", &[], Unattributed)
         .map(Box::new)
 }
 
 /// Its place among the commands: what is stored instead of a name.
 const SIGNED: u32 = 31;
 
-struct Unsigned;
+struct Unattributed;
 
-impl<'de> Visitor<'de> for Unsigned {
+impl<'de> Visitor<'de> for Unattributed {
     type Value = Command;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

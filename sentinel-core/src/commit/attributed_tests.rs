@@ -8,18 +8,18 @@ fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn signed(who: &str, command: Command) -> Command {
+fn attributed(who: &str, command: Command) -> Command {
     let author = Author {
         name: who.to_owned(),
         request: "SENTINEL X".to_owned(),
         ..Author::default()
     };
-    let by = Signature {
+    let by = Attribution {
         author,
         sentinel: SentinelId::from_bytes([1; 20]),
         at: WallTime(7),
     };
-    Command::Signed {
+    Command::Attributed {
         by: Box::new(by),
         command: Box::new(command),
     }
@@ -42,7 +42,10 @@ fn monitored() -> State {
         options,
         at: WallTime(1),
     };
-    assert_eq!(apply(&mut state, 1, &signed("anna", monitor)).0, Outcome::Done);
+    assert_eq!(
+        apply(&mut state, 1, &attributed("anna", monitor)).0,
+        Outcome::Done
+    );
     state
 }
 
@@ -61,18 +64,18 @@ fn what_somebody_changes_is_told_with_who_it_was_and_without_passwords() {
         OptionChange::DataGraceMs(5),
         OptionChange::RenameCommand("config".to_owned(), "cfg".to_owned()),
     ];
-    apply(&mut state, 2, &signed("ben", set(changes.clone())));
+    apply(&mut state, 2, &attributed("ben", set(changes.clone())));
     // Nothing changes, or it is refused: no entry.
-    apply(&mut state, 3, &signed("ben", set(changes)));
+    apply(&mut state, 3, &attributed("ben", set(changes)));
     apply(
         &mut state,
         4,
-        &signed("ben", set(vec![OptionChange::DownAfterMs(0)])),
+        &attributed("ben", set(vec![OptionChange::DownAfterMs(0)])),
     );
     // The sentinels themselves.
     apply(&mut state, 5, &set(vec![OptionChange::OdownQuorum(3)]));
     let remove = Command::Remove { master: name("m") };
-    apply(&mut state, 6, &signed("anna", remove));
+    apply(&mut state, 6, &attributed("anna", remove));
     let expected = [
         (1, "anna", "SENTINEL MONITOR m 10.0.0.1 6379 2"),
         (
@@ -100,7 +103,7 @@ fn a_signed_command_does_what_it_does_without_a_signature() {
     let (mut one, mut other) = (monitored(), monitored());
     let change = set(vec![OptionChange::OdownQuorum(9)]);
     let plain = apply(&mut one, 2, &change);
-    assert_eq!(apply(&mut other, 2, &signed("x", change)), plain);
+    assert_eq!(apply(&mut other, 2, &attributed("x", change)), plain);
     other.audit = Arc::clone(&one.audit);
     assert_eq!(one, other);
 }
@@ -109,7 +112,7 @@ fn a_signed_command_does_what_it_does_without_a_signature() {
 fn nested_signatures_are_refused() {
     let mut state = monitored();
     let before = state.clone();
-    let twice = signed("x", signed("x", set(vec![OptionChange::OdownQuorum(9)])));
+    let twice = attributed("x", attributed("x", set(vec![OptionChange::OdownQuorum(9)])));
     let (outcome, _) = apply(&mut state, 1, &twice);
     assert_eq!(outcome, Outcome::Rejected(Rejection::WrongPhase));
     assert_eq!(state, before);
@@ -131,7 +134,7 @@ fn the_audit_does_not_grow_without_end() {
         };
         // Straight to the audit: the limits of the commands themselves are not meant here.
         let told = tell(&state, &command).unwrap();
-        let Command::Signed { by, .. } = signed(&long(n), command) else {
+        let Command::Attributed { by, .. } = attributed(&long(n), command) else {
             panic!("signed");
         };
         let entry = Entry {

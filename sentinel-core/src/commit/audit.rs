@@ -44,7 +44,7 @@ pub struct Author {
 
 /// Who asks, when, and which sentinel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Signature {
+pub struct Attribution {
     /// Who.
     pub author: Author,
     /// The sentinel that was asked.
@@ -68,7 +68,7 @@ pub struct Entry {
     /// Index of its entry in the log: only grows, and tells entries apart.
     pub index: u64,
     /// Who, when, through which sentinel.
-    pub by: Signature,
+    pub by: Attribution,
     /// The master that it is about, if it is one.
     pub master: Option<MasterName>,
     /// The command that does the same, without passwords.

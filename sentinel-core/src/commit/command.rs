@@ -4,7 +4,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::audit::Signature;
+use super::audit::Attribution;
 use super::downtime::Downtime;
 use super::options::{GroupOptions, OptionChange};
 use super::plan::{EvidenceNote, PlanCause, PlanOutcome, Refusal, Step};
@@ -312,9 +312,9 @@ pub enum Command {
     },
     /// A change that somebody asked for: it is applied, and written into the audit. Only once all members understand it, see
     /// [`State::takes_signatures`](super::State::takes_signatures).
-    Signed {
+    Attributed {
         /// Who.
-        by: Box<Signature>,
+        by: Box<Attribution>,
         /// The change.
         #[serde(deserialize_with = "super::attributed::unsigned")]
         command: Box<Command>,
@@ -377,7 +377,7 @@ impl Command {
             Self::Monitor { options, .. } => options.is_sync,
             Self::Import { options, .. } => options.is_sync,
             Self::SetOptions { changes, .. } => changes.contains(&OptionChange::Durability(true)),
-            Self::Signed { command, .. } => command.enables_sync(),
+            Self::Attributed { command, .. } => command.enables_sync(),
             _ => false,
         }
     }

@@ -107,7 +107,7 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
         } => ids(branches).and(record(process)),
         Command::SetDowntime { downtime, .. } => bytes("A reason", &downtime.reason, MAX_REASON_BYTES),
         Command::Drain(_, drain) => bytes("A run ID", &drain.run_id, MAX_VALUE_BYTES),
-        Command::Signed { command, .. } => check(command),
+        Command::Attributed { command, .. } => check(command),
         _ => Ok(()),
     }
 }

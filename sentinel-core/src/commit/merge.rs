@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::{apply_command, close, group_mut};
 use super::apply_members::{resume, suspend};
-use super::audit::{Entry, Signature};
+use super::audit::{Attribution, Entry};
 use super::change::Change;
 use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
@@ -25,11 +25,11 @@ pub enum MergeStep {
     /// Takes over changes of one master.
     Master(Box<MergedMaster>),
     /// Records in the audit log what was not taken over.
-    Lost(Signature, MasterName, String),
+    Lost(Attribution, MasterName, String),
     /// The state now contains the other cluster's, up to these indices.
     Done {
         /// The Raft leader.
-        by: Signature,
+        by: Attribution,
         /// The other cluster.
         cluster_id: u64,
         /// What that cluster's state contained, itself included.
@@ -45,7 +45,7 @@ pub enum MergeStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedMaster {
     /// The Raft leader.
-    pub by: Signature,
+    pub by: Attribution,
     /// The master's name.
     pub master: MasterName,
     /// The other cluster's master, if it replaces this one's or this cluster has none.
@@ -250,7 +250,7 @@ fn reconfigure(state: &mut State, merged: &MergedMaster, above: u64) -> Result<V
     Ok(changes)
 }
 
-fn audit(state: &mut State, index: u64, by: &Signature, master: Option<&MasterName>, what: String) {
+fn audit(state: &mut State, index: u64, by: &Attribution, master: Option<&MasterName>, what: String) {
     Arc::make_mut(&mut state.audit).push(Entry {
         index,
         by: by.clone(),

@@ -48,7 +48,7 @@ mod stored;
 pub use apply::apply;
 pub use apply_ledger::LedgerChange;
 pub use apply_members::configured;
-pub use audit::{Audit, Author, Signature};
+pub use audit::{Attribution, Audit, Author};
 pub use change::Change;
 pub use command::{Command, Conclusion, Outcome, Rejection};
 pub use downtime::Downtime;

@@ -3,23 +3,23 @@ use std::sync::Arc;
 use sentinel_proto::types::{HostPort, SentinelId, WallTime};
 
 use super::*;
-use crate::commit::{Author, Command, GroupOptions, Outcome, Signature, apply};
+use crate::commit::{Attribution, Author, Command, GroupOptions, Outcome, apply};
 
 fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
 fn make(state: &mut State, index: u64, command: Command) {
-    let by = Signature {
+    let by = Attribution {
         author: Author::default(),
         sentinel: SentinelId::from_bytes([1; 20]),
         at: WallTime(1),
     };
-    let signed = Command::Signed {
+    let attributed = Command::Attributed {
         by: Box::new(by),
         command: Box::new(command),
     };
-    assert_eq!(apply(state, index, &signed).0, Outcome::Done);
+    assert_eq!(apply(state, index, &attributed).0, Outcome::Done);
 }
 
 fn set(state: &mut State, index: u64, master: &str, changes: &[OptionChange]) {

@@ -16,7 +16,7 @@ use super::recovery::{Roles, real_master};
 use crate::commit::merge::{Adopted, MergedMaster};
 use crate::commit::options::OPTIONS;
 use crate::commit::provenance::{Setting, Stamps};
-use crate::commit::{BY_OPERATOR, Group, OptionChange, Signature, State};
+use crate::commit::{Attribution, BY_OPERATOR, Group, OptionChange, State};
 use crate::model::history::{Lineage, Protection};
 
 /// One master in both states. `theirs` are the settings of a departed sentinel.
@@ -77,7 +77,7 @@ impl Sides<'_> {
             .is_some_and(|own| own.address != self.other.address && shares_servers(own, self.other))
     }
 
-    fn unchanged(&self, by: &Signature) -> MergedMaster {
+    fn unchanged(&self, by: &Attribution) -> MergedMaster {
         MergedMaster {
             by: by.clone(),
             master: self.other.name.clone(),
@@ -91,7 +91,7 @@ impl Sides<'_> {
     }
 
     /// Protects the master of a sentinel that arrives after the merge. The sentinels that merged may have been unable to reach it.
-    pub(super) fn late_protection(&self, by: &Signature) -> Option<MergedMaster> {
+    pub(super) fn late_protection(&self, by: &Attribution) -> Option<MergedMaster> {
         let (own, rival) = (self.own()?, &self.other.address);
         let is_exposed = own.replicas.contains_key(rival) && !own.lineage.protected.contains_key(rival);
         (self.is_serving && is_exposed && !self.mutants.has(Mutant::MergeUnprotected)).then(|| MergedMaster {
@@ -101,7 +101,7 @@ impl Sides<'_> {
     }
 
     /// What is still to be taken over; `None` once that has been applied.
-    pub(super) fn changes(&self, roles: &Roles, by: &Signature) -> Option<MergedMaster> {
+    pub(super) fn changes(&self, roles: &Roles, by: &Attribution) -> Option<MergedMaster> {
         let (other, stamp) = (self.other, |setting: Setting| {
             Some((setting.clone(), *self.other.stamps.get(&setting)?))
         });

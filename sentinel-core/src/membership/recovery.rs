@@ -8,7 +8,7 @@ use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use super::knowledge::Knowledge;
 use crate::commit::audit::Entry;
-use crate::commit::{Author, BY_OPERATOR, Group, KnownReplica, Signature, State};
+use crate::commit::{Attribution, Author, BY_OPERATOR, Group, KnownReplica, State};
 use crate::model::history::{Branch, Lineage, Position};
 use crate::time::MonoTime;
 
@@ -177,7 +177,7 @@ pub fn resume(state: &mut State, roles: &BTreeMap<MasterName, Roles>, reports: &
         };
         let entry = Entry {
             index: state.last_applied,
-            by: Signature {
+            by: Attribution {
                 author,
                 sentinel: survivor.myid.clone(),
                 at,

@@ -5,7 +5,7 @@ use sentinel_proto::reply::members::cluster_id_text;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::commit::disabled::BY_OPERATOR;
-use crate::commit::{Command, Downtime, Group, LedgerChange, OptionChange, Rejection, Signature, State};
+use crate::commit::{Attribution, Command, Downtime, Group, LedgerChange, OptionChange, Rejection, State};
 use crate::model::history::Truth;
 use crate::model::hostnames::Names;
 use crate::observe::preflight::{Finding, Surveyed, sync};
@@ -73,7 +73,7 @@ pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Deni
 pub fn downtime(
     state: &State,
     server: Result<(&Group, HostPort), Denial>,
-    by: &Signature,
+    by: &Attribution,
     seconds: u64,
     reason: String,
 ) -> Result<Command, Denial> {

@@ -6,7 +6,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::options::Takes;
-use sentinel_core::commit::{Command, Signature};
+use sentinel_core::commit::{Attribution, Command};
 
 use crate::changes::control::Write;
 use crate::config::declared::{Difference, Wanted, differences, remarks};
@@ -31,7 +31,7 @@ const TEXT: &str = "the request";
 pub(super) async fn apply(
     State(admin): State<Admin>,
     query: Result<Query<DryRun>, QueryRejection>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
     text: Result<bytes::Bytes, BytesRejection>,
 ) -> Response {

@@ -11,7 +11,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::commit::Signature;
+use sentinel_core::commit::Attribution;
 use sentinel_proto::SentinelId;
 
 #[utoipa::path(
@@ -31,7 +31,7 @@ pub(super) async fn group(State(admin): State<Admin>) -> Response {
 )]
 pub(super) async fn found(
     State(admin): State<Admin>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Response {
     if let Err(failure) = admin.access.may_change(&headers, Role::Admin) {
@@ -56,7 +56,7 @@ pub(super) async fn found(
 pub(super) async fn remove(
     State(admin): State<Admin>,
     Path(myid): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<DryRun>, QueryRejection>,
     headers: HeaderMap,
 ) -> Response {

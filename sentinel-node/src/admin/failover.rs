@@ -5,7 +5,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::commit::{Command, Signature};
+use sentinel_core::commit::{Attribution, Command};
 use sentinel_core::operators::loss_text;
 use sentinel_proto::command::FailoverKind;
 
@@ -90,7 +90,7 @@ pub(super) fn bad_query(rejected: &QueryRejection) -> Failure {
 pub(super) async fn failover(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<Wanted>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
@@ -164,7 +164,7 @@ pub(super) struct Truth {
 pub(super) async fn give_up(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<Truth>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
@@ -216,7 +216,7 @@ async fn predict_kept(
 pub(super) async fn pause(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let name = allowed(&admin, &name, &headers)?;
@@ -234,7 +234,7 @@ pub(super) async fn pause(
 pub(super) async fn set(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     headers: HeaderMap,
     body: bytes::Bytes,
@@ -270,7 +270,7 @@ pub(super) async fn set(
 pub(super) async fn reset(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let masters = vec![allowed(&admin, &name, &headers)?];
@@ -288,7 +288,7 @@ pub(super) async fn reset(
 pub(super) async fn resume(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let name = allowed(&admin, &name, &headers)?;

@@ -4,7 +4,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use sentinel_core::commit::Signature;
+use sentinel_core::commit::Attribution;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -58,7 +58,7 @@ pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Js
 )]
 pub(super) async fn recover(
     State(admin): State<Admin>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<DryRun>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Json<Recovery>, Failure> {

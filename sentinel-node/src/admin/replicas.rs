@@ -5,7 +5,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use sentinel_core::commit::Signature;
+use sentinel_core::commit::Attribution;
 use sentinel_proto::HostPort;
 use serde::Deserialize;
 
@@ -39,7 +39,7 @@ fn server(query: Result<Query<Replica>, QueryRejection>) -> Result<HostPort, Fai
 pub(super) async fn add(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
@@ -65,7 +65,7 @@ pub(super) async fn add(
 pub(super) async fn destroy(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {

@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::rollback::{NoWayBack, options_before};
-use sentinel_core::commit::{Command, Signature};
+use sentinel_core::commit::{Attribution, Command};
 use serde::Deserialize;
 
 use crate::config::declared::{Difference, Wanted};
@@ -41,7 +41,7 @@ pub(super) async fn rollback(
     State(admin): State<Admin>,
     Path(name): Path<String>,
     query: Result<Query<Back>, QueryRejection>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Response {
     let asked = allowed(&admin, &name, &headers).and_then(|name| {

@@ -147,8 +147,8 @@ async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> 
     }
     let author = author(&admin, &request);
     let what = format!("{} {}", request.method(), told(request.uri()));
-    let signature = admin.context.signature(author.clone());
-    request.extensions_mut().insert(signature);
+    let attribution = admin.context.attribution(author.clone());
+    request.extensions_mut().insert(attribution);
     let response = next.run(request).await;
     if !author.name.is_empty() {
         tracing::info!(

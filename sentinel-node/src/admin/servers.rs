@@ -6,7 +6,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::clients::boot_role::{BootRole, Starting};
-use sentinel_core::commit::Signature;
+use sentinel_core::commit::Attribution;
 use sentinel_proto::HostPort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -137,7 +137,7 @@ pub(super) struct Stops {
 pub(super) async fn drain(
     State(admin): State<Admin>,
     query: Result<Query<Stops>, QueryRejection>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     admin.access.may_change(&headers, Role::Operator)?;
@@ -183,7 +183,7 @@ pub(super) struct Work {
 pub(super) async fn downtime(
     State(admin): State<Admin>,
     query: Result<Query<Work>, QueryRejection>,
-    Extension(by): Extension<Signature>,
+    Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     admin.access.may_change(&headers, Role::Operator)?;

@@ -1,7 +1,7 @@
 //! Writes that clients may ask for. RESP and admin requests go through [`Control`], never to an actor directly.
 
 use futures::future::BoxFuture;
-use sentinel_core::commit::{Command, GroupOptions, Rejection, Signature, State};
+use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
 use sentinel_core::operation::NoChoice;
 use sentinel_core::operators::requests::Denial;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
@@ -110,10 +110,10 @@ pub type Answer<T> = BoxFuture<'static, Result<T, ControlError>>;
 /// The command as it is proposed for somebody. While a sentinel of an earlier build is in the group, nothing is signed: it could not
 /// read that. Then only this sentinel's log tells who it was.
 #[must_use]
-pub fn signed(state: &State, by: Signature, command: Command) -> Command {
+pub fn attributed(state: &State, by: Attribution, command: Command) -> Command {
     if state.takes_signatures() {
         let (by, command) = (Box::new(by), Box::new(command));
-        return Command::Signed { by, command };
+        return Command::Attributed { by, command };
     }
     let author = &by.author;
     tracing::warn!(
@@ -128,7 +128,7 @@ pub fn signed(state: &State, by: Signature, command: Command) -> Command {
 /// What the servers of clients and operators may ask of the rest of the node.
 pub trait Control: Send + Sync + 'static {
     /// Answered when the asker's next read shows it (a failover: when it is opened), with what there is to say beside "done": mostly nothing.
-    fn write(&self, by: Signature, write: Write) -> Answer<String>;
+    fn write(&self, by: Attribution, write: Write) -> Answer<String>;
     /// Whom that failover would promote, after the same checks; `None` = another sentinel would choose. Nothing is changed.
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>>;
     /// The server that [`Write::Override`] would keep by default. Nothing is changed.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle, RaftStatus};
-use sentinel_core::commit::{Command, Rejection, Signature, State};
+use sentinel_core::commit::{Attribution, Command, Rejection, State};
 use sentinel_core::operation::FailoverRequest;
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
@@ -20,7 +20,7 @@ use tokio::runtime;
 use tokio::sync::watch;
 
 use crate::actors::quorum::ProposePort;
-use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write, signed};
+use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write, attributed};
 use crate::changes::majority::Backing;
 use crate::changes::reset::{GonePort, forget_replicas};
 use crate::changes::sync::{self, SurveyPort};
@@ -55,7 +55,7 @@ pub type SimulatePort = Arc<dyn Fn(Vec<SimulatedFailure>) + Send + Sync>;
 /// Takes hellos of classic sentinels.
 pub type HeardPort = Arc<dyn Fn(Hello) + Send + Sync>;
 /// Changes the group of sentinels.
-pub type MembersPort = Arc<dyn Fn(Signature, MembersWrite) -> Answer<String> + Send + Sync>;
+pub type MembersPort = Arc<dyn Fn(Attribution, MembersWrite) -> Answer<String> + Send + Sync>;
 
 /// Proposes what clients and operators want; cheap to clone, usable from every thread.
 #[derive(Clone)]
@@ -152,7 +152,7 @@ impl Proposals {
         Box::pin(async move { task.await.map_err(|e| ControlError::Unknown(e.to_string()))? })
     }
 
-    async fn carry_out(mut self, by: Signature, write: Write) -> Result<String, ControlError> {
+    async fn carry_out(mut self, by: Attribution, write: Write) -> Result<String, ControlError> {
         let mut words = String::new();
         match write {
             Write::Commit(command) => match *command {
@@ -198,13 +198,13 @@ impl Proposals {
         Ok(words)
     }
 
-    async fn commit(&self, by: Signature, command: Command) -> Result<(), ControlError> {
-        ask(&self.raft, signed(&self.raft.state(), by, command))
+    async fn commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {
+        ask(&self.raft, attributed(&self.raft.state(), by, command))
             .await
             .map(drop)
     }
 
-    async fn reset(&self, by: Signature, masters: Vec<MasterName>) -> Result<(), ControlError> {
+    async fn reset(&self, by: Attribution, masters: Vec<MasterName>) -> Result<(), ControlError> {
         let state = self.raft.state();
         let groups: Vec<_> = masters
             .iter()
@@ -226,7 +226,7 @@ impl Proposals {
         Ok(())
     }
 
-    async fn failover(&self, by: Signature, requested: FailoverRequest) -> Result<(), ControlError> {
+    async fn failover(&self, by: Attribution, requested: FailoverRequest) -> Result<(), ControlError> {
         let ForcedChoice {
             failover_leader,
             requested,
@@ -240,7 +240,7 @@ impl Proposals {
                 // Sentinel's log line for this command: after the checks, before the events.
                 tracing::info!("Executing user requested FAILOVER of '{}'", requested.master);
             }
-            match ask(&self.raft, signed(&state, by.clone(), command)).await {
+            match ask(&self.raft, attributed(&state, by.clone(), command)).await {
                 // Another failover took the epoch, or the group was switched: look again.
                 Err(ControlError::Rejected(Rejection::Stale(_))) => {}
                 other => return other.map(|_| ()),
@@ -284,7 +284,7 @@ fn overriding(master: MasterName, target: Option<HostPort>) -> FailoverRequest {
 }
 
 impl Control for Proposals {
-    fn write(&self, by: Signature, write: Write) -> Answer<String> {
+    fn write(&self, by: Attribution, write: Write) -> Answer<String> {
         self.on_main(self.clone().carry_out(by, write))
     }
 

@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use raft_store::{Applied, DataDir, DirOptions, RaftRole, RaftSettings, Transport, TransportError};
 use sentinel_core::commit::bootstrap::bootstrapped;
 use sentinel_core::commit::{
-    Author, GroupOptions, Member, OptionChange, Outcome, PlanCause, Signature, apply,
+    Attribution, Author, GroupOptions, Member, OptionChange, Outcome, PlanCause, apply,
 };
 use sentinel_core::time::WallTime;
 use sentinel_proto::SentinelId;
@@ -15,7 +15,7 @@ use super::*;
 use crate::clock::{Clock as _, SystemClock};
 
 impl Proposals {
-    async fn change(&self, by: Signature, write: Write) -> Result<(), ControlError> {
+    async fn change(&self, by: Attribution, write: Write) -> Result<(), ControlError> {
         self.write(by, write).await.map(drop)
     }
 }
@@ -291,8 +291,8 @@ fn status_has_the_fields_of_raft_status_in_order() {
     assert!(text.contains(&format!("voters={},2 ", "01".repeat(20))), "{text}");
 }
 
-fn by() -> Signature {
-    Signature {
+fn by() -> Attribution {
+    Attribution {
         author: Author {
             name: "anna".to_owned(),
             ..Author::default()

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
-use sentinel_core::commit::{Command, GroupOptions, Rejection, Signature, State};
+use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use crate::changes::control::signed;
+use crate::changes::control::attributed;
 use crate::changes::withheld::{AGAIN_AFTER, Withheld, corrected_login, few_at_once, withhold};
 use crate::clock::SharedClock;
 use crate::config::{MasterConfig, seed};
@@ -38,7 +38,7 @@ pub async fn run(
     raft: &RaftHandle,
     (myid, outgoing): (&SentinelId, &Outgoing),
     clock: &SharedClock,
-    by: impl Fn() -> Signature,
+    by: impl Fn() -> Attribution,
 ) -> Vec<Withheld> {
     let (names, masters) = (outgoing.names(), &config.masters);
     let Comparison {
@@ -103,7 +103,7 @@ pub async fn apply_withheld(
     facts: Option<LocalFacts>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
-    by: impl Fn() -> Signature,
+    by: impl Fn() -> Attribution,
 ) {
     if facts.is_none() && !edits.is_empty() {
         tracing::warn!(
@@ -131,7 +131,7 @@ pub async fn correct_logins(
     mut masters: Vec<MasterConfig>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
-    by: impl Fn() -> Signature,
+    by: impl Fn() -> Attribution,
 ) {
     while !masters.is_empty() {
         tokio::time::sleep(AGAIN_AFTER).await;
@@ -208,7 +208,7 @@ async fn wait_for_majority(raft: &RaftHandle) {
 }
 
 /// Proposes in order; `false` = to be planned again.
-async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Signature) -> bool {
+async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Attribution) -> bool {
     for command in commands {
         let what = describe(&command);
         let is_import = matches!(command, Command::Import { .. });
@@ -216,7 +216,7 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
         // say that it cannot be signed yet.
         let state = raft.state();
         let command = match !state.is_unjoined() && state.takes_signatures() {
-            true => signed(&state, by(), command),
+            true => attributed(&state, by(), command),
             false => command,
         };
         match raft.propose(command, crate::deadlines::NO_MAJORITY).await {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
-use sentinel_core::commit::{Author, Signature};
+use sentinel_core::commit::{Attribution, Author};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::HostPort;
 use sentinel_proto::command::Renames;
@@ -276,8 +276,8 @@ impl Context {
 
     /// Who asks this sentinel for a change, now.
     #[must_use]
-    pub fn signature(&self, author: Author) -> Signature {
-        Signature {
+    pub fn attribution(&self, author: Author) -> Attribution {
+        Attribution {
             author,
             sentinel: self.view.myid.clone(),
             at: self.clock.wall(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use sentinel_core::commit::{Author, Command, GroupOptions, Rejection, Signature};
+use sentinel_core::commit::{Attribution, Author, Command, GroupOptions, Rejection};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::command::{ClientFilter, ClientKind, KillFilter, TrackingRequest};
 use sentinel_proto::reply::session::{ClientLine, client_lines, integer};
@@ -62,7 +62,7 @@ pub(super) enum ClientsOperation {
 
 /// Runs a write and words its answer.
 pub(super) async fn run(context: &Context, author: Author, operation: Deferred) -> Frame {
-    let by = context.signature(author);
+    let by = context.attribution(author);
     let (operations, mut done) = (&context.operations, Frame::OK);
     let result = match operation {
         Deferred::Discover(name) => return super::address_wait::answer(context, name.as_deref()).await,
@@ -129,7 +129,7 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
 /// Tries all masters, and reports the first error.
 async fn pause_all(
     context: &Context,
-    by: Signature,
+    by: Attribution,
     names: Vec<MasterName>,
     on: bool,
 ) -> Result<(), ControlError> {
@@ -174,7 +174,7 @@ async fn resolves(context: &Context, address: &HostPort) -> bool {
 /// A new master gets the usual defaults, or those that SENTINEL DEBUG set on this node.
 async fn monitor(
     context: &Context,
-    by: Signature,
+    by: Attribution,
     master: MasterName,
     address: HostPort,
     odown_quorum: u32,

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
-use sentinel_core::commit::{Command, GroupOptions, Signature, State, apply};
+use sentinel_core::commit::{Attribution, Command, GroupOptions, State, apply};
 use sentinel_proto::command::{CommandSpec, FailoverKind, SimulatedFailure, TABLE};
 use sentinel_proto::resp::{FrameDecoder, Limits, Protocol, encode};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId, WallTime};
@@ -26,7 +26,7 @@ use crate::views::view::NodeView;
 struct NoWrites;
 
 impl Control for NoWrites {
-    fn write(&self, _: Signature, _: Write) -> Answer<String> {
+    fn write(&self, _: Attribution, _: Write) -> Answer<String> {
         std::future::ready(Err(ControlError::InProgress)).boxed()
     }
     fn would_promote(&self, _: MasterName, _: FailoverKind) -> Answer<Option<HostPort>> {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle};
-use sentinel_core::commit::{Command, Signature, State};
+use sentinel_core::commit::{Attribution, Command, State};
 use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
 use sentinel_proto::SentinelId;
 use sentinel_proto::peer::SIGNATURES_SINCE;
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, Notice};
-use crate::changes::control::{ControlError, MembersWrite, signed};
+use crate::changes::control::{ControlError, MembersWrite, attributed};
 use crate::changes::proposals::MembersPort;
 use crate::views::view::NodeView;
 use sentinel_core::membership::recovery::{self, RecoverRefusal};
@@ -94,7 +94,7 @@ impl MembersHandle {
         Arc::new(move |by, write| Box::pin(self.clone().write(by, write)))
     }
 
-    async fn write(self, by: Signature, write: MembersWrite) -> Result<String, ControlError> {
+    async fn write(self, by: Attribution, write: MembersWrite) -> Result<String, ControlError> {
         match write {
             MembersWrite::Bootstrap => self.bootstrapped(by).await.map(|()| String::new()),
             MembersWrite::ForgetAbsent => retried(NO_MAJORITY, || self.forget_absent())
@@ -142,7 +142,7 @@ impl MembersHandle {
             .map_err(refused)
     }
 
-    async fn recover(self, by: Signature, dry_run: bool) -> Result<String, ControlError> {
+    async fn recover(self, by: Attribution, dry_run: bool) -> Result<String, ControlError> {
         let judge = || async {
             self.ask(Ask::Recovery)
                 .await?
@@ -159,7 +159,7 @@ impl MembersHandle {
         Ok(forecast)
     }
 
-    async fn bootstrapped(self, by: Signature) -> Result<(), ControlError> {
+    async fn bootstrapped(self, by: Attribution) -> Result<(), ControlError> {
         if self.raft.identity().cluster_id != 0 {
             return Err(ControlError::Refused(
                 "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \
@@ -186,7 +186,7 @@ impl MembersHandle {
     }
 
     /// Who founded the group is the first entry of its audit. It is founded without that, too.
-    async fn note_bootstrapper(&self, by: Signature) {
+    async fn note_bootstrapper(&self, by: Attribution) {
         let is_ready = |state: &State| !state.is_unjoined() && state.takes_signatures();
         let ready = self.until(|| is_ready(&self.raft.state()));
         // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
@@ -195,7 +195,7 @@ impl MembersHandle {
             version: SIGNATURES_SINCE,
         };
         let state = self.raft.state();
-        let command = signed(&state, by, understand);
+        let command = attributed(&state, by, understand);
         if is_ready(&state) {
             if let Err(error) = self.propose(command).await {
                 tracing::warn!("Cannot record the bootstrap in the audit log: {error}");
@@ -203,7 +203,7 @@ impl MembersHandle {
         }
     }
 
-    async fn remove(self, by: Signature, myid: SentinelId, dry_run: bool) -> Result<String, ControlError> {
+    async fn remove(self, by: Attribution, myid: SentinelId, dry_run: bool) -> Result<String, ControlError> {
         let judged = self.ask(|answer| Ask::Removal(myid, answer)).await?;
         let (removal, config_index) = judged.map_err(ControlError::Refused)?;
         if let Removal::Member { nodes, .. } = &removal {
@@ -241,8 +241,8 @@ impl MembersHandle {
         Ok(prediction)
     }
 
-    async fn propose_for(&self, by: &Signature, command: Command) -> Result<(), ControlError> {
-        self.propose(signed(&self.raft.state(), by.clone(), command))
+    async fn propose_for(&self, by: &Attribution, command: Command) -> Result<(), ControlError> {
+        self.propose(attributed(&self.raft.state(), by.clone(), command))
             .await
     }
 

@@ -1,6 +1,6 @@
 //! Operations on one replication group.
 
-use sentinel_core::commit::{Command, LedgerChange, Rejection, Signature};
+use sentinel_core::commit::{Attribution, Command, LedgerChange, Rejection};
 use sentinel_core::operators::requests;
 use sentinel_proto::command::FailoverKind;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
@@ -10,7 +10,7 @@ use crate::changes::control::{ControlError, Write};
 
 impl Operations {
     /// Stops failovers and repairs on all sentinels. A failover in progress is not interrupted: the pause is refused.
-    pub(crate) async fn pause(&self, by: Signature, master: MasterName) -> Result {
+    pub(crate) async fn pause(&self, by: Attribution, master: MasterName) -> Result {
         let Some(command) = requests::pause(&self.view.state.load_full(), &master)? else {
             return Ok(());
         };
@@ -24,7 +24,7 @@ impl Operations {
     }
 
     /// Ends a pause, but not a suspension for another cluster.
-    pub(crate) async fn resume(&self, by: Signature, master: MasterName) -> Result {
+    pub(crate) async fn resume(&self, by: Attribution, master: MasterName) -> Result {
         match requests::is_paused(&self.view.state.load_full(), &master)? {
             true => self.change(by, Command::Resume { master }).await,
             false => Ok(()),
@@ -34,7 +34,7 @@ impl Operations {
     /// Keeps one server's data, by default the master's, and gives up conflicting writes on the others.
     pub(crate) async fn accept_loss(
         &self,
-        by: Signature,
+        by: Attribution,
         master: MasterName,
         server: Option<HostPort>,
     ) -> Result {
@@ -63,14 +63,14 @@ impl Operations {
     }
 
     /// Introduces a fenced server, which no master would list.
-    pub(crate) async fn add_replica(&self, by: Signature, master: MasterName, server: HostPort) -> Result {
+    pub(crate) async fn add_replica(&self, by: Attribution, master: MasterName, server: HostPort) -> Result {
         let change = LedgerChange::Add(self.as_known(&master, server), self.clock.wall());
         self.change(by, Command::Ledger(master, Box::new(change))).await
     }
 
     pub(crate) async fn declare_destroyed(
         &self,
-        by: Signature,
+        by: Attribution,
         master: MasterName,
         server: HostPort,
     ) -> Result {

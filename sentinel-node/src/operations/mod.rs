@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sentinel_core::clients::stale_reads::StaleReads;
-use sentinel_core::commit::{Command, Signature};
+use sentinel_core::commit::{Attribution, Command};
 use sentinel_proto::MasterName;
 
 pub(crate) use boot_role::Told;
@@ -39,7 +39,7 @@ pub(crate) struct Operations {
 
 impl Operations {
     /// Makes a change that needs no preparation. Returns what there is to say about it, which is usually nothing.
-    pub(crate) async fn write(&self, by: Signature, write: Write) -> Result<String> {
+    pub(crate) async fn write(&self, by: Attribution, write: Write) -> Result<String> {
         match &write {
             // A reset may be what lets the cluster form.
             Write::Commit(command) if matches!(**command, Command::Reset { .. }) => {}
@@ -51,7 +51,7 @@ impl Operations {
     }
 
     /// [`Self::write`] without its text.
-    pub(crate) async fn change(&self, by: Signature, write: impl Into<Write>) -> Result {
+    pub(crate) async fn change(&self, by: Attribution, write: impl Into<Write>) -> Result {
         self.write(by, write.into()).await.map(drop)
     }
 

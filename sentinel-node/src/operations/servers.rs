@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sentinel_core::commit::{Group, Rejection, Signature};
+use sentinel_core::commit::{Attribution, Group, Rejection};
 use sentinel_core::observe::preflight::sync::SILENT_S;
 use sentinel_core::operators::drain::{Drained, Seen, drained, marking, successors};
 use sentinel_core::operators::requests;
@@ -20,7 +20,7 @@ impl Operations {
     /// master. The caller asks again until it may stop.
     pub(crate) async fn drain(
         &self,
-        by: Signature,
+        by: Attribution,
         server: &HostPort,
         dry_run: bool,
     ) -> Result<(MasterName, Drained)> {
@@ -44,7 +44,7 @@ impl Operations {
 
     async fn mark_and_hand_over(
         &self,
-        by: Signature,
+        by: Attribution,
         (group, server, seen): (&Group, &HostPort, &Seen),
         state: Drained,
     ) -> Result<Drained> {
@@ -98,7 +98,7 @@ impl Operations {
     /// Announces maintenance on a server for so many seconds; 0 ends it.
     pub(crate) async fn downtime(
         &self,
-        by: Signature,
+        by: Attribution,
         server: &HostPort,
         seconds: u64,
         reason: String,

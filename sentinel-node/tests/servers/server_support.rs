@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use sentinel_core::commit::{
-    Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, Signature, State,
+    Attribution, Command, Group, GroupOptions, KnownReplica, Member, Membership, Rejection, State,
 };
 use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
 use sentinel_core::time::{MonoTime, WallTime};
@@ -260,7 +260,7 @@ impl Recorder {
 }
 
 impl Control for Recorder {
-    fn write(&self, _: Signature, write: Write) -> Answer<String> {
+    fn write(&self, _: Attribution, write: Write) -> Answer<String> {
         self.record(match write {
             Write::Commit(command) => match *command {
                 Command::Remove { master } => format!("remove {master}"),

@@ -6,7 +6,7 @@ use sentinel_proto::peer::{LeftBecause, MERGE_SINCE, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use crate::commit::merge::MergeStep;
-use crate::commit::{Author, Command, FOR_MERGE, Signature, State};
+use crate::commit::{Attribution, Author, Command, FOR_MERGE, State};
 use crate::membership::MERGE_MS;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::merge::{Sides, removed_there};
@@ -180,7 +180,7 @@ fn take(
         ));
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     }
-    let by = signature(known);
+    let by = attribution(known);
     let sides: Vec<Sides<'_>> = (theirs.groups.values())
         .filter(|other| !departure.own.contains(&other.name))
         .map(|other| Sides {
@@ -212,7 +212,7 @@ fn conclusion(
     ours: &State,
     (peer, offer): (&Peer, &Offer),
     sides: &[Sides<'_>],
-    by: &Signature,
+    by: &Attribution,
     out: &mut Output<'_>,
 ) -> Vec<Command> {
     let theirs = &*offer.state;
@@ -244,7 +244,7 @@ fn changes(
     known: &Knowledge,
     sides: &[Sides<'_>],
     waited_ms: u64,
-    by: &Signature,
+    by: &Attribution,
     out: &mut Output<'_>,
 ) -> Option<Vec<Command>> {
     let (none, mut commands, mut is_waiting) = (Roles::new(), Vec::new(), false);
@@ -286,8 +286,8 @@ fn changes(
 }
 
 /// The shell fills in the time.
-fn signature(known: &Knowledge) -> Signature {
-    Signature {
+fn attribution(known: &Knowledge) -> Attribution {
+    Attribution {
         author: Author {
             name: "auto-recover".to_owned(),
             request: "merge of two clusters".to_owned(),

@@ -1,7 +1,7 @@
 //! Who changed what, the way back, and announced work.
 
 use super::*;
-use sentinel_core::commit::{Author, Command, OptionChange, Signature, apply};
+use sentinel_core::commit::{Attribution, Author, Command, OptionChange, apply};
 use sentinel_proto::peer::LOG_VERSION;
 
 const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
@@ -19,7 +19,7 @@ fn with_changes(server: &Server) {
             address: "10.0.0.7:5000".to_owned(),
             request: "POST /v1/masters/m/options".to_owned(),
         };
-        let by = Signature {
+        let by = Attribution {
             author,
             sentinel: SentinelId::from_bytes([1; 20]),
             at: WallTime(7),
@@ -28,11 +28,11 @@ fn with_changes(server: &Server) {
             master: name("m"),
             changes: vec![change],
         };
-        let signed = Command::Signed {
+        let attributed = Command::Attributed {
             by: Box::new(by),
             command: Box::new(set),
         };
-        apply(&mut state, index, &signed);
+        apply(&mut state, index, &attributed);
     }
     server.view.state.store(Arc::new(state));
 }
