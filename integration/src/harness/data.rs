@@ -80,25 +80,25 @@ pub fn remove_snapshot(cluster: &Cluster, port: u16) -> Result<()> {
 
 /// A server that has nothing to do with the group, with a snapshot of its own.
 #[derive(Debug)]
-pub struct Stranger {
+pub struct UnrelatedServer {
     process: Process,
     port: u16,
     dir: PathBuf,
 }
 
-impl Stranger {
+impl UnrelatedServer {
     /// Makes a database of `count` keys in a folder of this name, and ends its server again.
     pub fn prepare(cluster: &Cluster, name: &str, count: i64) -> Result<PathBuf> {
         let dir = cluster.base().join(name);
         std::fs::create_dir_all(&dir)?;
         let port = Port::reserve()?;
-        let mut stranger = Self::start(&dir, port.number(), None)?;
-        let mut client = stranger.client()?;
+        let mut unrelated = Self::start(&dir, port.number(), None)?;
+        let mut client = unrelated.client()?;
         for number in 0..count {
             client.command(&["SET", &format!("foreign:{number}"), "precious"])?;
         }
         ensure!(client.command(&["SAVE"])?.is_ok());
-        stranger.process.kill9()?;
+        unrelated.process.kill9()?;
         Ok(dir)
     }
 
@@ -123,13 +123,13 @@ impl Stranger {
         args.extend(["--repl-diskless-sync-delay", "5"].map(str::to_owned));
         let process = Process::spawn("stranger", &program, &args, dir, &dir.join("output.log"))?;
         let dir = dir.to_owned();
-        let stranger = Self { process, port, dir };
+        let unrelated = Self { process, port, dir };
         wait_for("the stranger answers", PATIENCE, || {
-            let reply = stranger.client()?.command(&["PING"])?;
+            let reply = unrelated.client()?.command(&["PING"])?;
             ensure!(reply.text()? == "PONG", "{reply}");
             Ok(())
         })?;
-        Ok(stranger)
+        Ok(unrelated)
     }
 
     /// A connection to it.

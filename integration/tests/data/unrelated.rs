@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{Stranger, holds, keys, write};
+use integration::harness::data::{UnrelatedServer, holds, keys, write};
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, ports::Port, scenario};
@@ -22,15 +22,15 @@ fn prepare(cluster: &mut Cluster) -> Result<(u16, std::path::PathBuf)> {
         holds(cluster, port, KEYS)?;
     }
     cluster.recorded()?;
-    let dir = Stranger::prepare(cluster, "stranger", FOREIGN)?;
+    let dir = UnrelatedServer::prepare(cluster, "stranger", FOREIGN)?;
     Ok((master, dir))
 }
 
-fn replaced(cluster: &mut Cluster, old: u16, stranger: &Stranger) -> Result<()> {
+fn replaced(cluster: &mut Cluster, old: u16, unrelated: &UnrelatedServer) -> Result<()> {
     let new = cluster.wait_new_master(old, PATIENCE)?;
     ensure!(keys(cluster, new)? == KEYS, "the group's data is gone");
     holds_for("the stranger is untouched", Duration::from_secs(3), || {
-        stranger.is_untouched(FOREIGN)
+        unrelated.is_untouched(FOREIGN)
     })
 }
 
@@ -43,8 +43,8 @@ fn a_configuration_file_of_the_same_path_is_no_proof() {
             let (old, dir) = prepare(cluster)?;
             let file = cluster.server_at(old)?.file();
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let stranger = Stranger::start(&dir, old, Some(&file))?;
-            replaced(cluster, old, &stranger)
+            let unrelated = UnrelatedServer::start(&dir, old, Some(&file))?;
+            replaced(cluster, old, &unrelated)
         },
     );
 }
@@ -64,14 +64,14 @@ fn sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place() {
             }
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let file = cluster.server_at(old)?.file();
-            let stranger = Stranger::start(&dir, old, Some(&file))?;
-            let mut client = stranger.client()?;
+            let unrelated = UnrelatedServer::start(&dir, old, Some(&file))?;
+            let mut client = unrelated.client()?;
             client.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "60"])?;
             cluster.start_sentinels(&nodes)?;
             for port in &replicas {
                 cluster.server_at_mut(*port)?.process()?.thaw()?;
             }
-            replaced(cluster, old, &stranger)
+            replaced(cluster, old, &unrelated)
         },
     );
 }
@@ -84,10 +84,10 @@ fn a_failover_by_command_leaves_a_stranger_alone() {
         |cluster| {
             let (old, dir) = prepare(cluster)?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let stranger = Stranger::start(&dir, old, None)?;
+            let unrelated = UnrelatedServer::start(&dir, old, None)?;
             // It is replaced without being told to, too: whichever comes first.
             let _ = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
-            replaced(cluster, old, &stranger)
+            replaced(cluster, old, &unrelated)
         },
     );
 }
@@ -113,7 +113,7 @@ fn a_stranger_is_not_asked_to_hand_over() {
                 .command(&["CONFIG", "SET", "masterauth", "wrong"])?;
             let nodes = cluster.end_sentinels()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let stranger = Stranger::start(&dir, old, None)?;
+            let unrelated = UnrelatedServer::start(&dir, old, None)?;
             holds(cluster, replicas[1], FOREIGN)?;
             cluster.start_sentinels(&nodes)?;
             wait_for("it is seen to be somebody else's", PATIENCE, || {
@@ -130,7 +130,7 @@ fn a_stranger_is_not_asked_to_hand_over() {
                 Ok(reply)
             })?;
             ensure!(reply.contains("unrelated"), "{reply}");
-            stranger.is_untouched(FOREIGN)
+            unrelated.is_untouched(FOREIGN)
         },
     );
 }
@@ -144,18 +144,18 @@ fn a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow() {
             let (master, dir) = prepare(cluster)?;
             let port = cluster.ports_but(master)[0];
             cluster.server_at_mut(port)?.process()?.kill9()?;
-            let stranger = Stranger::start(&dir, port, None)?;
+            let unrelated = UnrelatedServer::start(&dir, port, None)?;
             for node in &cluster.nodes {
                 wait_for("it is warned of", PATIENCE, || {
                     ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
                     Ok(())
                 })?;
             }
-            let mut client = stranger.client()?;
+            let mut client = unrelated.client()?;
             client.command(&["FLUSHALL"])?;
             // Longer than from one INFO to the next.
             holds_for("it is left alone", Duration::from_secs(12), || {
-                stranger.is_untouched(0)
+                unrelated.is_untouched(0)
             })?;
             client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
             holds(cluster, port, KEYS)
@@ -171,7 +171,7 @@ fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
         |cluster| {
             let (old, dir) = prepare(cluster)?;
             let port = Port::reserve()?;
-            let other = Stranger::start(&dir, port.number(), None)?;
+            let other = UnrelatedServer::start(&dir, port.number(), None)?;
             let nodes = cluster.end_sentinels()?;
             for node in &nodes {
                 let line = |port: u16| format!("monitor {GROUP} 127.0.0.1 {port}");
@@ -220,14 +220,14 @@ fn a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica() {
             let new = cluster.wait_new_master(old, PATIENCE)?;
             let file = cluster.server_at(new)?.file();
             cluster.server_at_mut(new)?.process()?.kill9()?;
-            let stranger = Stranger::start(&dir, new, Some(&file))?;
+            let unrelated = UnrelatedServer::start(&dir, new, Some(&file))?;
             for node in &cluster.nodes {
                 wait_for("it is warned of", PATIENCE, || {
                     ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
                     Ok(())
                 })?;
             }
-            stranger.is_untouched(FOREIGN)
+            unrelated.is_untouched(FOREIGN)
         },
     );
 }

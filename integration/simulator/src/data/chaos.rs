@@ -93,7 +93,7 @@ impl World {
             Fault::Override { node } => self.override_hold(node),
             Fault::Password { bytes } => self.set_password(bytes),
             Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
-            Fault::Stranger { at, same_file } => self.stranger(self.resolve(at), same_file),
+            Fault::UnrelatedServer { at, same_file } => self.unrelated(self.resolve(at), same_file),
         }
     }
 
@@ -233,7 +233,7 @@ impl World {
         });
     }
 
-    fn stranger(&mut self, server: usize, same_file: bool) {
+    fn unrelated(&mut self, server: usize, same_file: bool) {
         if self.servers.list[server].is_foreign() {
             return;
         }

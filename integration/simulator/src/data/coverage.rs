@@ -165,7 +165,7 @@ impl DataCoverage {
             Fault::FailCommand { .. } => "fault: failed command",
             Fault::Override { .. } => "fault: override",
             Fault::Flush => "fault: flush",
-            Fault::Stranger { .. } => "fault: stranger",
+            Fault::UnrelatedServer { .. } => "fault: stranger",
             Fault::Priority { .. } => "fault: priority",
             Fault::Failover { .. } => "fault: failover",
         });

@@ -124,7 +124,7 @@ pub(crate) enum Fault {
     },
     Flush,
     /// Somebody else's server at an address, until healing.
-    Stranger {
+    UnrelatedServer {
         at: At,
         same_file: bool,
     },
@@ -429,7 +429,7 @@ impl Schedule {
                 of: self.server(rng),
             },
             21 => Fault::Flush,
-            22 => Fault::Stranger {
+            22 => Fault::UnrelatedServer {
                 at,
                 same_file: rng.chance(5_000),
             },

@@ -302,11 +302,11 @@ fn by_hand(words: &[&str]) -> Result<Fault, String> {
             at: server(at)?,
             priority: number(priority)?,
         },
-        ["stranger", "at", at] => Fault::Stranger {
+        ["stranger", "at", at] => Fault::UnrelatedServer {
             at: server(at)?,
             same_file: false,
         },
-        ["stranger", "at", at, "with", "the", "same", "file"] => Fault::Stranger {
+        ["stranger", "at", at, "with", "the", "same", "file"] => Fault::UnrelatedServer {
             at: server(at)?,
             same_file: true,
         },
@@ -373,7 +373,7 @@ impl Fault {
             Self::FailLoad { at, lasts } => format!("fail-load {} for {lasts}ms", at.word()),
             Self::FailCommand { at } => format!("fail-command {}", at.word()),
             Self::Override { node } => format!("accept-loss at s{}", node + 1),
-            Self::Stranger { at, same_file } => {
+            Self::UnrelatedServer { at, same_file } => {
                 let file = if same_file { " with the same file" } else { "" };
                 format!("stranger at {}{file}", at.word())
             }

@@ -1,7 +1,7 @@
 //! Reasons that take more than one fault, and what waits for an operator beside a master that is well.
 
 use integration::harness::cli::cli;
-use integration::harness::data::{Stranger, remove_snapshot};
+use integration::harness::data::{UnrelatedServer, remove_snapshot};
 use integration::harness::redis::Access;
 
 use super::*;
@@ -48,9 +48,9 @@ fn servers_that_are_left_alone_are_named_with_what_ends_that() {
             sentinel(cluster, &command.split(' ').collect::<Vec<_>>())?;
             holds(cluster, replica, 100)?;
 
-            let dir = Stranger::prepare(cluster, "stranger", 50)?;
+            let dir = UnrelatedServer::prepare(cluster, "stranger", 50)?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
-            let _stranger = Stranger::start(&dir, replica, None)?;
+            let _stranger = UnrelatedServer::start(&dir, replica, None)?;
             expect_remark(cluster, replica, "foreign-instance")?;
             expect_refused(cluster, replica, "foreign-lineage")
         },
