@@ -96,7 +96,7 @@ async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
     assert!(
         lineage("held")
             .line
-            .is_by_hand(&held.position.as_ref().unwrap().id)
+            .is_manual(&held.position.as_ref().unwrap().id)
     );
 }
 

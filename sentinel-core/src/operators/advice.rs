@@ -68,7 +68,7 @@ impl Obstacle {
                 Hold::Awaiting(_) | Hold::AwaitingElsewhere => "awaiting-data",
                 Hold::NotEnabled(_) => "another-master",
                 Hold::ServesAgain => "serves-again",
-                Hold::ByHand => "auto-failover-off",
+                Hold::Manual => "auto-failover-off",
                 Hold::MasterRests | Hold::ReplicaRests(_) => "downtime",
             },
         }
@@ -140,7 +140,7 @@ fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
         Hold::Unproven(_) => format!(
             "bring back the missing server. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
         ),
-        Hold::ByHand => {
+        Hold::Manual => {
             format!(
                 "run SENTINEL FAILOVER {master} when you are ready, or SENTINEL SET {master} auto-failover yes"
             )

@@ -116,7 +116,7 @@ impl Obstacle {
     pub fn committed(state: &crate::commit::State, group: &Group, wall: WallTime) -> Option<Self> {
         disabled_reason(state, &group.name)
             .map(Hold::NotEnabled)
-            .or((!group.options.auto_failover).then_some(Hold::ByHand))
+            .or((!group.options.auto_failover).then_some(Hold::Manual))
             .or(group.downtime(&group.address, wall).map(|_| Hold::MasterRests))
             .map(Self::Held)
     }
@@ -307,7 +307,7 @@ impl GroupsCore {
             | Hold::Unproven(_)
             | Hold::NoGoodReplica
             | Hold::NoMajority
-            | Hold::ByHand
+            | Hold::Manual
             | Hold::NotEnabled(_)
             | Hold::ServesAgain => None,
         }

@@ -81,8 +81,8 @@ impl World {
             | Fault::Starve { .. }
             | Fault::Stall { .. }
             | Fault::MoveLeader => self.sentinel_fault(fault),
-            Fault::HandMaster { .. }
-            | Fault::HandReplica { .. }
+            Fault::ManualMaster { .. }
+            | Fault::ManualReplica { .. }
             | Fault::Flush
             | Fault::Priority { .. }
             | Fault::Failover { .. } => {
@@ -171,7 +171,7 @@ impl World {
 
     fn operator(&mut self, fault: Fault) {
         match fault {
-            Fault::HandMaster { at, clients } => {
+            Fault::ManualMaster { at, clients } => {
                 let server = self.resolve(at);
                 if self.servers.error_to(server, Asked::ReplicaOf).is_some() {
                     return;
@@ -185,7 +185,7 @@ impl World {
                     self.clients.iter_mut().for_each(|c| c.at = Some(server));
                 }
             }
-            Fault::HandReplica { at, of } => {
+            Fault::ManualReplica { at, of } => {
                 let (server, master) = (self.resolve(at), self.resolve(of));
                 let loading = self
                     .servers
@@ -200,7 +200,7 @@ impl World {
                 let server = self.resolve(at);
                 self.servers.list[server].settings.priority = priority;
             }
-            Fault::Failover { node, coordinated } => self.failover_by_hand(node, coordinated),
+            Fault::Failover { node, coordinated } => self.manual_failover(node, coordinated),
             _ => {}
         }
     }
@@ -350,7 +350,7 @@ impl World {
         }
     }
 
-    fn failover_by_hand(&mut self, node: usize, coordinated: bool) {
+    fn manual_failover(&mut self, node: usize, coordinated: bool) {
         if self.nodes[node].runs(self.now) {
             let requested = self.requested(coordinated);
             self.ask_failover(node, requested);
@@ -407,13 +407,13 @@ impl World {
                 if requested.accept_loss {
                     requested.target = requested.target.or(preview.target);
                 }
-                self.open_by_hand(node, &requested, preview.failover_leader);
+                self.open_manually(node, &requested, preview.failover_leader);
             }
             Ok(_) | Err(_) => self.coverage.note("SENTINEL FAILOVER refused"),
         }
     }
 
-    fn open_by_hand(&mut self, node: usize, requested: &FailoverRequest, failover_leader: NodeId) {
+    fn open_manually(&mut self, node: usize, requested: &FailoverRequest, failover_leader: NodeId) {
         let state = std::sync::Arc::clone(&self.log.states[self.nodes[node].applied]);
         let wall = self.nodes[node].wall(self.now);
         match request::open(&state, requested, failover_leader, wall) {

@@ -114,11 +114,11 @@ pub(crate) enum Fault {
     Monitor {
         at: At,
     },
-    HandMaster {
+    ManualMaster {
         at: At,
         clients: bool,
     },
-    HandReplica {
+    ManualReplica {
         at: At,
         of: At,
     },
@@ -420,11 +420,11 @@ impl Schedule {
                 lasts: rng.range(100, 8_000),
             },
             18 => Fault::MoveLeader,
-            19 => Fault::HandMaster {
+            19 => Fault::ManualMaster {
                 at,
                 clients: rng.chance(5_000),
             },
-            20 => Fault::HandReplica {
+            20 => Fault::ManualReplica {
                 at,
                 of: self.server(rng),
             },
@@ -466,7 +466,7 @@ impl Schedule {
         if rng.chance(2_000) {
             events.push((
                 rng.range(6_500, at),
-                Fault::HandMaster {
+                Fault::ManualMaster {
                     at: self.server(rng),
                     clients: true,
                 },

@@ -271,22 +271,22 @@ fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
             nodes: sentinel_set(nodes)?,
             lasts: ms(lasts)?,
         },
-        _ => by_hand(words)?,
+        _ => manually(words)?,
     })
 }
 
 /// What operators, and strangers, do.
-fn by_hand(words: &[&str]) -> Result<Fault, String> {
+fn manually(words: &[&str]) -> Result<Fault, String> {
     Ok(match *words {
-        ["make", at, "master"] => Fault::HandMaster {
+        ["make", at, "master"] => Fault::ManualMaster {
             at: server(at)?,
             clients: false,
         },
-        ["make", at, "master", "with", "clients"] => Fault::HandMaster {
+        ["make", at, "master", "with", "clients"] => Fault::ManualMaster {
             at: server(at)?,
             clients: true,
         },
-        ["make", at, "replica", "of", of] => Fault::HandReplica {
+        ["make", at, "replica", "of", of] => Fault::ManualReplica {
             at: server(at)?,
             of: server(of)?,
         },
@@ -357,14 +357,14 @@ impl Fault {
                 format!("set clock of s{} {way} {}ms", node + 1, by.abs())
             }
             Self::MoveLeader => "move raft_leader".to_owned(),
-            Self::HandMaster { at, clients } => {
+            Self::ManualMaster { at, clients } => {
                 format!(
                     "make {} master{}",
                     at.word(),
                     if clients { " with clients" } else { "" }
                 )
             }
-            Self::HandReplica { at, of } => format!("make {} replica of {}", at.word(), of.word()),
+            Self::ManualReplica { at, of } => format!("make {} replica of {}", at.word(), of.word()),
             Self::Starve { nodes, lasts } => format!("starve {} for {lasts}ms", sentinel_words(nodes)),
             Self::Stall { node, lasts } => format!("stall s{} for {lasts}ms", node + 1),
             Self::Password { bytes } => format!("auth-pass of {bytes} bytes"),

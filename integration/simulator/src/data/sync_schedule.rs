@@ -44,10 +44,10 @@ impl Schedule {
         for (time, fault) in &mut self.events {
             *time += SETUP_MS;
             *fault = match *fault {
-                Fault::HandMaster { at, .. } | Fault::UnrelatedServer { at, .. } => {
+                Fault::ManualMaster { at, .. } | Fault::UnrelatedServer { at, .. } => {
                     Fault::Kill { at, back: 100 }
                 }
-                Fault::HandReplica { at, .. } => Fault::CutReplication { at, lasts: 5_000 },
+                Fault::ManualReplica { at, .. } => Fault::CutReplication { at, lasts: 5_000 },
                 Fault::Priority { at, priority: 0 } => Fault::Priority { at, priority: 1 },
                 Fault::Failover { node, .. } => Fault::Failover {
                     node,

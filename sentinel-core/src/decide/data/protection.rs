@@ -214,7 +214,7 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
                 .as_ref()
                 .is_some_and(|given_up| given_up.ids.contains(id))
     };
-    view.replicas().any(is_source) || ids.any(|id| view.line.is_by_hand(id) && is_open(id))
+    view.replicas().any(is_source) || ids.any(|id| view.line.is_manual(id) && is_open(id))
 }
 
 /// Whether `ACCEPT-LOSS` covered a server's data.

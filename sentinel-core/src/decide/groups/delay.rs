@@ -29,7 +29,7 @@ pub enum Hold {
     /// The master says that it is a replica, and is told to be a master again.
     ServesAgain,
     /// An operator wants to decide himself (`auto-failover no`).
-    ByHand,
+    Manual,
     /// Somebody works on the master (`SENTINEL DOWNTIME`).
     MasterRests,
     /// Somebody works on this replica, and no other one can be promoted.
@@ -60,7 +60,7 @@ impl fmt::Display for Hold {
                 "another sentinel is delaying the failover: an unreachable server may have more data, or \
                  a replica still receives data from the master",
             ),
-            Self::ByHand => f.write_str("auto-failover is 'no' for this master"),
+            Self::Manual => f.write_str("auto-failover is 'no' for this master"),
             Self::MasterRests => f.write_str("it is in downtime"),
             Self::ReplicaRests(replica) => {
                 write!(f, "{replica} is in downtime, and no other replica can be promoted")

@@ -103,7 +103,7 @@ pub(crate) fn consider(
 fn is_bar(hold: &Hold) -> bool {
     matches!(
         hold,
-        Hold::NotEnabled(_) | Hold::NoMajority | Hold::ByHand | Hold::MasterRests
+        Hold::NotEnabled(_) | Hold::NoMajority | Hold::Manual | Hold::MasterRests
     )
 }
 
@@ -122,7 +122,7 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
     match disabled_reason(&core.state, &group.name) {
         Some(why) => Some(Some(Hold::NotEnabled(why))),
         None if group.plan.is_some() => Some(None),
-        None if !group.options.auto_failover && !restores() => Some(Some(Hold::ByHand)),
+        None if !group.options.auto_failover && !restores() => Some(Some(Hold::Manual)),
         None if group.downtime(&group.address, wall).is_some() && !restores() => {
             Some(Some(Hold::MasterRests))
         }

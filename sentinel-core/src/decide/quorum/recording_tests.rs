@@ -265,13 +265,13 @@ fn too_few_who_want_a_returned_master_replaced_do_not_keep_it_from_being_recorde
     let mut world = known();
     world.pass(1_000);
     recorded(&mut world).unwrap();
-    let by_hand = |facts: &mut InstanceFacts| {
+    let manually = |facts: &mut InstanceFacts| {
         showing("r", place("aaaa", 9_001, 50), None)(facts);
         facts.report.as_mut().unwrap().role = ReportedRole::Master;
     };
     let older =
         "master_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:61\nmaster_repl_offset:60\nkeys:4";
-    world.see(6380, by_hand);
+    world.see(6380, manually);
     world.see(6379, showing("m2", older.to_owned(), None));
     let grace_ms = world.state.groups[&name()].options.data_grace_ms;
     let is_recorded = |world: &mut World| {

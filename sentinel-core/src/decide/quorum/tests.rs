@@ -522,7 +522,7 @@ fn without_auto_failover_only_an_operator_replaces_a_master() {
     world.see_master_down();
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::ByHand));
+    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::Manual));
 }
 
 #[test]

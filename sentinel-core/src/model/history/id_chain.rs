@@ -14,7 +14,7 @@ use smol_str::SmolStr;
 const END_OF: &str = "end-of-";
 
 /// Log version 6 marked the IDs of held servers with this prefix. It is only read.
-const BY_HAND: &str = "by-hand-";
+const MANUAL: &str = "by-hand-";
 
 /// Ids kept per group; one comes with each promotion and each restart of a master.
 const MAX_IDS: usize = 64;
@@ -122,10 +122,10 @@ impl Line {
 
     /// Whether log version 6 held a server with this ID.
     #[must_use]
-    pub fn is_by_hand(&self, id: &str) -> bool {
+    pub fn is_manual(&self, id: &str) -> bool {
         self.branches
             .iter()
-            .any(|branch| branch.id.strip_prefix(BY_HAND) == Some(id))
+            .any(|branch| branch.id.strip_prefix(MANUAL) == Some(id))
     }
 
     /// The ends marked by [`Branch::end_of`], oldest first.
@@ -170,7 +170,7 @@ impl Line {
     /// All ids, the newest last.
     pub fn ids(&self) -> impl DoubleEndedIterator<Item = &SmolStr> {
         let ids = self.branches.iter().map(|branch| &branch.id);
-        ids.filter(|id| !id.starts_with(END_OF) && !id.starts_with(BY_HAND))
+        ids.filter(|id| !id.starts_with(END_OF) && !id.starts_with(MANUAL))
     }
 
     /// Adds an id, unless it is known; forgets the oldest above the limit. Returns whether anything changed.
