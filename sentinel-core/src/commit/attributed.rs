@@ -29,7 +29,7 @@ pub(super) fn apply_attributed(
     }
     let told = tell(state, command);
     let changes = apply_command(state, index, command)?;
-    if let Some(Told {
+    if let Some(Summary {
         master,
         what,
         options,
@@ -48,13 +48,13 @@ pub(super) fn apply_attributed(
 }
 
 /// What the audit says of a command.
-struct Told {
+struct Summary {
     master: Option<MasterName>,
     what: String,
     options: Vec<Altered>,
 }
 
-impl Told {
+impl Summary {
     fn of(master: &MasterName, what: String) -> Self {
         Self {
             master: Some(master.clone()),
@@ -75,7 +75,7 @@ fn at(server: &HostPort) -> String {
 }
 
 /// In the words that clients have for it; `None` = it changes nothing, or nobody asks for such a thing.
-fn tell(state: &State, command: &Command) -> Option<Told> {
+fn tell(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
         Command::Monitor {
             master,
@@ -90,13 +90,13 @@ fn tell(state: &State, command: &Command) -> Option<Told> {
                 options.odown_quorum
             );
             let usual = GroupOptions::with_quorum(options.odown_quorum);
-            new.then(|| Told::of(master, what).with(Altered::between(&usual, options)))?
+            new.then(|| Summary::of(master, what).with(Altered::between(&usual, options)))?
         }
         Command::Remove { master } => {
             let group = state.groups.get(master)?;
             let what = format!("SENTINEL REMOVE {master} (it was at {})", group.address);
             let usual = GroupOptions::with_quorum(1);
-            Told::of(master, what).with(Altered::between(&group.options, &usual))
+            Summary::of(master, what).with(Altered::between(&group.options, &usual))
         }
         Command::SetOptions { master, changes } => {
             let mut options = state.groups.get(master)?.options.clone();
@@ -108,16 +108,16 @@ fn tell(state: &State, command: &Command) -> Option<Told> {
             let altered: Vec<Altered> = changes.iter().filter_map(altered).collect();
             let words: Vec<String> = altered.iter().map(|option| option.after.event_text()).collect();
             let what = format!("SENTINEL SET {master} {}", words.join(" "));
-            (!altered.is_empty()).then(|| Told::of(master, what).with(altered))?
+            (!altered.is_empty()).then(|| Summary::of(master, what).with(altered))?
         }
         Command::SetAddress { master, address, .. } => {
             let before = &state.groups.get(master)?.address;
             let what = format!("sentinel monitor {master} {} (it was at {before})", at(address));
-            Told::of(master, what)
+            Summary::of(master, what)
         }
         Command::Reset { masters } => {
             let names: Vec<&str> = masters.iter().map(MasterName::as_str).collect();
-            Told {
+            Summary {
                 master: masters.first().filter(|_| masters.len() == 1).cloned(),
                 what: format!("SENTINEL RESET {}", names.join(" ")),
                 options: Vec::new(),
@@ -131,7 +131,7 @@ fn tell(state: &State, command: &Command) -> Option<Told> {
 }
 
 /// What is to be done about a master, or not to be done.
-fn tell_order(state: &State, command: &Command) -> Option<Told> {
+fn tell_order(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
         Command::OpenFailover {
             master,
@@ -145,17 +145,17 @@ fn tell_order(state: &State, command: &Command) -> Option<Told> {
                 PlanCause::Named { accept_loss: true } => " ACCEPT-LOSS",
                 PlanCause::ObjectivelyDown { .. } | PlanCause::Forced | PlanCause::Named { .. } => "",
             };
-            Told::of(
+            Summary::of(
                 master,
                 format!("SENTINEL FAILOVER {master}{}{how}", to.unwrap_or_default()),
             )
         }
         Command::AcceptLoss { master, address, .. } => {
-            Told::of(master, format!("SENTINEL ACCEPT-LOSS {master} {}", at(address)))
+            Summary::of(master, format!("SENTINEL ACCEPT-LOSS {master} {}", at(address)))
         }
         Command::Suspend { master, other } if *other == BY_OPERATOR => {
             let new = !state.membership.suspended.contains_key(master);
-            new.then(|| Told::of(master, format!("SENTINEL PAUSE {master}")))?
+            new.then(|| Summary::of(master, format!("SENTINEL PAUSE {master}")))?
         }
         Command::SetDowntime {
             master,
@@ -166,9 +166,9 @@ fn tell_order(state: &State, command: &Command) -> Option<Told> {
             let seconds = downtime.until.0.saturating_sub(now.0) / 1_000;
             let reason = &downtime.reason;
             let what = format!("SENTINEL DOWNTIME {} {seconds} {reason}", at(server));
-            Told::of(master, what.trim_end().to_owned())
+            Summary::of(master, what.trim_end().to_owned())
         }
-        Command::Ledger(master, change) => Told::of(
+        Command::Ledger(master, change) => Summary::of(
             master,
             match &**change {
                 LedgerChange::Add(server, _) => format!("SENTINEL ADD-REPLICA {master} {}", at(server)),
@@ -182,12 +182,12 @@ fn tell_order(state: &State, command: &Command) -> Option<Told> {
                 _ => return None,
             },
         ),
-        Command::Resume { master } => Told::of(master, format!("SENTINEL RESUME {master}")),
+        Command::Resume { master } => Summary::of(master, format!("SENTINEL RESUME {master}")),
         _ => return None,
     })
 }
 
-fn tell_of_sentinels(state: &State, command: &Command) -> Option<Told> {
+fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
     let what = match command {
         Command::Bar { node, .. } => match state.members.get(node) {
             Some(member) => format!("SENTINEL RAFT REMOVE {} ({})", member.myid, member.address),
@@ -201,7 +201,7 @@ fn tell_of_sentinels(state: &State, command: &Command) -> Option<Told> {
         Command::Understand { .. } => "SENTINEL RAFT FOUND".to_owned(),
         _ => return None,
     };
-    Some(Told {
+    Some(Summary {
         master: None,
         what,
         options: Vec::new(),

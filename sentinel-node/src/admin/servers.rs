@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use crate::changes::control::ControlError;
 use crate::config::Role;
-use crate::operations::Told;
+use crate::operations::BootAnswer;
 
 use super::failover::{address, bad_query};
 use super::failure::Failure;
@@ -93,7 +93,7 @@ pub(super) async fn boot_role(
     Ok(Json(boot(told.map_err(|error| failure(&error))?)).into_response())
 }
 
-fn boot(told: Told) -> Boot {
+fn boot(told: BootAnswer) -> Boot {
     let (role, of, reason) = match told.role {
         BootRole::Master => ("master", None, None),
         BootRole::ReplicaOf(of) => ("replica", Some(of), None),

@@ -77,7 +77,7 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
             monitor(context, by, name, address, odown_quorum).await
         }
         Deferred::BootRole(server, has_data, waited_ms) => {
-            let told = super::sentinel::told_role(context, &server, has_data, waited_ms).await;
+            let told = super::sentinel::boot_role_reply(context, &server, has_data, waited_ms).await;
             return told.unwrap_or_else(Frame::from);
         }
         Deferred::MonitorBadPort(host) => {

@@ -158,7 +158,7 @@ pub(super) fn discovered(
     replies::master_address(address.as_ref())
 }
 
-pub(super) async fn told_role(
+pub(super) async fn boot_role_reply(
     context: &Context,
     server: &HostPort,
     has_data: Option<bool>,

@@ -13,7 +13,7 @@ use crate::views::instances::Reader;
 
 /// Whose server it is, and what it is to be.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct BootAnswer {
     pub(crate) master: MasterName,
     pub(crate) role: BootRole,
     /// It is new and starts parked, so no master will list it.
@@ -26,7 +26,7 @@ impl Operations {
         &self,
         starting: Starting<'_>,
         master: Option<&str>,
-    ) -> Result<Told, ControlError> {
+    ) -> Result<BootAnswer, ControlError> {
         let is_certain = self.view.freshness.is_certain().await;
         let reader = self.reader();
         if reader.state.is_unjoined() {
@@ -76,7 +76,7 @@ impl Operations {
         };
         let role = boot_role(group, starting, &running);
         let is_parked = role == BootRole::ReplicaOf(server.clone());
-        Ok(Told {
+        Ok(BootAnswer {
             master: group.name.clone(),
             needs_adding: is_parked && !group.has_server(&server),
             role: match is_parked {

@@ -15,7 +15,7 @@ use sentinel_core::clients::stale_reads::StaleReads;
 use sentinel_core::commit::{Attribution, Command};
 use sentinel_proto::MasterName;
 
-pub(crate) use boot_role::Told;
+pub(crate) use boot_role::BootAnswer;
 
 use crate::changes::control::{Control, ControlError, Write};
 use crate::clock::SharedClock;

@@ -10,7 +10,7 @@ use sentinel_proto::types::HostPort;
 
 use super::links::Link;
 use super::periods::Conditions;
-use super::publication::{Change, Told};
+use super::publication::{Change, Publication};
 use super::reports::{Reports, classify};
 use super::schedule::Schedule;
 use super::script_kill::ScriptKiller;
@@ -33,7 +33,7 @@ pub struct MonitorCore {
     stalls: Stalls,
     reports: Reports,
     script_killer: ScriptKiller,
-    told: Told,
+    publication: Publication,
 }
 
 impl MonitorCore {
@@ -51,7 +51,7 @@ impl MonitorCore {
             silence: Silence::new(now),
             stalls: Stalls::new(now),
             script_killer: ScriptKiller::default(),
-            told: Told::new(now),
+            publication: Publication::new(now),
         }
     }
 
@@ -85,7 +85,7 @@ impl MonitorCore {
             None if progress != self.facts().progress() => Change::Progress,
             None => Change::None,
         };
-        self.tell(change, now, effects);
+        self.publish(change, now, effects);
         self.stalls.step_ended(self.poll_timeout(now), now);
     }
 
@@ -274,14 +274,14 @@ impl MonitorCore {
         )));
     }
 
-    fn tell(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
+    fn publish(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         let Server { facts, assignment } = &self.server;
         let repeat_ms = if assignment.is_attentive() {
             0
         } else {
             assignment.repeat_ms()
         };
-        match self.told.after(change, facts.is_well(), repeat_ms, now) {
+        match self.publication.after(change, facts.is_well(), repeat_ms, now) {
             Change::None => {}
             Change::Progress if !assignment.is_attentive() => effects.push(MonitorEffect::WentOn),
             Change::Progress | Change::Details | Change::Significant => effects.push(MonitorEffect::Changed),
@@ -356,7 +356,7 @@ impl MonitorCore {
     /// The last [`MonitorEffect::Changed`] was for when, and for how far a stream has come: the instance is well, as before.
     #[must_use]
     pub fn repeats_itself(&self) -> bool {
-        self.told.repeats_itself
+        self.publication.repeats_itself
     }
 
     /// The names in use, to notice that there are newer ones.

@@ -28,20 +28,20 @@ impl Change {
 
 /// See the module's description.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Told {
+pub(super) struct Publication {
     at: MonoTime,
     /// The greatest since then.
-    untold: Change,
+    unpublished: Change,
     /// What was last told only said that all goes on.
     pub(super) repeats_itself: bool,
 }
 
-impl Told {
+impl Publication {
     /// Everybody begins with the facts of that time.
     pub(super) fn new(now: MonoTime) -> Self {
         Self {
             at: now,
-            untold: Change::None,
+            unpublished: Change::None,
             repeats_itself: false,
         }
     }
@@ -49,19 +49,19 @@ impl Told {
     /// Takes in what a step changed. Returns how much is to be told now, which then counts as told: of an instance that is well and goes
     /// on, nothing within `repeat_ms`.
     pub(super) fn after(&mut self, change: Change, is_well: bool, repeat_ms: u64, now: MonoTime) -> Change {
-        self.untold = self.untold.max(change);
-        let goes_on = is_well && self.untold < Change::Significant;
-        if self.untold == Change::None || goes_on && now.ms_since(self.at) < repeat_ms {
+        self.unpublished = self.unpublished.max(change);
+        let goes_on = is_well && self.unpublished < Change::Significant;
+        if self.unpublished == Change::None || goes_on && now.ms_since(self.at) < repeat_ms {
             return Change::None;
         }
-        let untold = std::mem::replace(&mut self.untold, Change::None);
+        let unpublished = std::mem::replace(&mut self.unpublished, Change::None);
         let repeated = std::mem::replace(&mut self.repeats_itself, goes_on);
         self.at = now;
         match (goes_on, repeated) {
             (false, _) => Change::Significant,
             // News are told twice: whoever did not know the group yet has dropped them.
             (true, false) => Change::Details,
-            (true, true) => untold,
+            (true, true) => unpublished,
         }
     }
 }
