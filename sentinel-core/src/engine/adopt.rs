@@ -88,7 +88,9 @@ impl super::Engine {
             self.core.groups.retain(|name, _| state.groups.contains_key(name));
             self.core.refresh.forget_hashes();
             self.reconciler.retain(|name| state.groups.contains_key(name));
-            self.core.attended.keep(|name| state.groups.contains_key(name));
+            self.core
+                .probe_levels
+                .keep(|name| state.groups.contains_key(name));
         }
         touched.extend(self.see_applied(state.last_applied));
         self.core.proposed_epoch = match other_cluster_id {

@@ -28,7 +28,7 @@ use crate::commit::State;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::digests::Refresh;
 use crate::decide::groups::position_batch::Gathered;
-use crate::decide::groups::probe_level::Attended;
+use crate::decide::groups::probe_level::ProbeLevels;
 use crate::decide::groups::proposal::{Proposer, Proposing};
 use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
@@ -68,7 +68,7 @@ impl Engine {
             infrastructure: crate::observe::infrastructure::Infrastructure::default(),
             presence: Presence::default(),
             proposed_epoch: 0,
-            attended: Attended::default(),
+            probe_levels: ProbeLevels::default(),
             tilt: Tilt::default(),
             times: Times::default(),
             armed: BTreeSet::new(),
@@ -129,7 +129,7 @@ impl Engine {
         let mut changed = Vec::new();
         let moved = self.core.tilt.watch(self.core.times.tilt, now, effects);
         let touched = self.take((now, wall), input, effects);
-        self.core.attended.many_are_unreachable = self.core.unreachable.are_many();
+        self.core.probe_levels.many_are_unreachable = self.core.unreachable.are_many();
         match if moved { Touched::All } else { touched } {
             Touched::None => {}
             Touched::One(name) => self.evaluate(&name, now, wall, &mut changed, effects),
@@ -144,7 +144,7 @@ impl Engine {
                 }
             }
         }
-        while let Some(name) = self.core.attended.next() {
+        while let Some(name) = self.core.probe_levels.next() {
             self.evaluate(&name, now, wall, &mut changed, effects);
         }
         if now >= self.core.refresh.due {
@@ -418,7 +418,7 @@ impl Engine {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let Some(group) = self.core.state.groups.get(name).cloned() else {
-            self.core.attended.keep(|other| other != name);
+            self.core.probe_levels.keep(|other| other != name);
             return self.core.agenda.forget(name);
         };
         self.core.judge(&group, now, wall, changed, effects);

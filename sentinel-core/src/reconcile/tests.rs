@@ -230,7 +230,7 @@ impl World {
                 GroupsEffect::Broadcast(_)
                 | GroupsEffect::Digest(_)
                 | GroupsEffect::Confirmed(..)
-                | GroupsEffect::Attention(..)
+                | GroupsEffect::ProbeLevel(..)
                 | GroupsEffect::Changed(_)
                 | GroupsEffect::Resume(..)
                 | GroupsEffect::Tilt(_) => {}

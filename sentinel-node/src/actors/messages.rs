@@ -6,7 +6,7 @@ use actix::Message;
 use sentinel_core::commit::State;
 use sentinel_core::decide::groups::Reconf;
 use sentinel_core::decide::groups::{GroupsInput, Times};
-use sentinel_core::observe::monitor::{Assignment, Attention, Conditions, MonitorInput, Periods};
+use sentinel_core::observe::monitor::{Assignment, Conditions, MonitorInput, Periods, ProbeLevel};
 use sentinel_proto::event::Event;
 use sentinel_proto::{HostPort, MasterName};
 
@@ -74,7 +74,7 @@ pub struct LinkChanged {
 #[rtype(result = "()")]
 pub enum ToSupervisor {
     /// Look so closely at all instances of a group.
-    Attention(MasterName, Attention),
+    ProbeLevel(MasterName, ProbeLevel),
     /// For all monitors.
     Conditions(Conditions),
     /// A link to a server of a group began or ceased to hear hellos.

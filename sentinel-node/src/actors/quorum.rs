@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use sentinel_core::commit::Command;
 use sentinel_core::decide::groups::{GroupsEffect, GroupsInput};
 use sentinel_core::engine::Engine;
-use sentinel_core::observe::monitor::{Attention, Conditions, Periods};
+use sentinel_core::observe::monitor::{Conditions, Periods, ProbeLevel};
 use sentinel_core::observe::overload::Load;
 use sentinel_core::operation::{
     Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult, REHEARSAL_MS,
@@ -80,7 +80,7 @@ pub struct Quorum {
     /// What the monitors know of this node.
     told: Conditions,
     /// How closely they are to look at groups, where that did not fit into the supervisor's mailbox.
-    untold: BTreeMap<MasterName, Attention>,
+    untold: BTreeMap<MasterName, ProbeLevel>,
     load: Load,
     /// Clients that wait for whether somebody could be promoted.
     asked: BTreeMap<u64, oneshot::Sender<Result<FailoverPreview, NoChoice>>>,
@@ -133,9 +133,9 @@ impl Quorum {
         if self.told != conditions && self.tell_supervisor(ToSupervisor::Conditions(conditions)) {
             self.told = conditions;
         }
-        while let Some((master, attention)) = self.untold.pop_first() {
-            if !self.tell_supervisor(ToSupervisor::Attention(master.clone(), attention)) {
-                self.untold.insert(master, attention);
+        while let Some((master, probe_level)) = self.untold.pop_first() {
+            if !self.tell_supervisor(ToSupervisor::ProbeLevel(master.clone(), probe_level)) {
+                self.untold.insert(master, probe_level);
                 return;
             }
         }
@@ -171,8 +171,8 @@ impl Quorum {
                 confirmed.insert(node, at);
                 self.view.confirmed.store(Arc::new(confirmed));
             }
-            GroupsEffect::Attention(master, attention) => {
-                self.untold.insert(master, attention);
+            GroupsEffect::ProbeLevel(master, probe_level) => {
+                self.untold.insert(master, probe_level);
             }
             GroupsEffect::ReplicaFlag(master, replica, flag) => {
                 self.tell_supervisor(ToSupervisor::ReplicaFlag(master, replica, flag));

@@ -18,7 +18,7 @@ use sentinel_core::commit::{Group, Plan, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::delegation::{watchers_differ, watches_here};
 use sentinel_core::observe::monitor::{
-    Assignment, Attention, Conditions, MonitorCore, MonitorInput, hush_ms,
+    Assignment, Conditions, MonitorCore, MonitorInput, ProbeLevel, hush_ms,
 };
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::info::ReportedRole;
@@ -86,7 +86,7 @@ pub struct Supervisor {
     state: Arc<State>,
     /// Boxed: a map has room for more than it holds.
     children: BTreeMap<InstanceKey, Box<Child>>,
-    attention: BTreeMap<MasterName, Attention>,
+    probe_level: BTreeMap<MasterName, ProbeLevel>,
     conditions: Conditions,
     /// Of the group that it began to watch last.
     number: u32,
@@ -106,7 +106,7 @@ impl Supervisor {
             parts,
             state: Arc::default(),
             children: BTreeMap::new(),
-            attention: BTreeMap::new(),
+            probe_level: BTreeMap::new(),
             conditions: Conditions::default(),
             number: 0,
             turns: BTreeMap::new(),
@@ -160,7 +160,7 @@ impl Supervisor {
                     .map(|(key, _)| key.clone()),
             );
             if !state.groups.contains_key(name) {
-                self.attention.remove(name);
+                self.probe_level.remove(name);
                 self.turns.remove(name);
                 self.listeners.remove(name);
             }
@@ -399,7 +399,7 @@ impl Supervisor {
             group: Arc::clone(members),
             lineage: Arc::clone(&group.lineage),
             is_enabled: self.state.membership.enabled.contains(&group.name),
-            attention: self.attention.get(&group.name).copied().unwrap_or_default(),
+            probe_level: self.probe_level.get(&group.name).copied().unwrap_or_default(),
             conditions: self.conditions,
         }
     }
@@ -527,8 +527,8 @@ impl Handler<ToSupervisor> for Supervisor {
 
     fn handle(&mut self, message: ToSupervisor, _: &mut Context<Self>) {
         match message {
-            ToSupervisor::Attention(name, attention) => {
-                self.attention.insert(name.clone(), attention);
+            ToSupervisor::ProbeLevel(name, probe_level) => {
+                self.probe_level.insert(name.clone(), probe_level);
                 if let Some(group) = self.state.groups.get(&name).cloned() {
                     self.reconcile(&group);
                 }

@@ -73,7 +73,7 @@ impl DataCoverage {
             // Of many masters; this world has one.
             GroupsEffect::Digest(_) | GroupsEffect::Confirmed(..) => return,
             GroupsEffect::Broadcast(_) => "groups: broadcast",
-            GroupsEffect::Attention(..) => "groups: attention",
+            GroupsEffect::ProbeLevel(..) => "groups: attention",
             GroupsEffect::Event(_) => "groups: event",
             GroupsEffect::Propose(..) | GroupsEffect::Note(_) => "groups: propose",
             GroupsEffect::Changed(_) => "groups: changed",

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::engine::Engine;
-use sentinel_core::observe::monitor::{Assignment, Attention, MonitorCore, MonitorInput};
+use sentinel_core::observe::monitor::{Assignment, MonitorCore, MonitorInput, ProbeLevel};
 use sentinel_core::operation::{FailoverRequest, Guard, Operation, OperationResult};
 use sentinel_core::time::{MonoTime, WallTime};
 
@@ -71,7 +71,7 @@ pub(crate) struct Memory {
     pub(crate) watches: BTreeMap<usize, Watch>,
     pub(crate) groups: Engine,
     pub(crate) groups_wake: Option<u64>,
-    pub(crate) attention: Attention,
+    pub(crate) probe_level: ProbeLevel,
     pub(crate) in_tilt: bool,
     pub(crate) raft: Option<(Option<NodeId>, bool)>,
     /// Until when what it has applied may be taken for what is committed.

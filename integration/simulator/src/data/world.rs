@@ -7,7 +7,7 @@ use sentinel_core::commit::{Command, Group, GroupOptions, State, apply};
 use sentinel_core::decide::groups::{GroupsEffect, GroupsInput};
 use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{
-    Assignment, Attention, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput,
+    Assignment, Conditions, LinkFailure, MonitorCore, MonitorEffect, MonitorInput, ProbeLevel,
 };
 use sentinel_core::operation::Operation;
 use sentinel_core::time::MonoTime;
@@ -554,10 +554,10 @@ impl World {
         self.coverage.groups(&effect);
         match effect {
             GroupsEffect::Broadcast(opinions) => self.broadcast(node, &opinions),
-            GroupsEffect::Attention(_, attention) => {
-                self.say(|| format!("n{node} attention {attention:?}"));
+            GroupsEffect::ProbeLevel(_, probe_level) => {
+                self.say(|| format!("n{node} attention {probe_level:?}"));
                 if let Some(memory) = self.nodes[node].memory.as_mut() {
-                    memory.attention = attention;
+                    memory.probe_level = probe_level;
                 }
                 self.reassign(node);
             }
@@ -642,7 +642,7 @@ impl World {
                 group: Arc::clone(&members),
                 lineage: Arc::clone(&group.lineage),
                 is_enabled: true,
-                attention: memory.attention,
+                probe_level: memory.probe_level,
                 conditions: Conditions {
                     in_tilt: memory.in_tilt,
                     ..Conditions::default()
@@ -687,7 +687,7 @@ impl World {
             watches: BTreeMap::new(),
             groups: Engine::new(node_id(node), state, now),
             groups_wake: None,
-            attention: Attention::default(),
+            probe_level: ProbeLevel::default(),
             in_tilt: false,
             raft: None,
             fresh_until: None,

@@ -3,7 +3,7 @@
 use crate::commit::State;
 use crate::decide::groups::digests::Refresh;
 use crate::decide::groups::position_batch::Gathered;
-use crate::decide::groups::probe_level::Attended;
+use crate::decide::groups::probe_level::ProbeLevels;
 use crate::decide::groups::schedule::Agenda;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Unreachable;
@@ -29,7 +29,7 @@ pub struct GroupsCore {
     pub(crate) presence: Presence,
     /// Highest failover epoch proposed: proposals for several groups may be on their way at once.
     pub(crate) proposed_epoch: u64,
-    pub(crate) attended: Attended,
+    pub(crate) probe_levels: ProbeLevels,
     pub(crate) tilt: Tilt,
     pub(crate) times: Times,
     pub(crate) armed: BTreeSet<Crash>,

@@ -14,7 +14,7 @@ use super::{Chronicle, Executing, HeldClock, Hold};
 use crate::commit::Group;
 use crate::decide::data::RedisSentinel;
 use crate::model::instance::Instances;
-use crate::observe::monitor::{Attention, Listing};
+use crate::observe::monitor::{Listing, ProbeLevel};
 use crate::observe::odown::Opinions;
 use crate::observe::preflight::Finding;
 use crate::observe::preflight::sync::{DEGRADED, UNCONFIRMED};
@@ -122,7 +122,7 @@ impl GroupObservations {
 
     /// Whether a failure is suspected, or a plan is open.
     pub(crate) fn is_suspect(&self) -> bool {
-        self.probing.level() > Attention::Calm
+        self.probing.level() > ProbeLevel::Calm
     }
 
     /// Starts a new group, to which nothing about an earlier one of the same name applies.

@@ -16,7 +16,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 use super::{GroupObservations, GroupsEffect};
 use crate::commit::{Group, Phase, PlanCause};
-use crate::observe::monitor::Attention;
+use crate::observe::monitor::ProbeLevel;
 use crate::time::MonoTime;
 
 /// Groups that are looked at closely on mere suspicion.
@@ -44,8 +44,8 @@ type Rank = (bool, MonoTime);
 
 /// What the monitors were told of each group that is not calm, and who waits for it.
 #[derive(Debug, Default)]
-pub(crate) struct Attended {
-    told: BTreeMap<MasterName, Attention>,
+pub(crate) struct ProbeLevels {
+    told: BTreeMap<MasterName, ProbeLevel>,
     /// Since when each has had its turn.
     turns: BTreeMap<MasterName, MonoTime>,
     waiting: BTreeMap<MasterName, Rank>,
@@ -54,15 +54,15 @@ pub(crate) struct Attended {
     pub(crate) many_are_unreachable: bool,
 }
 
-impl Attended {
+impl ProbeLevels {
     /// What to tell the monitors of a group; `None` = nothing new.
     fn ask(
         &mut self,
         name: &MasterName,
-        attention: Attention,
+        probe_level: ProbeLevel,
         claim: Claim,
         now: MonoTime,
-    ) -> Option<Attention> {
+    ) -> Option<ProbeLevel> {
         let is_granted = match claim {
             Claim::Failover => self.take_turn(name, now),
             Claim::Replaced | Claim::Suspicion => {
@@ -77,12 +77,13 @@ impl Attended {
                 } else {
                     AT_ONCE
                 };
-                attention > Attention::Calm && (claim == Claim::Replaced || others.take(room).count() < room)
+                probe_level > ProbeLevel::Calm
+                    && (claim == Claim::Replaced || others.take(room).count() < room)
             }
         };
         match is_granted {
-            true => (self.told.insert(name.clone(), attention) != Some(attention)).then_some(attention),
-            false => self.told.remove(name).map(|_| Attention::Calm),
+            true => (self.told.insert(name.clone(), probe_level) != Some(probe_level)).then_some(probe_level),
+            false => self.told.remove(name).map(|_| ProbeLevel::Calm),
         }
     }
 
@@ -141,7 +142,7 @@ pub(crate) enum Turn {
 pub(crate) fn attend(
     group: &Group,
     observations: &mut GroupObservations,
-    attended: &mut Attended,
+    probe_levels: &mut ProbeLevels,
     (me, leads): (NodeId, bool),
     now: MonoTime,
     effects: &mut Vec<GroupsEffect>,
@@ -159,16 +160,16 @@ pub(crate) fn attend(
     let others = observations.opinions.values().any(|(o, _)| o.down);
     // Only who has not judged yet is told: in these milliseconds a failover is waited for.
     let is_late =
-        own.is_some_and(|f| f.sdown_since.is_none()) || observations.probing.level == Attention::Agreed;
+        own.is_some_and(|f| f.sdown_since.is_none()) || observations.probing.level == ProbeLevel::Agreed;
     let is_coordinated = group
         .plan
         .as_ref()
         .is_some_and(|plan| plan.cause == PlanCause::Coordinated);
     observations.probing.level = match is_silent || is_replaced || others || group.plan.is_some() {
-        false => Attention::Calm,
-        true if is_late && observations.odown.reached_since().is_some() => Attention::Agreed,
-        true if is_coordinated && !is_switched(group) => Attention::Coordinated,
-        true => Attention::Suspect,
+        false => ProbeLevel::Calm,
+        true if is_late && observations.odown.reached_since().is_some() => ProbeLevel::Agreed,
+        true if is_coordinated && !is_switched(group) => ProbeLevel::Coordinated,
+        true => ProbeLevel::Suspect,
     };
     let is_to_act = match &group.plan {
         Some(plan) => plan.failover_leader == me && !is_switched(group),
@@ -186,10 +187,10 @@ pub(crate) fn attend(
         (false, false) => Claim::Suspicion,
     };
     let name = &group.name;
-    let told = attended.ask(name, observations.probing.level, claim, now);
-    effects.extend(told.map(|told| GroupsEffect::Attention(name.clone(), told)));
-    observations.probing.is_put_off = observations.is_suspect() && !attended.told.contains_key(name);
-    observations.probing.turn = match (attended.waiting.contains_key(name), observations.probing.turn) {
+    let told = probe_levels.ask(name, observations.probing.level, claim, now);
+    effects.extend(told.map(|told| GroupsEffect::ProbeLevel(name.clone(), told)));
+    observations.probing.is_put_off = observations.is_suspect() && !probe_levels.told.contains_key(name);
+    observations.probing.turn = match (probe_levels.waiting.contains_key(name), observations.probing.turn) {
         (true, _) => Turn::Awaited,
         (false, Turn::Awaited) => Turn::Since(now),
         (false, _) if claim != Claim::Failover => Turn::AtOnce,
@@ -200,14 +201,14 @@ pub(crate) fn attend(
 /// How fast one group should be probed, and whether it has had to wait for that.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Probing {
-    level: Attention,
+    level: ProbeLevel,
     /// The group is suspect, but too many others are probed fast already.
     is_put_off: bool,
     turn: Turn,
 }
 
 impl Probing {
-    pub(crate) fn level(&self) -> Attention {
+    pub(crate) fn level(&self) -> ProbeLevel {
         self.level
     }
 

@@ -3,106 +3,106 @@ use crate::fixture::{options, three_nodes};
 use crate::model::instance::InstanceFacts;
 
 const START: MonoTime = MonoTime(1_000);
-const SUSPECT: Option<Attention> = Some(Attention::Suspect);
-const CALM: Option<Attention> = Some(Attention::Calm);
+const SUSPECT: Option<ProbeLevel> = Some(ProbeLevel::Suspect);
+const CALM: Option<ProbeLevel> = Some(ProbeLevel::Calm);
 
 fn name(n: usize) -> MasterName {
     MasterName::new(format!("m{n:03}")).unwrap()
 }
 
-impl Attended {
-    fn suspects(&mut self, n: usize) -> Option<Attention> {
-        self.ask(&name(n), Attention::Suspect, Claim::Suspicion, START)
+impl ProbeLevels {
+    fn suspects(&mut self, n: usize) -> Option<ProbeLevel> {
+        self.ask(&name(n), ProbeLevel::Suspect, Claim::Suspicion, START)
     }
 
-    fn fails_over(&mut self, n: usize, after_ms: u64) -> Option<Attention> {
+    fn fails_over(&mut self, n: usize, after_ms: u64) -> Option<ProbeLevel> {
         self.ask(
             &name(n),
-            Attention::Suspect,
+            ProbeLevel::Suspect,
             Claim::Failover,
             START.plus(after_ms),
         )
     }
 
-    fn is_well(&mut self, n: usize) -> Option<Attention> {
-        self.ask(&name(n), Attention::Calm, Claim::Suspicion, START)
+    fn is_well(&mut self, n: usize) -> Option<ProbeLevel> {
+        self.ask(&name(n), ProbeLevel::Calm, Claim::Suspicion, START)
     }
 }
 
-fn full_of_suspicions() -> Attended {
-    let mut attended = Attended::default();
-    (0..AT_ONCE).for_each(|n| assert_eq!(attended.suspects(n), SUSPECT));
-    attended
+fn full_of_suspicions() -> ProbeLevels {
+    let mut probe_levels = ProbeLevels::default();
+    (0..AT_ONCE).for_each(|n| assert_eq!(probe_levels.suspects(n), SUSPECT));
+    probe_levels
 }
 
 /// ... and two that wait.
-fn full_of_failovers() -> Attended {
-    let mut attended = Attended::default();
-    (0..TURNS).for_each(|n| assert_eq!(attended.fails_over(n, 0), SUSPECT));
-    assert_eq!(attended.fails_over(101, 1), None);
-    assert_eq!(attended.fails_over(100, 2), None);
-    assert_eq!(attended.next(), None);
-    attended
+fn full_of_failovers() -> ProbeLevels {
+    let mut probe_levels = ProbeLevels::default();
+    (0..TURNS).for_each(|n| assert_eq!(probe_levels.fails_over(n, 0), SUSPECT));
+    assert_eq!(probe_levels.fails_over(101, 1), None);
+    assert_eq!(probe_levels.fails_over(100, 2), None);
+    assert_eq!(probe_levels.next(), None);
+    probe_levels
 }
 
 #[test]
 fn a_few_suspicions_are_looked_into_and_keep_no_failover_waiting() {
-    let mut attended = full_of_suspicions();
-    assert_eq!(attended.suspects(0), None, "it keeps its place");
-    assert_eq!(attended.suspects(100), None);
-    assert_eq!(attended.fails_over(100, 0), SUSPECT);
-    assert_eq!(attended.fails_over(100, 0), None, "told once");
+    let mut probe_levels = full_of_suspicions();
+    assert_eq!(probe_levels.suspects(0), None, "it keeps its place");
+    assert_eq!(probe_levels.suspects(100), None);
+    assert_eq!(probe_levels.fails_over(100, 0), SUSPECT);
+    assert_eq!(probe_levels.fails_over(100, 0), None, "told once");
 }
 
 #[test]
 fn who_is_calm_again_makes_room() {
-    let mut attended = full_of_suspicions();
-    assert_eq!(attended.suspects(100), None);
-    assert_eq!(attended.is_well(100), None, "never told");
-    assert_eq!(attended.is_well(0), CALM);
-    assert_eq!(attended.suspects(100), SUSPECT);
+    let mut probe_levels = full_of_suspicions();
+    assert_eq!(probe_levels.suspects(100), None);
+    assert_eq!(probe_levels.is_well(100), None, "never told");
+    assert_eq!(probe_levels.is_well(0), CALM);
+    assert_eq!(probe_levels.suspects(100), SUSPECT);
 }
 
 #[test]
 fn in_an_outage_suspicions_give_their_places_up() {
-    let mut attended = full_of_suspicions();
-    attended.many_are_unreachable = true;
-    let calmed = (0..AT_ONCE).filter(|n| attended.suspects(*n) == CALM).count();
+    let mut probe_levels = full_of_suspicions();
+    probe_levels.many_are_unreachable = true;
+    let calmed = (0..AT_ONCE).filter(|n| probe_levels.suspects(*n) == CALM).count();
     assert_eq!(calmed, AT_ONCE - AT_ONCE_IN_AN_OUTAGE);
 }
 
 #[test]
 fn failovers_take_turns_in_the_order_in_which_they_came() {
-    let mut attended = full_of_failovers();
-    assert_eq!(attended.is_well(0), CALM);
-    assert_eq!(attended.next(), Some(name(101)));
-    assert_eq!(attended.fails_over(100, 3), None);
-    assert_eq!(attended.fails_over(101, 3), SUSPECT);
-    assert_eq!(attended.next(), None);
+    let mut probe_levels = full_of_failovers();
+    assert_eq!(probe_levels.is_well(0), CALM);
+    assert_eq!(probe_levels.next(), Some(name(101)));
+    assert_eq!(probe_levels.fails_over(100, 3), None);
+    assert_eq!(probe_levels.fails_over(101, 3), SUSPECT);
+    assert_eq!(probe_levels.next(), None);
 
-    attended.keep(|known| ![name(1), name(100)].contains(known));
-    assert_eq!(attended.next(), None, "who waited is gone");
-    assert_eq!(attended.fails_over(102, 4), SUSPECT);
+    probe_levels.keep(|known| ![name(1), name(100)].contains(known));
+    assert_eq!(probe_levels.next(), None, "who waited is gone");
+    assert_eq!(probe_levels.fails_over(102, 4), SUSPECT);
 }
 
 #[test]
 fn one_that_is_held_lets_the_others_pass_and_comes_again() {
-    let mut attended = full_of_failovers();
-    assert_eq!(attended.fails_over(0, TURN_MS - 1), None);
-    assert_eq!(attended.fails_over(0, TURN_MS), CALM);
-    assert_eq!(attended.fails_over(102, TURN_MS + 1), None);
+    let mut probe_levels = full_of_failovers();
+    assert_eq!(probe_levels.fails_over(0, TURN_MS - 1), None);
+    assert_eq!(probe_levels.fails_over(0, TURN_MS), CALM);
+    assert_eq!(probe_levels.fails_over(102, TURN_MS + 1), None);
     for n in [101, 100, 102, 0] {
-        assert_eq!(attended.next(), Some(name(n)));
-        assert_eq!(attended.fails_over(n, TURN_MS + 2), SUSPECT);
-        assert_eq!(attended.fails_over(1, 0), None, "a turn that has not run out");
-        attended.is_well(n);
+        assert_eq!(probe_levels.next(), Some(name(n)));
+        assert_eq!(probe_levels.fails_over(n, TURN_MS + 2), SUSPECT);
+        assert_eq!(probe_levels.fails_over(1, 0), None, "a turn that has not run out");
+        probe_levels.is_well(n);
     }
-    assert_eq!(attended.fails_over(1, 60 * TURN_MS), None, "nobody waits");
+    assert_eq!(probe_levels.fails_over(1, 60 * TURN_MS), None, "nobody waits");
 }
 
 #[test]
 fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
-    let mut attended = full_of_suspicions();
+    let mut probe_levels = full_of_suspicions();
     let state = three_nodes(options());
     let mut group = Group::clone(state.groups.values().next().unwrap());
     let (nobody, snapshot) = (
@@ -126,7 +126,7 @@ fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
         attend(
             group,
             &mut observations,
-            &mut attended,
+            &mut probe_levels,
             (NodeId(1), true),
             START,
             &mut effects,

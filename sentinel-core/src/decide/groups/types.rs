@@ -12,7 +12,7 @@ use super::proposal::Proposer;
 use super::tilt::TiltTimes;
 use crate::commit::{Command, State};
 use crate::model::instance::{InstanceFacts, Progress};
-use crate::observe::monitor::{Attention, Listing};
+use crate::observe::monitor::{Listing, ProbeLevel};
 use crate::operation::{
     Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
 };
@@ -110,7 +110,7 @@ pub enum GroupsEffect {
     /// The calm opinions of this sentinel were still its own at that time.
     Confirmed(NodeId, MonoTime),
     /// Look so closely at all instances of this group.
-    Attention(MasterName, Attention),
+    ProbeLevel(MasterName, ProbeLevel),
     /// Publish.
     Event(Event),
     /// Propose; answer with `Proposed`.

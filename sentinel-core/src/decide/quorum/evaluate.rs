@@ -87,10 +87,24 @@ impl GroupsCore {
         }
         // A stalled node changes no verdict until it has looked again.
         if tilt {
-            return attend(group, observations, &mut self.attended, (me, leads), now, effects);
+            return attend(
+                group,
+                observations,
+                &mut self.probe_levels,
+                (me, leads),
+                now,
+                effects,
+            );
         }
         judge(group, observations, watches.then_some(me), now, wall, effects);
-        attend(group, observations, &mut self.attended, (me, leads), now, effects);
+        attend(
+            group,
+            observations,
+            &mut self.probe_levels,
+            (me, leads),
+            now,
+            effects,
+        );
         super::unrelated::warn(group, observations, (now, wall), effects);
         if watches {
             super::sync::announce(&self.state, group, observations, (now, wall), effects);

@@ -12,7 +12,7 @@ use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report};
-use crate::observe::monitor::{Attention, Listing};
+use crate::observe::monitor::{Listing, ProbeLevel};
 use crate::time::MonoTime;
 
 struct World {
@@ -137,7 +137,7 @@ fn a_raft_leader_that_notices_last_looks_whether_it_may_agree() {
         f.silent_since = Some(MonoTime(now.0 - 920));
     });
     world.hear(2, |_| {});
-    let agreed = GroupsEffect::Attention(name(), Attention::Agreed);
+    let agreed = GroupsEffect::ProbeLevel(name(), ProbeLevel::Agreed);
     assert!(!world.effects.contains(&agreed), "one is no quorum");
     world.hear(3, |_| {});
     assert!(world.effects.contains(&agreed));
@@ -158,7 +158,7 @@ fn two_of_three_opinions_open_a_failover_at_once_with_the_choice_at_hand() {
     assert!(
         world
             .effects
-            .contains(&GroupsEffect::Attention(name(), Attention::Suspect))
+            .contains(&GroupsEffect::ProbeLevel(name(), ProbeLevel::Suspect))
     );
     world.hear(2, |_| {});
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 2/2"]);

@@ -210,7 +210,7 @@ mod tests {
     use sentinel_proto::info::InstanceReport;
     use sentinel_proto::types::MasterName;
 
-    use super::super::{Attention, MonitorCore, MonitorInput};
+    use super::super::{MonitorCore, MonitorInput, ProbeLevel};
     use super::*;
     use crate::time::MonoTime;
 
@@ -233,7 +233,7 @@ mod tests {
             crash_down_after_ms: 0,
             reboot_down_after_ms: 0,
             lineage: Arc::default(),
-            attention: Attention::Calm,
+            probe_level: ProbeLevel::Calm,
             conditions: crate::observe::monitor::Conditions::default(),
         };
         MonitorCore::new(at(own), assignment, NOW)

@@ -18,7 +18,9 @@ use super::sdown::{Judgement, judge};
 use super::server::Server;
 use super::silence::Silence;
 use super::stalls::Stalls;
-use super::types::{Assignment, Attention, LinkFailure, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
+use super::types::{
+    Assignment, LinkFailure, MonitorEffect, MonitorInput, PingAnswer, ProbeLevel, RoleAnswer,
+};
 use crate::model::hostnames::Names;
 use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
@@ -163,10 +165,10 @@ impl MonitorCore {
             self.schedule.ask_info(now);
         }
         let pace = |of: &Conditions| (of.periods, of.is_sparing, of.many_are_unreachable);
-        if pace(&new.conditions) != pace(&old.conditions) || new.attention == Attention::Coordinated {
+        if pace(&new.conditions) != pace(&old.conditions) || new.probe_level == ProbeLevel::Coordinated {
             self.schedule.periods_changed(&self.server, now);
         }
-        if is_switched || new.is_attentive() && !old.is_attentive() {
+        if is_switched || new.is_probing_fast() && !old.is_probing_fast() {
             self.schedule.ask_everything(now);
             self.link.reconnect_soon(now);
         }
@@ -276,14 +278,14 @@ impl MonitorCore {
 
     fn publish(&mut self, change: Change, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         let Server { facts, assignment } = &self.server;
-        let repeat_ms = if assignment.is_attentive() {
+        let repeat_ms = if assignment.is_probing_fast() {
             0
         } else {
             assignment.repeat_ms()
         };
         match self.publication.after(change, facts.is_well(), repeat_ms, now) {
             Change::None => {}
-            Change::Progress if !assignment.is_attentive() => effects.push(MonitorEffect::WentOn),
+            Change::Progress if !assignment.is_probing_fast() => effects.push(MonitorEffect::WentOn),
             Change::Progress | Change::Details | Change::Significant => effects.push(MonitorEffect::Changed),
         }
     }

@@ -275,7 +275,7 @@ fn crash_limit(server: &Server) -> Limit {
 
 fn reconnect_ms(server: &Server, now: MonoTime) -> u64 {
     let is_master = server.assignment.role == ReportedRole::Master;
-    if server.assignment.conditions.many_are_unreachable && !server.assignment.is_attentive() {
+    if server.assignment.conditions.many_are_unreachable && !server.assignment.is_probing_fast() {
         match (
             is_master && server.facts.sdown_since.is_none(),
             server.assignment.crash_down_after_ms,

@@ -13,7 +13,7 @@
 //!   deadline, not at a tick.
 //! * When it began is known to within one probe period: each sentinel counts from a probe of its own. Once as many as the quorum
 //!   asks for call a master down, one that does not hear it either joins them up to that period earlier
-//!   ([`Attention::Agreed`]): else the raft_leader, if it is the last to notice, keeps the failover waiting.
+//!   ([`ProbeLevel::Agreed`]): else the raft_leader, if it is the last to notice, keeps the failover waiting.
 //! * Evidence starts afresh when the instance's committed role or config epoch changes, so a new master is never
 //!   judged by what was seen of it before.
 //! * Time during which this process itself did not run is not silence of the instance: the clock is moved by the gap.
@@ -47,6 +47,6 @@ pub use handshake::Greeting;
 pub use periods::{CROWD, Conditions, Periods, hush_ms};
 pub use sdown::{Cause, Judgement, judge};
 pub use types::{
-    Assignment, Attention, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer,
+    Assignment, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, ProbeLevel, RoleAnswer,
     ScriptKill, probe_period_ms,
 };

@@ -2,7 +2,7 @@
 
 use sentinel_proto::info::ReportedRole;
 
-use super::types::{Assignment, Attention, MAX_PROBE_PERIOD_MS, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
+use super::types::{Assignment, MAX_PROBE_PERIOD_MS, ProbeLevel, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
 use crate::time::MonoTime;
 
 /// Probes are sent at multiples of an eighth of their period, but of no less ...
@@ -105,8 +105,8 @@ impl Slots {
 }
 
 impl Assignment {
-    pub(super) fn is_attentive(&self) -> bool {
-        self.attention > Attention::Calm
+    pub(super) fn is_probing_fast(&self) -> bool {
+        self.probe_level > ProbeLevel::Calm
     }
 
     pub(super) fn period_ms(&self) -> u64 {
@@ -117,7 +117,7 @@ impl Assignment {
             ReportedRole::Replica => down_after_ms.clamp(1, MAX_PROBE_PERIOD_MS),
         };
         let period = period.min(self.conditions.periods.probe_ms);
-        match self.is_attentive() {
+        match self.is_probing_fast() {
             true => period.min(SUSPECT_PROBE_PERIOD_MS),
             // What is said of replicas rests on reports of the last second or two.
             false if self.conditions.is_sparing => {
@@ -144,7 +144,7 @@ impl Assignment {
     }
 
     pub(super) fn has_a_slot(&self) -> bool {
-        self.conditions.is_crowded && !self.is_attentive()
+        self.conditions.is_crowded && !self.is_probing_fast()
     }
 
     pub(super) fn slots(&self) -> Slots {

@@ -105,11 +105,11 @@ fn another_master_or_a_link_that_is_down_is_told_whole() {
 
 #[test]
 fn in_a_crowd_a_suspicion_is_worth_no_second_connection() {
-    let expects = |attention, is_crowded| {
+    let expects = |probe_level, is_crowded| {
         let mut assignment = assignment(1_000);
-        (assignment.attention, assignment.conditions.is_crowded) = (attention, is_crowded);
+        (assignment.probe_level, assignment.conditions.is_crowded) = (probe_level, is_crowded);
         assignment.expects_commands()
     };
-    assert!(expects(Attention::Suspect, false) && expects(Attention::Agreed, true));
-    assert!(!expects(Attention::Suspect, true) && !expects(Attention::Calm, false));
+    assert!(expects(ProbeLevel::Suspect, false) && expects(ProbeLevel::Agreed, true));
+    assert!(!expects(ProbeLevel::Suspect, true) && !expects(ProbeLevel::Calm, false));
 }

@@ -3,7 +3,7 @@
 use sentinel_proto::info::ReportedRole;
 
 use super::server::Server;
-use super::types::{Attention, MonitorEffect, SUSPECT_PROBE_PERIOD_MS};
+use super::types::{MonitorEffect, ProbeLevel, SUSPECT_PROBE_PERIOD_MS};
 use crate::model::instance::{ReplicationLink, Report, ServerSnapshot};
 use crate::time::MonoTime;
 
@@ -118,8 +118,8 @@ impl Schedule {
             .facts
             .snapshot
             .as_deref()
-            .filter(|snapshot| server.assignment.is_attentive() && snapshot.has_grown());
-        let period_ms = match (server.assignment.is_attentive() || self.role_refused, can_wait) {
+            .filter(|snapshot| server.assignment.is_probing_fast() && snapshot.has_grown());
+        let period_ms = match (server.assignment.is_probing_fast() || self.role_refused, can_wait) {
             _ if uncounted.is_some_and(|snapshot| !snapshot.is_linked) => return true,
             _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
             (true, _) => usual_ms,
@@ -137,7 +137,7 @@ impl Schedule {
             let as_given = report.role == server.assignment.role;
             as_given && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
         });
-        let is_calm = !server.assignment.is_attentive() && !is_silent && is_steady;
+        let is_calm = !server.assignment.is_probing_fast() && !is_silent && is_steady;
         !self.is_role_refused() && !is_calm
     }
 
@@ -157,8 +157,8 @@ impl Schedule {
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
         let link_down = link_down && !(server.assignment.conditions.many_are_unreachable && has_said_where);
-        if server.assignment.is_attentive() && replica
-            || server.assignment.attention == Attention::Coordinated
+        if server.assignment.is_probing_fast() && replica
+            || server.assignment.probe_level == ProbeLevel::Coordinated
         {
             SUSPECT_PROBE_PERIOD_MS
         } else if link_down

@@ -4,7 +4,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
 
 use super::links::refusal_period_ms;
-use super::types::{Assignment, Attention, probe_period_ms};
+use super::types::{Assignment, ProbeLevel, probe_period_ms};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
@@ -46,7 +46,7 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
         };
     }
     // When it began is known to within the time between two looks. Verdicts do not change back when the others fall silent.
-    let agreed = assignment.attention == Attention::Agreed && assignment.role == ReportedRole::Master;
+    let agreed = assignment.probe_level == ProbeLevel::Agreed && assignment.role == ReportedRole::Master;
     let joins = agreed || facts.sdown_since.is_some();
     let unsure = |period_ms: u64| if joins { period_ms } else { 0 };
     let [mut silence, mut crash, mut reboot, mut wrong_role] = [None; 4];

@@ -51,7 +51,7 @@ fn assignment(down_after_ms: u64) -> Assignment {
         group: Arc::new([6379, 6380].map(at).into()),
         lineage: Arc::default(),
         is_enabled: true,
-        attention: Attention::Calm,
+        probe_level: ProbeLevel::Calm,
         conditions: Conditions::default(),
     }
 }
@@ -196,7 +196,7 @@ impl World {
 #[test]
 fn who_does_not_hear_it_either_joins_those_who_agree_up_to_a_probe_period_earlier() {
     let agreed = || Assignment {
-        attention: Attention::Agreed,
+        probe_level: ProbeLevel::Agreed,
         ..assignment(1_000)
     };
     let mut world = World::new(assignment(1_000));
@@ -440,20 +440,20 @@ fn a_stall_of_this_process_is_not_silence_of_the_instance() {
 #[test]
 fn who_is_suspect_stays_so_until_it_answers() {
     let mut world = World::new(assignment(10_000));
-    let with = |attention| {
+    let with = |probe_level| {
         MonitorInput::Assigned(Assignment {
-            attention,
+            probe_level,
             ..assignment(10_000)
         })
     };
-    world.give(with(Attention::Suspect));
+    world.give(with(ProbeLevel::Suspect));
     world.run(500);
     world.mode = Mode::Stopped;
     while world.core.facts().silent_since.is_none() {
         world.run(10);
     }
     let since = world.core.facts().silent_since;
-    world.give(with(Attention::Calm));
+    world.give(with(ProbeLevel::Calm));
     assert_eq!(world.core.facts().silent_since, since);
     world.mode = Mode::Fine;
     world.run(5_000);

@@ -30,7 +30,7 @@ pub fn probe_period_ms(down_after_ms: u64) -> u64 {
 
 /// How closely to look at the instances of a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Attention {
+pub enum ProbeLevel {
     /// Nothing is suspected.
     #[default]
     Calm,
@@ -68,7 +68,7 @@ pub struct Assignment {
     /// The name is settled: nobody waits for the next hello about it.
     pub is_enabled: bool,
     /// How closely to look.
-    pub attention: Attention,
+    pub probe_level: ProbeLevel,
     /// How this node is.
     pub conditions: Conditions,
 }
@@ -78,10 +78,10 @@ impl Assignment {
     /// after the other, and each connection would stay for half a minute.
     #[must_use]
     pub fn expects_commands(&self) -> bool {
-        match self.attention {
-            Attention::Calm => false,
-            Attention::Suspect | Attention::Coordinated => !self.conditions.is_crowded,
-            Attention::Agreed => true,
+        match self.probe_level {
+            ProbeLevel::Calm => false,
+            ProbeLevel::Suspect | ProbeLevel::Coordinated => !self.conditions.is_crowded,
+            ProbeLevel::Agreed => true,
         }
     }
 }
