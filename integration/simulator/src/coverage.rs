@@ -66,7 +66,7 @@ impl Coverage {
             } => "automatic recovery",
             Effect::Rebuild { .. } => "effect refound",
             Effect::AnnounceSwitch(_) => "effect announce-switch",
-            Effect::Back(_, backing) if backing.objects => "effect object",
+            Effect::Back(_, support) if support.objects => "effect object",
             Effect::Back(..) => "effect back",
             Effect::Offer(..) => "effect offer",
             Effect::Take(..) => "effect take",

@@ -117,7 +117,7 @@ pub(crate) enum Item {
     Raft(Envelope),
     Ask(u64),
     Answer(u64, JoinAnswer),
-    Back(sentinel_proto::peer::Backing),
+    Back(sentinel_proto::peer::Support),
     Offer(sentinel_core::membership::Offer),
     Take(u32),
     Statement(u64, Arc<Statement>),

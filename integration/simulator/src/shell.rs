@@ -86,7 +86,7 @@ impl Node {
                 self.storage.disk.lines_cluster_id = cluster_id;
                 self.storage.wrote(Write::Lines);
             }
-            Effect::Back(key, backing) => self.send(memory, key, Item::Back(backing), cx),
+            Effect::Back(key, support) => self.send(memory, key, Item::Back(support), cx),
             Effect::Offer(key, offer) => self.send(memory, key, Item::Offer(offer), cx),
             Effect::Take(key, part) => self.send(memory, key, Item::Take(part), cx),
             Effect::AnnounceSwitch(_) | Effect::Log(_) => {}

@@ -532,7 +532,7 @@ impl World {
         }
         match item {
             Item::Statement(number, said) => self.stated(from, to, number, said),
-            Item::Back(backing) => self.told(from, to, |key| Input::Backed(key, backing)),
+            Item::Back(support) => self.told(from, to, |key| Input::Supported(key, support)),
             Item::Offer(offer) => self.told(from, to, |key| Input::Offered(key, offer)),
             Item::Take(part) => self.told(from, to, |key| Input::Taken(key, part)),
             Item::Ask(cluster_id) => self.told(from, to, |key| Input::AskedJoin(key, cluster_id)),

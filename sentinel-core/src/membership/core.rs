@@ -18,7 +18,7 @@ use super::reasons::Reason;
 use super::recovery::{self, RecoverRefusal};
 use super::removal::{self, Removal, RemoveRefusal};
 use super::snapshot::{self, ClusterSnapshot};
-use super::succession::Backer;
+use super::succession::Supporter;
 use super::types::{Effect, Input, Local, RaftFacts, Request, Topic};
 use super::{admission, explain, follow, statement};
 use crate::commit::Member;
@@ -30,7 +30,7 @@ pub struct MembershipCore {
     pub(super) known: Knowledge,
     phase: Phase,
     announcer: Announcer,
-    backer: Backer,
+    supporter: Supporter,
     connections: Connections,
     pending: Pending,
     /// An operator's request that the phase has not seen yet.
@@ -47,7 +47,7 @@ impl MembershipCore {
             phase: Phase::new(&raft, super::join_request::JoinRequest::default()),
             known: Knowledge::new(local, raft, address, now),
             announcer: Announcer::default(),
-            backer: Backer::default(),
+            supporter: Supporter::default(),
             connections: Connections::default(),
             pending: Pending::default(),
             operator: None,
@@ -74,7 +74,7 @@ impl MembershipCore {
     fn decide(&mut self, statement: &Statement, now: MonoTime, effects: &mut Vec<Effect>) {
         if !self.phase.is_leaving() {
             self.reasons.clear();
-            effects.extend(self.backer.step(&self.known, now));
+            effects.extend(self.supporter.step(&self.known, now));
         }
         let out = &mut Output {
             now,
@@ -183,7 +183,7 @@ impl MembershipCore {
                 known.hellos.record_redis_sentinel(name, hello, now);
             }
             Input::Published(name, result) => known.hellos.record_publish(name, result, now),
-            Input::Backed(key, backing) => known.peers.record_backing(&key, backing, now),
+            Input::Supported(key, support) => known.peers.record_support(&key, support, now),
             Input::AskedJoin(key, cluster_id) => admission::answer(known, key, cluster_id, out),
             Input::JoinAnswer(key, cluster_id, answer) if !is_leaving && known.copy_at.is_none() => {
                 let transition = self

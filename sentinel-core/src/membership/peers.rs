@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sentinel_proto::peer::{Backing, Statement};
+use sentinel_proto::peer::{Statement, Support};
 use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 
 use super::offer::{Offer, REPEAT_MS};
@@ -24,7 +24,7 @@ pub(super) struct Peer {
     pub(super) since: MonoTime,
     pub(super) statement: Arc<Statement>,
     /// Its last backing of this node, and when it arrived.
-    pub(super) backing: Option<(Backing, MonoTime)>,
+    pub(super) support: Option<(Support, MonoTime)>,
     /// Its hello was received while it was connected.
     pub(super) was_heard: bool,
     pub(super) offer: Option<Received>,
@@ -86,7 +86,7 @@ impl Peers {
                     secret: met.secret,
                     since: now,
                     statement: met.statement,
-                    backing: None,
+                    support: None,
                     was_heard: false,
                     offer: None,
                 };
@@ -95,9 +95,9 @@ impl Peers {
         }
     }
 
-    pub(super) fn record_backing(&mut self, key: &PublicKey, backing: Backing, now: MonoTime) {
+    pub(super) fn record_support(&mut self, key: &PublicKey, support: Support, now: MonoTime) {
         if let Some(peer) = self.connected.get_mut(key) {
-            peer.backing = Some((backing, now));
+            peer.support = Some((support, now));
         }
     }
 

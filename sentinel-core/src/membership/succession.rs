@@ -10,7 +10,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use sentinel_proto::peer::{Backing, LeftBecause, NameStatement, RECOVERY_SINCE, Statement};
+use sentinel_proto::peer::{LeftBecause, NameStatement, RECOVERY_SINCE, Statement, Support};
 use sentinel_proto::types::{HostPort, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
@@ -27,15 +27,15 @@ const HOLD_MS: u64 = 10_000;
 /// A backer repeats its message this often ...
 const BACK_MS: u64 = 1_000;
 /// ... and each counts for this long. A survivor that is not scheduled for as long starts its wait again.
-const BACKING_LASTS_MS: u64 = 3_500;
+const SUPPORT_LASTS_MS: u64 = 3_500;
 
 /// This node's support for a survivor.
 #[derive(Debug, Default)]
-pub(super) struct Backer {
+pub(super) struct Supporter {
     last: Option<(PublicKey, MonoTime)>,
 }
 
-impl Backer {
+impl Supporter {
     pub(super) fn step(&mut self, known: &Knowledge, now: MonoTime) -> Option<Effect> {
         let (key, cluster_id) = survivor(known, now)?;
         // The previous survivor's backing must expire first, so that no key backs two.
@@ -44,7 +44,7 @@ impl Backer {
                 >= if previous == key {
                     BACK_MS
                 } else {
-                    BACKING_LASTS_MS
+                    SUPPORT_LASTS_MS
                 }
         });
         if !is_due || known.peers.get(&key)?.statement.version < RECOVERY_SINCE {
@@ -53,7 +53,7 @@ impl Backer {
         self.last = Some((key, now));
         // The survivor may miss a hello that this node receives, so the objection lasts until the next one.
         let objects = objects(known, HELLO_WHEN_ENABLED_MS + HELLO_MS, now);
-        Some(Effect::Back(key, Backing { cluster_id, objects }))
+        Some(Effect::Back(key, Support { cluster_id, objects }))
     }
 }
 
@@ -68,7 +68,7 @@ impl Hold {
     pub(super) fn has_lasted(&mut self, holds: bool, now: MonoTime) -> bool {
         let unbroken = self
             .since
-            .filter(|_| now.ms_since(self.checked_at) < BACKING_LASTS_MS);
+            .filter(|_| now.ms_since(self.checked_at) < SUPPORT_LASTS_MS);
         (self.since, self.checked_at) = (holds.then(|| unbroken.unwrap_or(now)), now);
         self.since.is_some_and(|since| now.ms_since(since) >= HOLD_MS)
     }
@@ -78,7 +78,7 @@ impl Hold {
 #[derive(Debug, Default)]
 pub(super) struct Succession {
     stranded: Hold,
-    backed: Hold,
+    supported: Hold,
 }
 
 impl Succession {
@@ -89,11 +89,11 @@ impl Succession {
         if yields(known, is_stranded, now) {
             Some(Transition::Leave(LeftBecause::SuccessorSeen))
         } else if self
-            .backed
+            .supported
             .has_lasted(has_lost_majority && may_recover(known, now), now)
         {
             // If the store fails, the wait starts again.
-            self.backed = Hold::default();
+            self.supported = Hold::default();
             Some(Transition::Succeed)
         } else {
             None
@@ -188,11 +188,11 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
         let backers = || {
             known
                 .trusted(now)
-                .filter(|(_, peer)| backing(known, peer, now).is_some())
+                .filter(|(_, peer)| support(known, peer, now).is_some())
         };
         known.watched().iter().any(|name| {
             let hears = |about: &NameStatement| about.hears_itself && known.hellos.refusal(name).is_none();
-            known.hellos.echoed_within(name, BACKING_LASTS_MS, now)
+            known.hellos.echoed_within(name, SUPPORT_LASTS_MS, now)
                 || backers().any(|(_, peer)| peer.statement.names.get(name).is_some_and(hears))
         })
     };
@@ -201,14 +201,14 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
         && !objects(known, RECENT_MS, now)
         && !known
             .trusted(now)
-            .any(|(_, peer)| backing(known, peer, now).is_some_and(|backing| backing.objects))
+            .any(|(_, peer)| support(known, peer, now).is_some_and(|support| support.objects))
         && receives_hellos()
-        && is_backed_by_majority(known, now)
+        && is_supported_by_majority(known, now)
 }
 
-fn backing(known: &Knowledge, peer: &Peer, now: MonoTime) -> Option<Backing> {
-    let (backing, at) = peer.backing?;
-    (backing.cluster_id == known.raft.cluster_id && now.ms_since(at) < BACKING_LASTS_MS).then_some(backing)
+fn support(known: &Knowledge, peer: &Peer, now: MonoTime) -> Option<Support> {
+    let (support, at) = peer.support?;
+    (support.cluster_id == known.raft.cluster_id && now.ms_since(at) < SUPPORT_LASTS_MS).then_some(support)
 }
 
 /// One known sentinel.
@@ -219,7 +219,7 @@ struct Seat<'a> {
     holder: Option<PublicKey>,
 }
 
-fn is_backed_by_majority(known: &Knowledge, now: MonoTime) -> bool {
+fn is_supported_by_majority(known: &Knowledge, now: MonoTime) -> bool {
     let is_backer = |key: PublicKey| {
         let is_admissible = |peer: &Peer| {
             [0, known.raft.cluster_id].contains(&peer.statement.cluster_id)
@@ -229,7 +229,7 @@ fn is_backed_by_majority(known: &Knowledge, now: MonoTime) -> bool {
             || known
                 .peers
                 .get(&key)
-                .is_some_and(|peer| backing(known, peer, now).is_some() && is_admissible(peer))
+                .is_some_and(|peer| support(known, peer, now).is_some() && is_admissible(peer))
     };
     let redis_sentinels: BTreeMap<SentinelId, HostPort> = known
         .watched()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::hello::{GroupHello, Hello};
-use sentinel_proto::peer::{Backing, JoinAnswer, Left, LeftBecause, Statement};
+use sentinel_proto::peer::{JoinAnswer, Left, LeftBecause, Statement, Support};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::offer::Offer;
@@ -214,7 +214,7 @@ pub enum Input {
     /// A peer answers our request to join the cluster with this ID.
     JoinAnswer(PublicKey, u64, JoinAnswer),
     /// A peer backs this node as the survivor of its cluster, or objects.
-    Backed(PublicKey, Backing),
+    Supported(PublicKey, Support),
     /// A peer hands over part of the state of the cluster that it has left.
     Offered(PublicKey, Offer),
     /// A peer has merged the part with this number.
@@ -344,7 +344,7 @@ pub enum Effect {
     /// Tell the Redis Sentinels of a group about its new master.
     AnnounceSwitch(Hello),
     /// Back a peer as the survivor of its cluster, or object.
-    Back(PublicKey, Backing),
+    Back(PublicKey, Support),
     /// Hand part of this node's former state to a Raft leader.
     Offer(PublicKey, Offer),
     /// Tell a peer that the part with this number is merged.

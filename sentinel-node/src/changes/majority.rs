@@ -29,12 +29,12 @@ const WITHIN: Duration = Duration::from_millis(500);
 
 /// See the module's description. Cheap to clone; all clones are one.
 #[derive(Clone)]
-pub struct Backing {
+pub struct MajorityCheck {
     raft: RaftHandle,
     until: Arc<watch::Sender<Option<Moment>>>,
 }
 
-impl Backing {
+impl MajorityCheck {
     /// Of this node, which nobody has confirmed yet.
     #[must_use]
     pub fn new(raft: RaftHandle) -> Self {
@@ -109,18 +109,18 @@ mod tests {
     #[tokio::test]
     async fn an_answer_counts_for_a_moment_from_the_question() {
         let until = watch::Sender::default();
-        let is_backed = || counts(&until.borrow());
-        assert!(!is_backed());
+        let is_supported = || counts(&until.borrow());
+        assert!(!is_supported());
         let asked = Moment::now();
         heard(&until, asked);
         let over = async {
-            while is_backed() {
+            while is_supported() {
                 tokio::task::yield_now().await;
             }
         };
         let over = tokio::time::timeout(Duration::from_secs(10), over).await;
         assert!(over.is_ok(), "it counts for ever");
         heard(&until, asked);
-        assert!(!is_backed(), "it counts from the answer");
+        assert!(!is_supported(), "it counts from the answer");
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 use crate::actors::quorum::ProposePort;
 use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write, attributed};
-use crate::changes::majority::Backing;
+use crate::changes::majority::MajorityCheck;
 use crate::changes::reset::{GonePort, forget_replicas};
 use crate::changes::sync::{self, SurveyPort};
 use crate::clock::{Moment, SharedClock};
@@ -84,12 +84,12 @@ pub struct Proposals {
 
 /// The port of the actors: `Some` = applied at that index. They drop no proposal, so it runs on their thread.
 #[must_use]
-pub fn propose_port(raft: RaftHandle, backing: Backing) -> ProposePort {
+pub fn propose_port(raft: RaftHandle, majority: MajorityCheck) -> ProposePort {
     Arc::new(move |command| {
-        let (raft, backing, asked) = (raft.clone(), backing.clone(), Moment::now());
+        let (raft, majority, asked) = (raft.clone(), majority.clone(), Moment::now());
         Box::pin(async move {
             let index = answer(raft.propose(command, NO_MAJORITY).await).ok()?;
-            backing.heard(asked);
+            majority.heard(asked);
             Some(index)
         })
     })

@@ -109,7 +109,7 @@ fn failover(master: MasterName) -> Write {
 }
 
 async fn as_actor(raft: &RaftHandle, command: Command) -> Option<u64> {
-    propose_port(raft.clone(), Backing::new(raft.clone()))(command).await
+    propose_port(raft.clone(), MajorityCheck::new(raft.clone()))(command).await
 }
 
 async fn led(raft: &RaftHandle) {

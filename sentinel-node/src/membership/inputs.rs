@@ -174,8 +174,8 @@ impl PeerPorts for Listener {
         self.inputs.input(Input::JoinAnswer(key, cluster_id, answer));
     }
 
-    fn backed(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {
-        self.inputs.input(Input::Backed(key, backing));
+    fn supported(&self, key: PublicKey, support: sentinel_proto::peer::Support) {
+        self.inputs.input(Input::Supported(key, support));
     }
 
     fn merge(&self, key: PublicKey, message: MergeMessage) {

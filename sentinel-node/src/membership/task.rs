@@ -373,7 +373,7 @@ impl Task {
                 hello.master = self.parts.view.names.announced(&hello.master);
                 self.publish(&hello.master_name, hello.announcement(), true, (true, false));
             }
-            Effect::Back(key, backing) => peers.back(key, backing),
+            Effect::Back(key, support) => peers.back(key, support),
             Effect::Offer(key, offer) => merging::encode(&offer)
                 .into_iter()
                 .for_each(|offer| peers.merge(key, offer)),

@@ -587,7 +587,7 @@ impl Core {
                 connection,
                 cluster_id,
             },
-            PeerBody::Back(backing) => Note::Backed { connection, backing },
+            PeerBody::Back(support) => Note::Supported { connection, support },
             PeerBody::Merge(message) => Note::Merge { connection, message },
             PeerBody::JoinAnswer { cluster_id, answer } => Note::JoinAnswer {
                 connection,

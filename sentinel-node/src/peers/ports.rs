@@ -59,7 +59,7 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// It answers such a question.
     fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer);
     /// It backs this node as the survivor of a cluster, or objects. Only membership listens to this.
-    fn backed(&self, _key: PublicKey, _backing: sentinel_proto::peer::Backing) {}
+    fn supported(&self, _key: PublicKey, _support: sentinel_proto::peer::Support) {}
     /// It hands over the state of a cluster that it has left, or has taken ours. Only membership listens to this.
     fn merge(&self, _key: PublicKey, _message: sentinel_proto::peer::MergeMessage) {}
     /// Another process proved to have our own key: its data directory is a copy of ours, or ours of its. Told at each meeting.

@@ -64,9 +64,9 @@ pub(super) enum Note {
         message: sentinel_proto::peer::MergeMessage,
     },
     /// It answers that.
-    Backed {
+    Supported {
         connection: u64,
-        backing: sentinel_proto::peer::Backing,
+        support: sentinel_proto::peer::Support,
     },
     JoinAnswer {
         connection: u64,
@@ -182,9 +182,9 @@ impl Roster {
                 connection,
                 statement,
             } => self.stated(connection, statement),
-            Note::Backed { connection, backing } => {
+            Note::Supported { connection, support } => {
                 if let Some(key) = self.key(connection) {
-                    self.shared.ports.backed(key, backing);
+                    self.shared.ports.supported(key, support);
                 }
             }
             Note::Merge { connection, message } => {

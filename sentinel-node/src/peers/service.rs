@@ -225,8 +225,8 @@ impl Peers {
     }
 
     /// Backs a survivor, if it is connected.
-    pub fn back(&self, key: PublicKey, backing: sentinel_proto::peer::Backing) {
-        self.tell(&key, PeerBody::Back(backing));
+    pub fn back(&self, key: PublicKey, support: sentinel_proto::peer::Support) {
+        self.tell(&key, PeerBody::Back(support));
     }
 
     /// Sends a message of a merge, if the peer is connected.

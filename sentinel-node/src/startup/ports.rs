@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use crate::actors::messages::{EventSink, ToQuorum};
 use crate::actors::monitor::KillScriptPort;
 use crate::actors::quorum::{AskFailover, ExecutePort};
-use crate::changes::majority::Backing;
+use crate::changes::majority::MajorityCheck;
 use crate::changes::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
 use crate::changes::sync::SurveyPort;
 use crate::clock::SharedClock;
@@ -57,9 +57,9 @@ pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
 /// Operations; what changes anything is sent only with a fresh authority and while its guard holds. They run where they are
 /// awaited, on the thread of the links: clients wait for each change of threads.
 #[must_use]
-pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
+pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
     Arc::new(move |link, what, guard| {
-        let (backing, clock) = (backing.clone(), Arc::clone(&clock));
+        let (majority, clock) = (majority.clone(), Arc::clone(&clock));
         if guard.plan.is_none()
             && !what.is_read()
             && view.is_seeding.load(std::sync::atomic::Ordering::Acquire)
@@ -74,12 +74,12 @@ pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock)
             let (asked, master) = (what.clone(), guard.master.clone());
             if matches!(what, Operation::PauseWrites { .. }) {
                 // Asked before clients wait, it serves the orders that follow, too.
-                backing.renew().await;
+                majority.renew().await;
             }
             let (is_read, instance) = (what.is_read(), link.address());
             let lease_check = move || match is_read {
                 true => std::future::ready(Ok(())).boxed(),
-                false => lease_check(backing.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
+                false => lease_check(majority.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
             };
             let result = link.operate(what, Box::new(lease_check)).await;
             match &result {
@@ -102,17 +102,17 @@ pub(super) fn execute(backing: Backing, view: Arc<NodeView>, clock: SharedClock)
 
 /// `SCRIPT KILL`, for a server that says it is busy.
 #[must_use]
-pub(super) fn kill_script(backing: Backing, main: Handle) -> KillScriptPort {
+pub(super) fn kill_script(majority: MajorityCheck, main: Handle) -> KillScriptPort {
     Arc::new(move |master, link| {
-        let backing = backing.clone();
+        let majority = majority.clone();
         let address = link.address();
         let work = main.spawn(async move {
             let lease_check = move || {
-                let (backing, master) = (backing.clone(), master.clone());
+                let (majority, master) = (majority.clone(), master.clone());
                 async move {
-                    backing.confirm().await?;
+                    majority.confirm().await?;
                     // What this node has applied since it asked counts.
-                    disabled_reason(&backing.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
+                    disabled_reason(&majority.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
                 }
                 .boxed()
             };
@@ -158,15 +158,15 @@ fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &
 }
 
 /// A Raft majority stands behind this node, and what it has applied since still wants the operation.
-async fn lease_check(backing: Backing, guard: Guard, clock: SharedClock) -> Result<(), String> {
+async fn lease_check(majority: MajorityCheck, guard: Guard, clock: SharedClock) -> Result<(), String> {
     match guard.ledger {
-        Some(_) => backing.confirm_afresh().await?,
-        None => backing.confirm().await?,
+        Some(_) => majority.confirm_afresh().await?,
+        None => majority.confirm().await?,
     }
     if guard.not_after.is_some_and(|until| clock.mono() > until) {
         return Err("the command expired".to_owned());
     }
-    let state = backing.state();
+    let state = majority.state();
     match disabled_reason(&state, &guard.master) {
         Some(why) => Err(why.to_string()),
         None if guard.permits(&state) => Ok(()),

@@ -23,7 +23,7 @@ use super::listeners::{Listeners, PidFile};
 use super::ports;
 use crate::actors::peers::PeerBridge;
 use crate::changes::credentials::CredentialStore;
-use crate::changes::majority::Backing;
+use crate::changes::majority::MajorityCheck;
 use crate::changes::proposals::{MembersPort, Proposals, propose_port};
 use crate::changes::rewriter::{Requests, Rewriter};
 use crate::changes::rewriting::Source;
@@ -96,7 +96,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
     view.state.store(Arc::clone(&recovered));
 
-    let backing = Backing::new(raft.clone());
+    let majority = MajorityCheck::new(raft.clone());
     let parts = ActorParts {
         clock: Arc::clone(&clock),
         runtime: Handle::current(),
@@ -108,10 +108,10 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
         peers: peers.clone(),
         events: ports::events(&hub, &scripts, &view.names),
         reconfigured: ports::reconfigured(scripts, view.names.clone()),
-        propose: propose_port(raft.clone(), backing.clone()),
-        execute: ports::execute(backing.clone(), Arc::clone(&view), Arc::clone(&clock)),
+        propose: propose_port(raft.clone(), majority.clone()),
+        execute: ports::execute(majority.clone(), Arc::clone(&view), Arc::clone(&clock)),
         outgoing: outgoing.clone(),
-        kill_script: ports::kill_script(backing, Handle::current()),
+        kill_script: ports::kill_script(majority, Handle::current()),
         members: members.inputs(),
     };
     let actors = Actors::start(parts).await?;

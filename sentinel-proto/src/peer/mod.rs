@@ -192,7 +192,7 @@ pub enum PeerBody {
     /// Sent with each ping.
     Disk(DiskReport),
     /// Sent every second, while there is no Raft leader, to the survivor with the newest log.
-    Back(Backing),
+    Back(Support),
     /// Between a Raft leader and a sentinel that has left another branch of its cluster.
     Merge(MergeMessage),
 }
@@ -216,7 +216,7 @@ pub enum MergeMessage {
 
 /// A sentinel's answer to whether a survivor may start a successor cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Backing {
+pub struct Support {
     /// The survivor's cluster.
     pub cluster_id: u64,
     /// The sender forbids it.
