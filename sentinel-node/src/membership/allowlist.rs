@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use sentinel_core::membership::MembershipCore;
 use sentinel_core::time::MonoTime;
 
-use crate::peers::{Roll, RollEntry};
+use crate::peers::{Allowlist, AllowlistEntry};
 
 /// The members of the applied state, and proven senders of our group who are taken at their word.
-pub(super) fn roll(core: &MembershipCore, now: MonoTime) -> Roll {
+pub(super) fn allowlist(core: &MembershipCore, now: MonoTime) -> Allowlist {
     let raft = core.raft();
     let members = raft.state.members.iter().map(|(node, member)| {
-        let entry = RollEntry {
+        let entry = AllowlistEntry {
             key: member.key,
             myid: member.myid.clone(),
             address: member.address.clone(),
         };
         (*node, entry)
     });
-    Roll {
+    Allowlist {
         cluster_id: raft.cluster_id,
         me: raft.raft_id,
         members: if raft.cluster_id == 0 {

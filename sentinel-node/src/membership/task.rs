@@ -27,7 +27,7 @@ use super::{allowlist, facts, merging};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
 use crate::deadlines::{NO_MAJORITY, STEP};
-use crate::peers::{OwnAddress, Peers, Roll, own_address, own_address_change};
+use crate::peers::{Allowlist, OwnAddress, Peers, own_address, own_address_change};
 use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 
@@ -126,7 +126,7 @@ struct Task {
     effects: Vec<Effect>,
     address: OwnAddress,
     names: Arc<Names>,
-    roll: Arc<Roll>,
+    allowlist: Arc<Allowlist>,
     /// Until when what is applied waits.
     rests_until: MonoTime,
     /// Reasons that were logged, and when; and since when each holds.
@@ -154,7 +154,7 @@ impl Task {
             effects: Vec::new(),
             address,
             names: Arc::default(),
-            roll: Arc::default(),
+            allowlist: Arc::default(),
             rests_until: MonoTime::default(),
             said: BTreeMap::new(),
             parts,
@@ -305,10 +305,10 @@ impl Task {
         };
         self.step(Input::Raft(Box::new(raft)));
         self.keep_own_settings();
-        let roll = allowlist::roll(&self.core, self.parts.clock.mono());
-        if roll != *self.roll {
-            self.roll = Arc::new(roll);
-            self.parts.peers.set_roll(Arc::clone(&self.roll));
+        let allowlist = allowlist::allowlist(&self.core, self.parts.clock.mono());
+        if allowlist != *self.allowlist {
+            self.allowlist = Arc::new(allowlist);
+            self.parts.peers.set_allowlist(Arc::clone(&self.allowlist));
         }
     }
 

@@ -72,11 +72,11 @@ async fn serve(
         Ok(secret) => secret,
         Err(refusal) => {
             let _ = timeout(patience, send(&mut stream, &format!("-{refusal}"))).await;
-            shared.door.turned_away(ip, refusal);
+            shared.handshake_limit.turned_away(ip, refusal);
             return;
         }
     };
-    let Some(pass) = shared.door.enter(ip).await else {
+    let Some(pass) = shared.handshake_limit.enter(ip).await else {
         return;
     };
     let sent = tokio::select! {
@@ -98,7 +98,7 @@ async fn serve(
     )
     .await
     {
-        Ended::Refused(reason) => shared.door.turned_away(ip, reason),
+        Ended::Refused(reason) => shared.handshake_limit.turned_away(ip, reason),
         Ended::Copied(address) => {
             let text = copy_text(&address.to_string());
             let _ = shared.notes.send(Note::Copied(address, text)).await;

@@ -7,18 +7,18 @@ use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 
 /// Who belongs to this node's group, as the membership rules see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Roll {
+pub struct Allowlist {
     /// The group; 0 = none: nobody belongs to it.
     pub cluster_id: u64,
     /// This node's raft id.
     pub me: NodeId,
     /// Members, this node among them or not.
-    pub members: BTreeMap<NodeId, RollEntry>,
+    pub members: BTreeMap<NodeId, AllowlistEntry>,
     /// Others who proved a key, say that they are of this group, and are taken at their word: under the raft id they said.
     pub extra: BTreeMap<PublicKey, NodeId>,
 }
 
-impl Default for Roll {
+impl Default for Allowlist {
     fn default() -> Self {
         Self {
             cluster_id: 0,
@@ -31,7 +31,7 @@ impl Default for Roll {
 
 /// A member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RollEntry {
+pub struct AllowlistEntry {
     /// What it proves.
     pub key: PublicKey,
     /// Identity shown to clients.
@@ -43,44 +43,47 @@ pub struct RollEntry {
 /// The roll with its indexes: one key for a node, one node for a key. A member's id and key are never given to somebody else,
 /// nor are this node's.
 #[derive(Debug, Default)]
-pub(super) struct Book {
-    roll: Arc<Roll>,
+pub(super) struct AllowlistIndex {
+    allowlist: Arc<Allowlist>,
     nodes: BTreeMap<PublicKey, NodeId>,
     keys: BTreeMap<NodeId, PublicKey>,
 }
 
-impl Book {
+impl AllowlistIndex {
     /// `own`: this node's key.
-    pub(super) fn new(roll: Arc<Roll>, own: PublicKey) -> Self {
-        let mut book = Self::default();
-        let members = roll.members.iter().map(|(node, entry)| (entry.key, *node));
-        let extra = roll.extra.iter().map(|(key, node)| (*key, *node));
+    pub(super) fn new(allowlist: Arc<Allowlist>, own: PublicKey) -> Self {
+        let mut allowed = Self::default();
+        let members = allowlist.members.iter().map(|(node, entry)| (entry.key, *node));
+        let extra = allowlist.extra.iter().map(|(key, node)| (*key, *node));
         // While a sentinel rejoins, two members have its key. The one that it says it is goes first.
         let present = members
             .clone()
-            .filter(|(key, node)| roll.extra.get(key) == Some(node));
+            .filter(|(key, node)| allowlist.extra.get(key) == Some(node));
         for (key, node) in present.chain(members).chain(extra) {
-            let taken = roll.members.get(&node).is_some_and(|member| member.key != key);
-            if key.is_none() || key == own || node == roll.me || taken {
+            let taken = allowlist
+                .members
+                .get(&node)
+                .is_some_and(|member| member.key != key);
+            if key.is_none() || key == own || node == allowlist.me || taken {
                 continue;
             }
-            if !book.nodes.contains_key(&key) && !book.keys.contains_key(&node) {
-                book.nodes.insert(key, node);
-                book.keys.insert(node, key);
+            if !allowed.nodes.contains_key(&key) && !allowed.keys.contains_key(&node) {
+                allowed.nodes.insert(key, node);
+                allowed.keys.insert(node, key);
             }
         }
-        book.roll = roll;
-        book
+        allowed.allowlist = allowlist;
+        allowed
     }
 
     /// As it was given.
-    pub(super) fn roll(&self) -> &Roll {
-        &self.roll
+    pub(super) fn allowlist(&self) -> &Allowlist {
+        &self.allowlist
     }
 
     /// In whose name a key speaks that says it is of group `gid`; `None` = it is not of our group.
     pub(super) fn speaker(&self, key: &PublicKey, cluster_id: u64) -> Option<NodeId> {
-        if cluster_id == 0 || cluster_id != self.roll.cluster_id {
+        if cluster_id == 0 || cluster_id != self.allowlist.cluster_id {
             return None;
         }
         self.nodes.get(key).copied()
@@ -102,9 +105,9 @@ impl Book {
     }
 
     /// The members but ourselves.
-    pub(super) fn fellows(&self) -> impl Iterator<Item = (NodeId, &RollEntry)> {
-        let me = self.roll.me;
-        let members = self.roll.members.iter().map(|(node, entry)| (*node, entry));
+    pub(super) fn fellows(&self) -> impl Iterator<Item = (NodeId, &AllowlistEntry)> {
+        let me = self.allowlist.me;
+        let members = self.allowlist.members.iter().map(|(node, entry)| (*node, entry));
         members.filter(move |(node, _)| *node != me)
     }
 }
@@ -117,8 +120,8 @@ mod tests {
         PublicKey([n; 32])
     }
 
-    fn member(node: u64, n: u8) -> (NodeId, RollEntry) {
-        let entry = RollEntry {
+    fn member(node: u64, n: u8) -> (NodeId, AllowlistEntry) {
+        let entry = AllowlistEntry {
             key: key(n),
             myid: SentinelId::from_bytes([n; 20]),
             address: HostPort::new("127.0.0.1", n.into()),
@@ -126,62 +129,65 @@ mod tests {
         (NodeId(node), entry)
     }
 
-    fn book(members: &[(u64, u8)], extra: &[(u8, u64)]) -> Book {
-        let roll = Roll {
+    fn allowed(members: &[(u64, u8)], extra: &[(u8, u64)]) -> AllowlistIndex {
+        let allowlist = Allowlist {
             cluster_id: 7,
             me: NodeId(1),
             members: members.iter().map(|(node, n)| member(*node, *n)).collect(),
             extra: extra.iter().map(|(n, node)| (key(*n), NodeId(*node))).collect(),
         };
-        Book::new(Arc::new(roll), key(1))
+        AllowlistIndex::new(Arc::new(allowlist), key(1))
     }
 
     #[test]
     fn members_and_those_taken_at_their_word_speak_for_their_own_group_only() {
-        let book = book(&[(1, 1), (2, 2)], &[(3, 3)]);
-        assert_eq!(book.speaker(&key(2), 7), Some(NodeId(2)));
-        assert_eq!(book.speaker(&key(3), 7), Some(NodeId(3)));
-        assert_eq!(book.speaker(&key(4), 7), None, "a stranger");
-        assert_eq!(book.speaker(&key(1), 7), None, "this node itself");
-        assert_eq!(book.speaker(&key(2), 8), None, "it left for another group");
-        assert_eq!(book.speaker(&key(2), 0), None, "it is lone");
-        assert_eq!(book.key(NodeId(3)), Some(&key(3)));
+        let allowed = allowed(&[(1, 1), (2, 2)], &[(3, 3)]);
+        assert_eq!(allowed.speaker(&key(2), 7), Some(NodeId(2)));
+        assert_eq!(allowed.speaker(&key(3), 7), Some(NodeId(3)));
+        assert_eq!(allowed.speaker(&key(4), 7), None, "a stranger");
+        assert_eq!(allowed.speaker(&key(1), 7), None, "this node itself");
+        assert_eq!(allowed.speaker(&key(2), 8), None, "it left for another group");
+        assert_eq!(allowed.speaker(&key(2), 0), None, "it is lone");
+        assert_eq!(allowed.key(NodeId(3)), Some(&key(3)));
         assert_eq!(
-            book.fellows().map(|(node, _)| node).collect::<Vec<_>>(),
+            allowed.fellows().map(|(node, _)| node).collect::<Vec<_>>(),
             [NodeId(2)]
         );
     }
 
     #[test]
     fn nobody_speaks_in_a_members_name_or_in_ours() {
-        let book = book(
+        let allowed = allowed(
             &[(1, 1), (2, 2)],
             &[(3, 2), (4, 1), (2, 9), (1, 8), (5, 6), (6, 6)],
         );
-        assert_eq!(book.speaker(&key(3), 7), None, "the id of a member");
-        assert_eq!(book.speaker(&key(4), 7), None, "our id");
+        assert_eq!(allowed.speaker(&key(3), 7), None, "the id of a member");
+        assert_eq!(allowed.speaker(&key(4), 7), None, "our id");
         assert_eq!(
-            book.speaker(&key(2), 7),
+            allowed.speaker(&key(2), 7),
             Some(NodeId(2)),
             "a member is no other node"
         );
-        assert_eq!(book.speaker(&key(1), 7), None, "our key");
-        assert_eq!(book.key(NodeId(6)), Some(&key(5)), "one of two");
-        assert_eq!(book.speaker(&key(6), 7), None);
+        assert_eq!(allowed.speaker(&key(1), 7), None, "our key");
+        assert_eq!(allowed.key(NodeId(6)), Some(&key(5)), "one of two");
+        assert_eq!(allowed.speaker(&key(6), 7), None);
     }
 
     #[test]
     fn members_without_a_key_and_groups_without_a_number_have_no_voice() {
-        assert_eq!(book(&[(2, 0)], &[]).speaker(&PublicKey::default(), 7), None);
+        assert_eq!(allowed(&[(2, 0)], &[]).speaker(&PublicKey::default(), 7), None);
         assert_eq!(
-            book(&[(2, 0)], &[(3, 2)]).speaker(&key(3), 7),
+            allowed(&[(2, 0)], &[(3, 2)]).speaker(&key(3), 7),
             None,
             "nor somebody else's"
         );
-        let unjoined = Roll {
+        let unjoined = Allowlist {
             members: [member(2, 2)].into(),
-            ..Roll::default()
+            ..Allowlist::default()
         };
-        assert_eq!(Book::new(Arc::new(unjoined), key(1)).speaker(&key(2), 0), None);
+        assert_eq!(
+            AllowlistIndex::new(Arc::new(unjoined), key(1)).speaker(&key(2), 0),
+            None
+        );
     }
 }

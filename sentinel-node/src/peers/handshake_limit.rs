@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::eviction::one_too_many;
-use super::warnings::Complaints;
+use super::warnings::Warnings;
 use crate::clock::SharedClock;
 
 /// Handshakes at the same time: a group has at most some dozens of sentinels, which do not all come at once.
@@ -44,15 +44,15 @@ enum Message {
 
 /// Handle of the task; cheap to clone. The task ends with the last one.
 #[derive(Debug, Clone)]
-pub(super) struct Door(mpsc::Sender<Message>);
+pub(super) struct HandshakeLimit(mpsc::Sender<Message>);
 
-impl Door {
+impl HandshakeLimit {
     /// Starts the task.
     pub(super) fn start(clock: SharedClock) -> Self {
         let (sender, inbox) = mpsc::channel(QUEUE);
         let keeper = Keeper {
             clock,
-            complaints: Complaints::default(),
+            warnings: Warnings::default(),
             inside: Vec::new(),
             next: 0,
         };
@@ -83,7 +83,7 @@ struct Inside {
 
 struct Keeper {
     clock: SharedClock,
-    complaints: Complaints,
+    warnings: Warnings,
     inside: Vec<Inside>,
     next: u64,
 }
@@ -98,7 +98,7 @@ impl Keeper {
                 Message::TurnedAway(ip, reason) => {
                     // Without the port: it is another one at each attempt.
                     let text = format!("connection of a sentinel from {ip} refused: {reason}");
-                    if let Some(text) = self.complaints.say(self.clock.mono(), &ip.to_string(), &text) {
+                    if let Some(text) = self.warnings.say(self.clock.mono(), &ip.to_string(), &text) {
                         tracing::warn!(target: "sentinel::peers", "{text}");
                     }
                 }
@@ -144,11 +144,11 @@ mod tests {
 
     #[tokio::test]
     async fn one_address_cannot_fill_the_place_and_the_oldest_make_room() {
-        let door = Door::start(Arc::new(SystemClock::start()));
-        let quiet = door.enter(ip(2)).await.unwrap();
+        let handshake_limit = HandshakeLimit::start(Arc::new(SystemClock::start()));
+        let quiet = handshake_limit.enter(ip(2)).await.unwrap();
         let mut crowd = Vec::new();
         for _ in 0..200 {
-            crowd.push(door.enter(ip(1)).await.unwrap());
+            crowd.push(handshake_limit.enter(ip(1)).await.unwrap());
         }
         let stay = crowd.iter().filter(|pass| !is_revoked(pass)).count();
         assert_eq!(stay, MAX_PER_IP);
@@ -161,13 +161,13 @@ mod tests {
 
     #[tokio::test]
     async fn many_addresses_together_are_bounded_and_who_is_done_counts_no_more() {
-        let door = Door::start(Arc::new(SystemClock::start()));
+        let handshake_limit = HandshakeLimit::start(Arc::new(SystemClock::start()));
         for _ in 0..500 {
-            drop(door.enter(ip(9)).await);
+            drop(handshake_limit.enter(ip(9)).await);
         }
         let mut crowd = Vec::new();
         for last in 0..200 {
-            crowd.push(door.enter(ip(last)).await.unwrap());
+            crowd.push(handshake_limit.enter(ip(last)).await.unwrap());
         }
         let stay = crowd.iter().filter(|pass| !is_revoked(pass)).count();
         assert_eq!(stay, MAX_HANDSHAKES);

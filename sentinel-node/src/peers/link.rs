@@ -35,7 +35,7 @@ use super::frame::{Encoded, FrameError, FrameReader, MAX_STATEMENT_BYTES, PIECE_
 use super::handshake::{Ended, Greeted, greet, same_id, send};
 use super::handshake_limit::Pass;
 use super::keys::Role;
-use super::rate_limit::Allowance;
+use super::rate_limit::RateLimit;
 use super::reachability::look;
 use super::registry::{Note, Verdict};
 use super::service::{Said, Shared};
@@ -350,7 +350,7 @@ struct Core {
     pending: BTreeMap<u64, oneshot::Sender<PeerBody>>,
     next_id: u64,
     serving: Arc<Semaphore>,
-    allowance: Allowance,
+    rate_limit: RateLimit,
     /// When each unanswered ping was sent.
     pings: VecDeque<Moment>,
     round_trip: RoundTrip,
@@ -384,7 +384,7 @@ impl Core {
         };
         let mut writer = tokio::spawn(writer.run(write));
         let mut core = Self {
-            allowance: Allowance::new(NEWS, UPDATES_EVERY_MS, shared.clock.mono()),
+            rate_limit: RateLimit::new(NEWS, UPDATES_EVERY_MS, shared.clock.mono()),
             pings: VecDeque::new(),
             round_trip: RoundTrip::default(),
             held_hello: None,
@@ -436,7 +436,10 @@ impl Core {
 
     /// In whose name the peer speaks; `None` = it does not belong to our group.
     fn speaker(&self) -> Option<NodeId> {
-        self.shared.book.load().speaker(&self.link.key, self.cluster_id)
+        self.shared
+            .allowed
+            .load()
+            .speaker(&self.link.key, self.cluster_id)
     }
 
     fn on_command(&mut self, command: Option<Command>) -> Result<(), String> {
@@ -596,7 +599,7 @@ impl Core {
             },
             _ => return Ok(()),
         };
-        if !self.allowance.take(now) {
+        if !self.rate_limit.take(now) {
             return Ok(());
         }
         // A question is about what was said before it.
@@ -617,12 +620,12 @@ impl Core {
     /// Passes on what is held, as far as is allowed now.
     async fn pass_on(&mut self) -> Result<(), String> {
         let (now, connection) = (self.shared.clock.mono(), self.link.id);
-        if self.held_hello.is_some() && self.allowance.take(now) {
+        if self.held_hello.is_some() && self.rate_limit.take(now) {
             if let Some(hello) = self.held_hello.take() {
                 self.tell_roster(Note::Hello { connection, hello }).await?;
             }
         }
-        if self.held_statement.is_some() && self.allowance.take(now) {
+        if self.held_statement.is_some() && self.rate_limit.take(now) {
             if let Some(statement) = self.held_statement.take() {
                 self.tell_roster(Note::Stated {
                     connection,

@@ -13,7 +13,7 @@
 //!   and carries frames from there on: hello, proof of the key, statement (`handshake`), then everything else.
 //! * Who presented the group's secret is told upwards, and so is who did not where none is asked for. Where a connection comes
 //!   from says nothing about who is there.
-//! * Raft requests and opinions are taken from the keys on the [`Roll`] that is given to this layer, in the name of the node
+//! * Raft requests and opinions are taken from the keys on the [`Allowlist`] that is given to this layer, in the name of the node
 //!   that it gives, and only while the other side says that it is of the same group.
 //! * Connections are symmetric: requests go over the one we dialed, and over an accepted one while there is none, so
 //!   that a restarted node is reached as soon as it reaches us.
@@ -44,7 +44,7 @@ mod transport;
 mod warnings;
 
 pub use accept::PeerAcceptor;
-pub use allowlist::{Roll, RollEntry};
+pub use allowlist::{Allowlist, AllowlistEntry};
 pub(crate) use dial::{refusal, upgrade_request};
 pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};

@@ -4,7 +4,7 @@ use sentinel_core::time::MonoTime;
 
 /// How often something may happen: so many times at once, and once more after each time.
 #[derive(Debug)]
-pub(super) struct Allowance {
+pub(super) struct RateLimit {
     burst: u64,
     ms_each: u64,
     left: u64,
@@ -12,7 +12,7 @@ pub(super) struct Allowance {
     counted: MonoTime,
 }
 
-impl Allowance {
+impl RateLimit {
     /// Full; `ms_each` is at least 1.
     pub(super) fn new(burst: u64, ms_each: u64, now: MonoTime) -> Self {
         Self {
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_burst_and_then_what_time_brings() {
-        let mut all = Allowance::new(100, 20, MonoTime(5));
+        let mut all = RateLimit::new(100, 20, MonoTime(5));
         assert_eq!((0..200).filter(|_| all.take(MonoTime(5))).count(), 100);
         assert_eq!((0..200).filter(|_| all.take(MonoTime(5 + 59))).count(), 2);
         assert_eq!((0..200).filter(|_| all.take(MonoTime(5 + 60))).count(), 1);

@@ -18,10 +18,10 @@ use super::dial::Dialer;
 use super::eviction::one_too_many;
 use super::link::{Link, Via};
 use super::ports::{LineIs, PeerConnected};
-use super::rate_limit::Allowance;
+use super::rate_limit::RateLimit;
 use super::service::{Routes, Shared};
 use super::settings::Live;
-use super::warnings::Complaints;
+use super::warnings::Warnings;
 
 /// How often members, s_down and snapshots are looked at without a reason.
 const POLL_EVERY: Duration = Duration::from_millis(200);
@@ -104,7 +104,7 @@ struct Location {
     boot: u64,
 }
 
-pub(super) struct Roster {
+pub(super) struct Registry {
     shared: Arc<Shared>,
     /// What peers were last told of ourselves.
     told: Arc<Live>,
@@ -117,13 +117,13 @@ pub(super) struct Roster {
     /// Addresses that led to ourselves, and when.
     own: BTreeMap<HostPort, MonoTime>,
     liveness: Liveness,
-    complaints: Complaints,
-    unknown: Allowance,
+    warnings: Warnings,
+    unknown: RateLimit,
     /// What was last to be dialed, ourselves included.
     wanted: Arc<BTreeSet<HostPort>>,
 }
 
-impl Roster {
+impl Registry {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             told: shared.live.load_full(),
@@ -133,8 +133,8 @@ impl Roster {
             lines: BTreeMap::new(),
             own: BTreeMap::new(),
             liveness: Liveness::default(),
-            complaints: Complaints::default(),
-            unknown: Allowance::new(UNKNOWN_AT_ONCE, UNKNOWN_EVERY_MS, shared.clock.mono()),
+            warnings: Warnings::default(),
+            unknown: RateLimit::new(UNKNOWN_AT_ONCE, UNKNOWN_EVERY_MS, shared.clock.mono()),
             wanted: Arc::default(),
             shared,
         }
@@ -248,7 +248,7 @@ impl Roster {
         if is_dialed && self.shared.dialed_link(&link.key, link.boot).is_some() {
             return Verdict::Duplicate;
         }
-        let is_unknown = !is_dialed && !link.secret && !self.shared.book.load().has(&link.key);
+        let is_unknown = !is_dialed && !link.secret && !self.shared.allowed.load().has(&link.key);
         if is_unknown && !self.unknown.take(self.shared.clock.mono()) {
             return Verdict::Refuse("too many non-member sentinels are connecting at once".to_owned());
         }
@@ -327,10 +327,10 @@ impl Roster {
         if of_key.len() > MAX_OF_ONE_KEY {
             of_key[0].link.close("a newer connection has this key");
         }
-        let book = self.shared.book.load();
+        let allowed = self.shared.allowed.load();
         for (total, all) in [(MAX_UNKNOWN, false), (MAX_STRANGERS, true)] {
             let strangers = self.connections.values().filter(is_incoming);
-            let strangers = strangers.filter(|c| !book.has(&c.link.key) && (all || !c.link.secret));
+            let strangers = strangers.filter(|c| !allowed.has(&c.link.key) && (all || !c.link.secret));
             let present: Vec<(u64, IpAddr)> = strangers
                 .filter_map(|c| Some((c.link.id, seen(&c.link)?)))
                 .collect();
@@ -399,7 +399,7 @@ impl Roster {
                 tracing::info!(target: "sentinel::peers", "{address} is this node itself");
                 self.own.insert(address.clone(), self.shared.clock.mono());
             }
-            LineIs::Key(_) => self.complaints.clear(&address.to_string()),
+            LineIs::Key(_) => self.warnings.clear(&address.to_string()),
             LineIs::Refused(reason) => self.complain(&address, reason),
             LineIs::Failed(_) => {}
         }
@@ -415,7 +415,7 @@ impl Roster {
 
     fn complain(&mut self, address: &HostPort, text: &str) {
         let now = self.shared.clock.mono();
-        if let Some(text) = self.complaints.say(now, &address.to_string(), text) {
+        if let Some(text) = self.warnings.say(now, &address.to_string(), text) {
             tracing::warn!(target: "sentinel::peers", "{text}");
         }
     }
@@ -424,11 +424,12 @@ impl Roster {
     fn look(&mut self) {
         self.tell_announced();
         self.keep_dialers();
-        let book = self.shared.book.load();
+        let allowed = self.shared.allowed.load();
         let connections = &self.connections;
         let is_connected = |key: &PublicKey| connections.values().any(|c| c.link.key == *key);
-        self.locations.retain(|key, _| book.has(key) || is_connected(key));
-        drop(book);
+        self.locations
+            .retain(|key, _| allowed.has(key) || is_connected(key));
+        drop(allowed);
         self.publish_routes();
         self.publish_peers();
     }
@@ -492,8 +493,8 @@ impl Roster {
     /// What is to be dialed, without ourselves.
     fn targets(&self) -> BTreeSet<HostPort> {
         let wanted = self.shared.targets.load();
-        let book = self.shared.book.load();
-        let members: BTreeSet<&HostPort> = book.fellows().map(|(_, member)| &member.address).collect();
+        let allowed = self.shared.allowed.load();
+        let members: BTreeSet<&HostPort> = allowed.fellows().map(|(_, member)| &member.address).collect();
         let (first, others): (Vec<_>, Vec<_>) = wanted
             .iter()
             .filter(|address| !self.own.contains_key(*address))
@@ -508,13 +509,13 @@ impl Roster {
 
     /// Connections to addresses that are not dialed any more; the last one that works to somebody on the roll stays.
     fn close_unwanted(&self, targets: &BTreeSet<HostPort>) {
-        let book = self.shared.book.load();
+        let allowed = self.shared.allowed.load();
         let is_wanted = |link: &Link| link.via.dialed().is_none_or(|dialed| targets.contains(dialed));
         for Connection { link, .. } in self.connections.values().filter(|c| !is_wanted(&c.link)) {
             let has_other = self
                 .of_key(&link.key)
                 .any(|c| is_wanted(&c.link) && c.link.answers());
-            if has_other || !book.has(&link.key) {
+            if has_other || !allowed.has(&link.key) {
                 link.close("the connection is no longer needed");
             }
         }
@@ -538,10 +539,10 @@ impl Roster {
 
     fn publish_peers(&mut self) {
         let now = self.shared.clock.mono();
-        let book = self.shared.book.load();
+        let allowed = self.shared.allowed.load();
         let routes = self.shared.routes.load();
         let links = |key: &PublicKey| routes.get(key).map_or(&[][..], Vec::as_slice);
-        let heard = book.fellows().map(|(node, member)| {
+        let heard = allowed.fellows().map(|(node, member)| {
             let links = links(&member.key).iter();
             (node, links.map(|l| l.last_heard()).max())
         });
@@ -551,7 +552,7 @@ impl Roster {
         let old = self.shared.view.peers.load();
         let mut views: BTreeMap<NodeId, Arc<PeerView>> = BTreeMap::new();
         let mut measured = Measurements::new();
-        for (node, member) in book.fellows() {
+        for (node, member) in allowed.fellows() {
             let links = links(&member.key);
             let life = self.liveness.get(node);
             let location = self.locations.get(&member.key).map(|location| &location.address);
@@ -615,7 +616,7 @@ fn show_measured(shared: &Shared, mut measured: Measurements) -> bool {
     Infrastructure::of(&shared.view.measured.swap(Arc::new(measured))) != summary
 }
 
-impl Drop for Roster {
+impl Drop for Registry {
     fn drop(&mut self) {
         for dialer in self.dialers.values() {
             dialer.stop();

@@ -17,12 +17,12 @@ use crate::acl::Acl;
 use crate::clock::SharedClock;
 use crate::views::view::NodeView;
 
-use super::allowlist::{Book, Roll};
+use super::allowlist::{Allowlist, AllowlistIndex};
 use super::frame::{Encoded, MAX_STATEMENT_BYTES, encode};
-use super::handshake_limit::Door;
+use super::handshake_limit::HandshakeLimit;
 use super::link::{Link, ONE_WAY};
 use super::ports::{PeerPorts, RaftService};
-use super::registry::{Note, Roster};
+use super::registry::{Note, Registry};
 use super::settings::{Live, PeerSettings};
 use super::transport::PeerTransport;
 
@@ -49,12 +49,12 @@ pub(super) struct Shared {
     pub(super) ports: Arc<dyn PeerPorts>,
     pub(super) live: ArcSwap<Live>,
     pub(super) targets: ArcSwap<BTreeSet<HostPort>>,
-    pub(super) book: ArcSwap<Book>,
+    pub(super) allowed: ArcSwap<AllowlistIndex>,
     pub(super) said: watch::Sender<Option<Arc<Said>>>,
     pub(super) routes: ArcSwap<Routes>,
     pub(super) raft: OnceLock<Arc<dyn RaftService>>,
     pub(super) notes: mpsc::Sender<Note>,
-    pub(super) door: Door,
+    pub(super) handshake_limit: HandshakeLimit,
     pub(super) acl: OnceLock<Acl>,
     connections: AtomicU64,
 }
@@ -104,7 +104,7 @@ impl Shared {
 
     /// The same, to a node of the roll.
     pub(super) fn route_to(&self, node: NodeId) -> Option<Arc<Link>> {
-        self.route(self.book.load().key(node)?)
+        self.route(self.allowed.load().key(node)?)
     }
 
     /// Makes the roster look at what changed. A full queue is emptied by its next turn, which looks as well.
@@ -117,7 +117,7 @@ impl Shared {
 #[derive(Debug, Clone)]
 pub struct Peers {
     pub(super) shared: Arc<Shared>,
-    roster: AbortHandle,
+    registry: AbortHandle,
 }
 
 impl Peers {
@@ -142,9 +142,9 @@ impl Peers {
             runtime: Handle::current(),
             live: ArcSwap::from_pointee(Live::of(&settings)),
             targets: ArcSwap::default(),
-            book: ArcSwap::default(),
+            allowed: ArcSwap::default(),
             said: watch::Sender::new(None),
-            door: Door::start(Arc::clone(&clock)),
+            handshake_limit: HandshakeLimit::start(Arc::clone(&clock)),
             settings,
             clock,
             view,
@@ -155,8 +155,8 @@ impl Peers {
             acl: OnceLock::new(),
             connections: AtomicU64::new(1),
         });
-        let roster = tokio::spawn(Roster::new(Arc::clone(&shared)).run(inbox)).abort_handle();
-        Self { shared, roster }
+        let registry = tokio::spawn(Registry::new(Arc::clone(&shared)).run(inbox)).abort_handle();
+        Self { shared, registry }
     }
 
     /// Who answers Raft requests. Until then they are refused. Only the first call counts.
@@ -205,10 +205,10 @@ impl Peers {
     }
 
     /// Whom Raft requests and opinions are taken from, and sent to.
-    pub fn set_roll(&self, roll: Arc<Roll>) {
-        if self.shared.book.load().roll() != roll.as_ref() {
-            let book = Book::new(roll, self.shared.settings.key.public());
-            self.shared.book.store(Arc::new(book));
+    pub fn set_allowlist(&self, allowlist: Arc<Allowlist>) {
+        if self.shared.allowed.load().allowlist() != allowlist.as_ref() {
+            let allowed = AllowlistIndex::new(allowlist, self.shared.settings.key.public());
+            self.shared.allowed.store(Arc::new(allowed));
             self.shared.look();
         }
     }
@@ -277,7 +277,7 @@ impl Peers {
     /// Pushes opinions to everybody on the roll. Opinions that a slow peer has not been sent yet are replaced by later ones
     /// about the same master: never unbounded, never late.
     pub fn broadcast(&self, opinions: &[Opinion]) {
-        for key in self.shared.book.load().all_keys() {
+        for key in self.shared.allowed.load().all_keys() {
             if let Some(link) = self.shared.route(key) {
                 link.push_opinions(opinions);
             }
@@ -286,7 +286,7 @@ impl Peers {
 
     /// Sends a digest to everybody on the roll who can read it.
     pub fn broadcast_digest(&self, digest: &Digest) {
-        for key in self.shared.book.load().all_keys() {
+        for key in self.shared.allowed.load().all_keys() {
             if let Some(link) = self.shared.route(key).filter(|link| link.version >= DIGEST_SINCE) {
                 link.tell(PeerBody::Digest(digest.clone()));
             }
@@ -295,7 +295,7 @@ impl Peers {
 
     /// Closes all connections and stops dialing.
     pub fn stop(&self) {
-        self.roster.abort();
+        self.registry.abort();
         self.close_all("shutting down");
         self.shared.routes.store(Arc::default());
     }

@@ -11,13 +11,13 @@ const FORGET_AFTER_MS: u64 = 600_000;
 
 /// What was said already.
 #[derive(Debug, Default)]
-pub(super) struct Complaints {
+pub(super) struct Warnings {
     said: BTreeSet<(String, String)>,
     since: MonoTime,
     full: bool,
 }
 
-impl Complaints {
+impl Warnings {
     /// The text to be logged about a place, if any.
     pub(super) fn say(&mut self, now: MonoTime, place: &str, text: &str) -> Option<String> {
         if now.ms_since(self.since) >= FORGET_AFTER_MS {
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn each_is_said_once_until_its_place_is_in_order() {
-        let mut all = Complaints::default();
+        let mut all = Warnings::default();
         assert_eq!(all.say(NOW, "a", "x").as_deref(), Some("x"));
         assert_eq!(all.say(NOW, "a", "y").as_deref(), Some("y"));
         assert_eq!(all.say(NOW, "a", "x"), None, "in turns with another");
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_different_ones_ends() {
-        let mut all = Complaints::default();
+        let mut all = Warnings::default();
         let said = (0..10_000).filter(|n| all.say(NOW, &format!("{n}"), "x").is_some());
         assert_eq!(said.count(), MAX + 1);
     }

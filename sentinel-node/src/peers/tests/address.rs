@@ -9,8 +9,8 @@ async fn a_member_at_a_new_address_is_reached_before_anything_is_committed() {
     let one = start(1, settings(1, addresses[0].port), 7, doors.remove(0));
     // Node 2 was committed at addresses[1] and starts at addresses[2].
     let two = start(2, settings(2, addresses[2].port), 7, doors.remove(1));
-    one.peers.set_roll(roll(1, &members));
-    two.peers.set_roll(roll(2, &members));
+    one.peers.set_allowlist(allowlist(1, &members));
+    two.peers.set_allowlist(allowlist(2, &members));
     one.dial(&addresses[1..2]);
     two.dial(&addresses[..1]);
     wait_for("the moved node reaches the other", || two.connected_to(1)).await;
@@ -38,7 +38,7 @@ async fn a_member_that_announces_an_unreachable_address_stays_connected() {
     unreachable.announce_host = Some(nowhere.host.to_string());
     let two = start(2, unreachable, 7, doors.remove(0));
     for stack in [&one, &two] {
-        stack.peers.set_roll(roll(stack.n, &members));
+        stack.peers.set_allowlist(allowlist(stack.n, &members));
     }
     one.dial(&[addresses[1].clone(), nowhere.clone()]);
     two.dial(&addresses[..1]);

@@ -11,8 +11,8 @@ async fn pair_of(cluster_ids: (u64, u64), one_knows_two: bool) -> (Stack, Stack)
     let (one, two, addresses) = two(cluster_ids.0, cluster_ids.1).await;
     let both = [(1, &addresses[0]), (2, &addresses[1])];
     let of_one = if one_knows_two { &both[..] } else { &both[..1] };
-    one.peers.set_roll(roll(1, of_one));
-    two.peers.set_roll(roll(2, &both));
+    one.peers.set_allowlist(allowlist(1, of_one));
+    two.peers.set_allowlist(allowlist(2, &both));
     (one, two)
 }
 
@@ -40,9 +40,9 @@ async fn opinions_and_raft_requests_of_whoever_is_not_on_the_roll_are_not_delive
     assert!(one.view.peers.load().is_empty());
 
     // Taken at its word: now they are, under the id that the roll gives it.
-    let mut trusting = Roll::clone(&roll(1, &[]));
+    let mut trusting = Allowlist::clone(&allowlist(1, &[]));
     trusting.extra.insert(key(2), NodeId(5));
-    one.peers.set_roll(Arc::new(trusting));
+    one.peers.set_allowlist(Arc::new(trusting));
     assert_eq!(two.call(1, b"ab").await.as_deref(), Ok(&b"5ba"[..]));
     two.peers.broadcast(&[opinion("m", true)]);
     wait_for("the opinion came", || !one.seen.borrow().opinions.is_empty()).await;
@@ -173,7 +173,7 @@ async fn members_that_were_never_seen_are_shown_where_they_are_committed() {
     let (mut doors, addresses) = listeners(2).await;
     let one = start(1, settings(1, addresses[0].port), 7, doors.remove(0));
     one.peers
-        .set_roll(roll(1, &[(1, &addresses[0]), (2, &addresses[1])]));
+        .set_allowlist(allowlist(1, &[(1, &addresses[0]), (2, &addresses[1])]));
     wait_for("shown", || one.view.peers.load().contains_key(&NodeId(2))).await;
     let shown = one.view.peers.load()[&NodeId(2)].clone();
     assert_eq!((&shown.address, shown.connected), (&addresses[1], false));
@@ -181,6 +181,6 @@ async fn members_that_were_never_seen_are_shown_where_they_are_committed() {
         one.seen.borrow().sdown == [(id(2), true)]
     })
     .await;
-    one.peers.set_roll(roll(1, &[(1, &addresses[0])]));
+    one.peers.set_allowlist(allowlist(1, &[(1, &addresses[0])]));
     wait_for("gone", || one.view.peers.load().is_empty()).await;
 }

@@ -208,7 +208,7 @@ async fn recorded_frames_are_worth_nothing_on_another_connection() {
 #[tokio::test]
 async fn nothing_is_taken_before_its_turn() {
     let (one, address) = node().await;
-    one.peers.set_roll(roll(1, &[(2, &address)]));
+    one.peers.set_allowlist(allowlist(1, &[(2, &address)]));
     let early = || PeerBody::Opinions(vec![opinion("m", true)]);
     for first in [
         early(),
@@ -278,9 +278,9 @@ async fn another_version_is_refused_by_name_and_so_is_a_strange_group() {
 #[tokio::test]
 async fn a_node_that_has_said_nothing_yet_lets_others_wait() {
     let (mut doors, addresses) = listeners(2).await;
-    let silent = start_without_door(1, settings(1, addresses[0].port));
-    let door = tokio::spawn(front_door(doors.remove(0), silent.peers.clone()));
-    let silent = replace_door(silent, door);
+    let silent = start_without_handshake_limit(1, settings(1, addresses[0].port));
+    let handshake_limit = tokio::spawn(front_handshake_limit(doors.remove(0), silent.peers.clone()));
+    let silent = replace_handshake_limit(silent, handshake_limit);
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     two.dial(&addresses[..1]);
     // Both wait equally long: the one gives up, or hears the other one say why it does.
@@ -413,7 +413,8 @@ async fn invented_keys_keep_no_member_out_and_go_when_there_are_too_many() {
         one.seen.borrow().lost.len() == 100 - 64
     })
     .await;
-    one.peers.set_roll(roll(1, &[(1, &address), (2, &addresses[0])]));
+    one.peers
+        .set_allowlist(allowlist(1, &[(1, &address), (2, &addresses[0])]));
     let two = start(2, settings(2, addresses[0].port), 7, doors.remove(0));
     two.dial(std::slice::from_ref(&address));
     wait_for("the member gets in", || one.connected_to(2)).await;

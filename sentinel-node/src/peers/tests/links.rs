@@ -124,10 +124,10 @@ async fn a_restarted_node_is_in_touch_at_once_and_one_that_stays_away_is_down() 
     let view = stacks[0].view.peers.load_full();
     assert!(view[&NodeId(3)].sdown_since.is_some());
 
-    let door = rebind(&addresses[2]).await;
-    let again = start(3, settings(3, addresses[2].port), 7, door);
+    let handshake_limit = rebind(&addresses[2]).await;
+    let again = start(3, settings(3, addresses[2].port), 7, handshake_limit);
     let members = [(1, &addresses[0]), (2, &addresses[1]), (3, &addresses[2])];
-    again.peers.set_roll(roll(3, &members));
+    again.peers.set_allowlist(allowlist(3, &members));
     again.dial(&addresses);
     wait_for("both ways again", || {
         again.connected_to(1) && stacks[0].connected_to(3)
@@ -193,8 +193,8 @@ async fn a_silent_network_is_a_lost_connection_and_heals() {
     // Only node 1 dials, by way of the proxy.
     let one = start(1, settings(1, addresses[0].port), 7, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 7, doors.remove(0));
-    one.peers.set_roll(roll(1, &members));
-    two.peers.set_roll(roll(2, &members));
+    one.peers.set_allowlist(allowlist(1, &members));
+    two.peers.set_allowlist(allowlist(2, &members));
     one.dial(std::slice::from_ref(&proxy.address));
     wait_for("connected", || one.connected_to(2) && two.connected_to(1)).await;
     // Over the accepted connection.

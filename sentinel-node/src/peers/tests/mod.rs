@@ -39,7 +39,7 @@ async fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 /// Parses one RESP array from the client port and hands the connection over, as the RESP server does.
-async fn front_door(listener: TcpListener, acceptor: Peers) {
+async fn front_handshake_limit(listener: TcpListener, acceptor: Peers) {
     while let Ok((stream, _)) = listener.accept().await {
         tokio::spawn(upgrade(stream.into(), acceptor.clone()));
     }
@@ -163,13 +163,13 @@ struct Stack {
     peers: Peers,
     view: Arc<NodeView>,
     seen: Arc<watch::Sender<Seen>>,
-    door: JoinHandle<()>,
+    handshake_limit: JoinHandle<()>,
 }
 
 impl Drop for Stack {
     fn drop(&mut self) {
         self.peers.stop();
-        self.door.abort();
+        self.handshake_limit.abort();
     }
 }
 
@@ -248,16 +248,16 @@ fn statement(n: u8, cluster_id: u64) -> Statement {
 }
 
 /// Group 7 as node `me` knows it.
-fn roll(me: u8, members: &[(u8, &HostPort)]) -> Arc<Roll> {
+fn allowlist(me: u8, members: &[(u8, &HostPort)]) -> Arc<Allowlist> {
     let entry = |(n, address): &(u8, &HostPort)| {
-        let entry = RollEntry {
+        let entry = AllowlistEntry {
             key: key(*n),
             myid: id(*n),
             address: (*address).clone(),
         };
         (NodeId((*n).into()), entry)
     };
-    Arc::new(Roll {
+    Arc::new(Allowlist {
         cluster_id: 7,
         me: NodeId(me.into()),
         members: members.iter().map(entry).collect(),
@@ -265,21 +265,21 @@ fn roll(me: u8, members: &[(u8, &HostPort)]) -> Arc<Roll> {
     })
 }
 
-/// Starts node `n`, which says that it is of group `gid`; with [`front_door`] in front.
+/// Starts node `n`, which says that it is of group `gid`; with [`front_handshake_limit`] in front.
 fn start(n: u8, settings: PeerSettings, cluster_id: u64, listener: TcpListener) -> Stack {
-    let stack = start_without_door(n, settings);
+    let stack = start_without_handshake_limit(n, settings);
     stack.peers.say(Arc::new(statement(n, cluster_id)));
-    let door = tokio::spawn(front_door(listener, stack.peers.clone()));
-    stack.door.abort();
-    replace_door(stack, door)
+    let handshake_limit = tokio::spawn(front_handshake_limit(listener, stack.peers.clone()));
+    stack.handshake_limit.abort();
+    replace_handshake_limit(stack, handshake_limit)
 }
 
-fn replace_door(mut stack: Stack, door: JoinHandle<()>) -> Stack {
-    stack.door = door;
+fn replace_handshake_limit(mut stack: Stack, handshake_limit: JoinHandle<()>) -> Stack {
+    stack.handshake_limit = handshake_limit;
     stack
 }
 
-fn start_without_door(n: u8, settings: PeerSettings) -> Stack {
+fn start_without_handshake_limit(n: u8, settings: PeerSettings) -> Stack {
     let seen = Arc::new(watch::Sender::new(Seen::default()));
     let view = Arc::new(NodeView::new(NodeId(n.into()), id(n), Arc::default()));
     let clock = Arc::new(SystemClock::start());
@@ -291,7 +291,7 @@ fn start_without_door(n: u8, settings: PeerSettings) -> Stack {
         peers,
         view,
         seen,
-        door: tokio::spawn(async {}),
+        handshake_limit: tokio::spawn(async {}),
     }
 }
 
@@ -365,10 +365,10 @@ fn opinion(master: &str, down: bool) -> Opinion {
 async fn group() -> (Vec<Stack>, Vec<HostPort>) {
     let (doors, addresses) = listeners(3).await;
     let members = [(1, &addresses[0]), (2, &addresses[1]), (3, &addresses[2])];
-    let start = |(n, door): (u8, TcpListener)| {
-        let port = door.local_addr().unwrap().port();
-        let stack = start(n, settings(n, port), 7, door);
-        stack.peers.set_roll(roll(n, &members));
+    let start = |(n, handshake_limit): (u8, TcpListener)| {
+        let port = handshake_limit.local_addr().unwrap().port();
+        let stack = start(n, settings(n, port), 7, handshake_limit);
+        stack.peers.set_allowlist(allowlist(n, &members));
         stack.dial(&addresses);
         stack
     };
