@@ -5,7 +5,7 @@
 
 use sentinel_proto::types::{HostPort, WallTime};
 
-use crate::clients::stale_reads::Sighting;
+use crate::clients::stale_reads::ServerObservation;
 use crate::commit::{Group, Phase, PlanCause, State};
 use crate::deadlines::{ANSWERING_MS, LONGEST_SILENCE_MS};
 use crate::model::instance::ReportedRole;
@@ -64,7 +64,7 @@ impl Query<'_> {
     }
 
     /// Whether the answer still waits. `seen` is the master of [`Self::group`], and `answered_probe` gives
-    /// [`Sighting::answered_probe`] for its replicas.
+    /// [`ServerObservation::answered_probe`] for its replicas.
     ///
     /// The old master is named only if the failover is held up, and a later probe shows that the master has kept its clients. The plan's
     /// phase does not show that, because `durability sync` fences before it chooses, and this sentinel may apply the choice late.
@@ -72,7 +72,7 @@ impl Query<'_> {
     pub fn waits(
         &self,
         state: &State,
-        seen: Option<Sighting<'_>>,
+        seen: Option<ServerObservation<'_>>,
         answered_probe: impl Fn(&HostPort) -> Option<MonoTime>,
         now: MonoTime,
     ) -> bool {
@@ -108,7 +108,7 @@ mod tests {
     };
     const SOON: MonoTime = MonoTime(1_010);
     const LATER: MonoTime = MonoTime(1_500);
-    const SERVING: Sighting<'_> = Sighting {
+    const SERVING: ServerObservation<'_> = ServerObservation {
         answered_probe: Some(SOON),
         is_up: true,
         role: Some(ReportedRole::Master),
@@ -143,11 +143,11 @@ mod tests {
         assert!(!ALL.waits(&state, Some(SERVING), |_| None, LATER));
         for seen in [
             None,
-            Some(Sighting {
+            Some(ServerObservation {
                 answered_probe: Some(ALL.asked),
                 ..SERVING
             }),
-            Some(Sighting {
+            Some(ServerObservation {
                 role: Some(ReportedRole::Replica),
                 ..SERVING
             }),
@@ -179,7 +179,7 @@ mod tests {
     fn a_coordinated_failover_also_needs_a_later_info() {
         let state = failing_over(PlanCause::Coordinated);
         for (no_hand_over_after, waits) in [(None, true), (Some(ALL.asked), true), (Some(SOON), false)] {
-            let seen = Sighting {
+            let seen = ServerObservation {
                 no_hand_over_after,
                 ..SERVING
             };

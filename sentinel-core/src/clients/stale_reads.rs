@@ -30,7 +30,7 @@ pub enum StaleReads {
 
 /// What this node itself sees of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sighting<'a> {
+pub struct ServerObservation<'a> {
     /// When the last probe that was answered acceptably was sent.
     pub answered_probe: Option<MonoTime>,
     /// It is connected, and not subjectively down.
@@ -47,7 +47,7 @@ pub struct Sighting<'a> {
     pub run_id: &'a str,
 }
 
-impl Sighting<'_> {
+impl ServerObservation<'_> {
     /// Whether the server at `address` is configured to replicate from another server. A parked one is not.
     #[must_use]
     pub fn follows_another(&self, address: &HostPort) -> bool {
@@ -64,7 +64,7 @@ impl StaleReads {
     pub fn may_name<'a>(
         self,
         group: &Group,
-        see: impl Fn(&HostPort) -> Option<Sighting<'a>>,
+        see: impl Fn(&HostPort) -> Option<ServerObservation<'a>>,
         now: MonoTime,
     ) -> bool {
         match self {
@@ -78,7 +78,7 @@ impl StaleReads {
 }
 
 /// The probe must have been sent a moment ago: an answer that lay in the socket while this process was stopped proves nothing.
-fn is_verified(master: Sighting<'_>, down_after_ms: u64, now: MonoTime) -> bool {
+fn is_verified(master: ServerObservation<'_>, down_after_ms: u64, now: MonoTime) -> bool {
     let recent_ms = (down_after_ms / 2).clamp(SHORTEST_MS, LONGEST_MS);
     master
         .answered_probe
@@ -89,7 +89,7 @@ fn is_verified(master: Sighting<'_>, down_after_ms: u64, now: MonoTime) -> bool 
 
 /// A server that restarts as a master, or as a replica of a dead server, only obeys its file. If that counted, the other servers'
 /// start scripts could wait for an address forever.
-fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<Sighting<'a>>) -> bool {
+fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<ServerObservation<'a>>) -> bool {
     let was_promoted = |replica: &HostPort| {
         let recorded = group
             .lineage

@@ -23,7 +23,7 @@ use crate::actors::why::WhyPort;
 use crate::changes::control::ControlError;
 use crate::clients::Context;
 use crate::config::Role;
-use crate::peers::SightPort;
+use crate::peers::ReachabilityPort;
 
 use super::access::Access;
 use super::check::{self, Surveyor};
@@ -46,7 +46,7 @@ pub struct Admin {
     /// Explains masters.
     pub why: WhyPort,
     /// Asks the sentinels.
-    pub sight: SightPort,
+    pub sight: ReachabilityPort,
     /// Asks the servers.
     pub surveyor: Arc<Surveyor>,
     /// Metrics recorded through the `metrics` crate, if a recorder is installed.

@@ -7,7 +7,7 @@ use sentinel_proto::resp::Frame;
 
 use super::context::Context;
 use crate::deadlines::CONTACT;
-use crate::views::instances::sighting;
+use crate::views::instances::observation;
 
 const POLL_EVERY: Duration = Duration::from_millis(2);
 
@@ -24,7 +24,8 @@ fn waits(context: &Context, query: Query<'_>) -> bool {
     let group = query.group(&state);
     let seen = group.and_then(|group| view.instance(&group.name, &group.address));
     let answered_probe = |replica: &_| view.instance(&group?.name, replica)?.answered_probe();
-    view.freshness.has_majority() && query.waits(&state, seen.as_deref().map(sighting), answered_probe, now)
+    view.freshness.has_majority()
+        && query.waits(&state, seen.as_deref().map(observation), answered_probe, now)
 }
 
 /// Waits, for a bounded time, until the switch is committed, or is held up while the old master serves.

@@ -548,7 +548,7 @@ impl Core {
             }
             PeerBody::Raft(request) => self.serve_raft(id, request),
             PeerBody::CheckReachability(targets) => self.serve_reachability(id, targets),
-            reply @ (PeerBody::RaftReply(_) | PeerBody::Sight(_) | PeerBody::Refused(_)) => {
+            reply @ (PeerBody::RaftReply(_) | PeerBody::Reachability(_) | PeerBody::Refused(_)) => {
                 if let Some(waiting) = self.pending.remove(&id) {
                     let _ = waiting.send(reply);
                 }
@@ -656,10 +656,9 @@ impl Core {
             return;
         }
         let shared = Arc::clone(&self.shared);
-        self.answer(
-            id,
-            || async move { PeerBody::Sight(look(&shared, &targets).await) },
-        );
+        self.answer(id, || async move {
+            PeerBody::Reachability(look(&shared, &targets).await)
+        });
     }
 
     /// In a task of its own, unless too many are under way.

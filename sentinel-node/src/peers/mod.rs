@@ -50,7 +50,7 @@ pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};
 pub use ports::{LineIs, PeerConnected, PeerPorts, RaftService};
-pub use reachability::SightPort;
+pub use reachability::ReachabilityPort;
 pub use service::Peers;
 pub use settings::{PeerSecret, PeerSettings, PeerTiming};
 pub use transport::PeerTransport;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
-use sentinel_proto::peer::{PeerBody, SIGHT_SINCE, Seen, Sight, Targets};
+use sentinel_proto::peer::{PeerBody, REACHABILITY_SINCE, Reachability, Seen, Targets};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId};
 
 use super::service::{Peers, Shared};
@@ -12,12 +12,13 @@ use super::service::{Peers, Shared};
 use crate::deadlines::{CONNECT, STEP};
 
 /// The answers of all members that gave one in time, this node included.
-pub type SightPort = Arc<dyn Fn(Targets) -> BoxFuture<'static, BTreeMap<NodeId, Sight>> + Send + Sync>;
+pub type ReachabilityPort =
+    Arc<dyn Fn(Targets) -> BoxFuture<'static, BTreeMap<NodeId, Reachability>> + Send + Sync>;
 
 impl Peers {
     /// What the admin server asks the members with.
     #[must_use]
-    pub fn sight_port(&self) -> SightPort {
+    pub fn reachability_port(&self) -> ReachabilityPort {
         let shared = Arc::clone(&self.shared);
         Arc::new(move |targets| {
             let shared = Arc::clone(&shared);
@@ -33,21 +34,21 @@ impl Peers {
     }
 }
 
-async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId, Sight)> {
+async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId, Reachability)> {
     if node == shared.view.node() {
         return Some((node, look(shared, &targets).await));
     }
     let link = shared
         .route_to(node)
-        .filter(|link| link.answers() && link.version >= SIGHT_SINCE)?;
+        .filter(|link| link.answers() && link.version >= REACHABILITY_SINCE)?;
     match link.request(PeerBody::CheckReachability(targets), STEP).await {
-        Ok(PeerBody::Sight(sight)) => Some((node, sight)),
+        Ok(PeerBody::Reachability(sight)) => Some((node, sight)),
         Ok(_) | Err(_) => None,
     }
 }
 
 /// What this node sees. Only addresses of the log are connected to, never one that the asker names.
-pub(super) async fn look(shared: &Shared, targets: &Targets) -> Sight {
+pub(super) async fn look(shared: &Shared, targets: &Targets) -> Reachability {
     let seen = match targets {
         Targets::Servers(master) => servers(shared, master),
         Targets::Sentinels => {
@@ -59,7 +60,7 @@ pub(super) async fn look(shared: &Shared, targets: &Targets) -> Sight {
             join_all(others.map(|(_, member)| knock(shared, &member.address))).await
         }
     };
-    Sight {
+    Reachability {
         at: shared.clock.wall(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         seen,

@@ -15,7 +15,7 @@ use crate::admin;
 use crate::clients::{self, Bound, Context};
 use crate::config::{Config, os_text};
 use crate::net::outgoing::Outgoing;
-use crate::peers::SightPort;
+use crate::peers::ReachabilityPort;
 use crate::tls::Tls;
 
 /// Open listeners: bound before anything is written to disk, so that a second process on the same port changes nothing.
@@ -94,7 +94,7 @@ impl Listeners {
         context: &Arc<Context>,
         config: &Config,
         recorded: Option<PrometheusHandle>,
-        (why, sight): (WhyPort, SightPort),
+        (why, sight): (WhyPort, ReachabilityPort),
         outgoing: Outgoing,
     ) {
         clients::serve(context, self.clients);

@@ -126,7 +126,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let shared = (&clock, &stop);
     let snapshot = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, rewrites, snapshot, control, &peers, shared, clients);
-    let asked = (actors.explain(&context.view), peers.sight_port());
+    let asked = (actors.explain(&context.view), peers.reachability_port());
     listeners.serve(&context, &config, counters::install(), asked, outgoing.clone());
     say_ready();
     let rewriter = context.settings.rewriter.clone();

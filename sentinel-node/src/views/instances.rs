@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use sentinel_core::clients::stale_reads::Sighting;
+use sentinel_core::clients::stale_reads::ServerObservation;
 use sentinel_core::commit::{Group, Phase, State};
 use sentinel_core::decide::groups::Reconf;
 use sentinel_core::time::MonoTime;
@@ -60,7 +60,7 @@ pub(crate) fn may_name(
         .servers()
         .filter_map(|server| Some((server, view.instance(&group.name, server)?)))
         .collect();
-    let see = |server: &HostPort| instances.get(server).map(|instance| sighting(instance));
+    let see = |server: &HostPort| instances.get(server).map(|instance| observation(instance));
     // Until failover is enabled, the address comes from a file that may be out of date.
     let is_outdated = !is_enabled
         && see(&group.address).is_some_and(|master| {
@@ -74,8 +74,8 @@ pub(crate) fn may_name(
     !is_outdated && (is_fresh || state.is_unjoined() || rule.may_name(group, see, now()))
 }
 
-pub(crate) fn sighting(view: &InstanceView) -> Sighting<'_> {
-    Sighting {
+pub(crate) fn observation(view: &InstanceView) -> ServerObservation<'_> {
+    ServerObservation {
         answered_probe: view.answered_probe(),
         is_up: view.connected && view.sdown_since.is_none(),
         role: view.has_current_snapshot.then_some(view.role),

@@ -17,7 +17,7 @@ use crate::types::{HostPort, MasterName, NodeId, PublicKey};
 mod reachability;
 mod statement;
 
-pub use reachability::{SIGHT_SINCE, Seen, Sight, Targets};
+pub use reachability::{REACHABILITY_SINCE, Reachability, Seen, Targets};
 pub use statement::{
     GroupStatement, JoinAnswer, JoinRefusal, KnownCluster, Left, LeftBecause, NameStatement, Statement,
 };
@@ -186,7 +186,7 @@ pub enum PeerBody {
     /// A member asks what the other one sees.
     CheckReachability(Targets),
     /// The answer.
-    Sight(Sight),
+    Reachability(Reachability),
     /// In place of opinions that have not changed.
     Digest(Digest),
     /// Sent with each ping.

@@ -6,7 +6,7 @@ use crate::evidence::EvidenceClass;
 use crate::types::{HostPort, MasterName, WallTime};
 
 /// Who says an earlier [`super::LOG_VERSION`] cannot read the question, and would close the connection.
-pub const SIGHT_SINCE: u32 = 4;
+pub const REACHABILITY_SINCE: u32 = 4;
 
 /// What is to be looked at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub enum Targets {
 
 /// The answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sight {
+pub struct Reachability {
     /// The speaker's clock.
     pub at: WallTime,
     /// Version of its program.

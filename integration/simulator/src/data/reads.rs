@@ -1,6 +1,6 @@
 //! What a node answers to clients, as `sentinel-node/src/views` has it.
 
-use sentinel_core::clients::stale_reads::{Sighting, StaleReads};
+use sentinel_core::clients::stale_reads::{ServerObservation, StaleReads};
 use sentinel_core::observe::monitor::MonitorCore;
 use sentinel_core::time::MonoTime;
 
@@ -30,7 +30,7 @@ impl World {
         );
         let is_fresh = |until| now < until || self.is_out(DataMutant::FreshWithoutTime);
         let see = |server: &_| {
-            Some(sighting(
+            Some(observation(
                 &memory.watches.get(&self.servers.instance_at(server)?)?.core,
             ))
         };
@@ -46,9 +46,9 @@ impl World {
     }
 }
 
-fn sighting(monitor: &MonitorCore) -> Sighting<'_> {
+fn observation(monitor: &MonitorCore) -> ServerObservation<'_> {
     let facts = monitor.facts();
-    Sighting {
+    ServerObservation {
         answered_probe: monitor.answered_probe(),
         is_up: facts.connected && facts.sdown_since.is_none(),
         role: facts.role().filter(|_| facts.has_current_snapshot),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sentinel_proto::EvidenceClass;
-use sentinel_proto::peer::{Seen, Sight};
+use sentinel_proto::peer::{Reachability, Seen};
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::servers::CLOCK_OFF_MS;
@@ -15,9 +15,9 @@ pub struct Observer {
     /// What it announces.
     pub address: HostPort,
     /// The servers of the group, as it sees them.
-    pub servers: Option<Sight>,
+    pub servers: Option<Reachability>,
     /// The other members, as it reaches them.
-    pub sentinels: Option<Sight>,
+    pub sentinels: Option<Reachability>,
 }
 
 /// `surveyed`: what the servers told this node; `now`: when the answers were there.
@@ -130,9 +130,9 @@ mod tests {
     use super::*;
     use crate::fixture::at;
 
-    fn sight(port: u16, class: EvidenceClass) -> Option<Sight> {
+    fn sight(port: u16, class: EvidenceClass) -> Option<Reachability> {
         let sdown_ms = (class != EvidenceClass::Alive).then_some(5);
-        Some(Sight {
+        Some(Reachability {
             at: WallTime(1),
             version: "1".to_owned(),
             seen: vec![Seen {
