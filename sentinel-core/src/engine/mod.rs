@@ -27,16 +27,16 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 use crate::commit::State;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::digests::Refresh;
-use crate::decide::groups::position_batch::Gathered;
+use crate::decide::groups::position_batch::PositionBatch;
 use crate::decide::groups::probe_level::ProbeLevels;
 use crate::decide::groups::proposal::{Proposer, Proposing};
-use crate::decide::groups::schedule::Agenda;
+use crate::decide::groups::schedule::Schedule;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Unreachable;
 use crate::decide::groups::{GroupObservations, GroupsEffect, GroupsInput, Times};
 use crate::decide::quorum::{heard, next_to_forget};
 use crate::model::instance::{InstanceFacts, Progress};
-use crate::observe::monitor::{CROWD, Conditions, Periods};
+use crate::observe::monitor::{Conditions, MANY_GROUPS, Periods};
 use crate::observe::repair_delay::Presence;
 use crate::operation::FailoverRequest;
 use crate::operators::Explanation;
@@ -74,8 +74,8 @@ impl Engine {
             armed: BTreeSet::new(),
             awaited: BTreeMap::new(),
             refresh: Refresh::default(),
-            gathered: Gathered::default(),
-            agenda: Agenda::default(),
+            position_batch: PositionBatch::default(),
+            schedule: Schedule::default(),
             unreachable: Unreachable::default(),
         };
         let mut engine = Self {
@@ -83,7 +83,7 @@ impl Engine {
             reconciler: Reconciler::default(),
         };
         for name in engine.adopt(state, now) {
-            engine.core.agenda.evaluated_at(&name, Some(now), now);
+            engine.core.schedule.evaluated_at(&name, Some(now), now);
         }
         engine
     }
@@ -112,8 +112,8 @@ impl Engine {
         Conditions {
             periods,
             in_tilt: self.core.tilt.is_on(),
-            is_sparing: is_overloaded || is_starting,
-            is_crowded: all > CROWD,
+            is_throttled: is_overloaded || is_starting,
+            has_many_groups: all > MANY_GROUPS,
             many_are_unreachable: self.core.unreachable.are_many(),
         }
     }
@@ -150,7 +150,7 @@ impl Engine {
         if now >= self.core.refresh.due {
             self.core.unreachable.count(&self.core.groups);
             self.core.refresh(now, &mut changed, effects);
-            self.core.gathered.send(effects);
+            self.core.position_batch.send(effects);
         }
         if !changed.is_empty() {
             effects.push(GroupsEffect::Broadcast(changed));
@@ -163,7 +163,7 @@ impl Engine {
     pub fn poll_timeout(&self, now: MonoTime) -> MonoTime {
         let next = self
             .core
-            .agenda
+            .schedule
             .next()
             .into_iter()
             .chain(self.core.tilt.until())
@@ -241,7 +241,7 @@ impl Engine {
                 self.core.times = times;
                 Touched::None
             }
-            GroupsInput::Timer => Touched::Some(self.core.agenda.due(now)),
+            GroupsInput::Timer => Touched::Some(self.core.schedule.due(now)),
         }
     }
 
@@ -305,8 +305,8 @@ impl Engine {
                 .get(&name)
                 .is_some_and(|g| g.address == facts.address)
         };
-        if observations.chronicle.awaits_write(now) && is_master() {
-            observations.chronicle.look_for_write(&facts, wall);
+        if observations.timeline.awaits_write(now) && is_master() {
+            observations.timeline.look_for_write(&facts, wall);
         }
         self.core
             .unreachable
@@ -339,8 +339,8 @@ impl Engine {
                 .get(&name)
                 .is_some_and(|g| g.address == *address)
         };
-        if observations.chronicle.awaits_write(now) && is_master() {
-            observations.chronicle.look_for_write(facts, wall);
+        if observations.timeline.awaits_write(now) && is_master() {
+            observations.timeline.look_for_write(facts, wall);
         }
         (observations.is_attended() || !self.reconciler.is_at_rest(&name)).then_some(name)
     }
@@ -360,7 +360,7 @@ impl Engine {
                 .zip(self.core.state.groups.get(name))
             {
                 observations
-                    .chronicle
+                    .timeline
                     .follow(group, observations.instances.get(&group.address), (now, wall));
             }
         }
@@ -419,7 +419,7 @@ impl Engine {
     ) {
         let Some(group) = self.core.state.groups.get(name).cloned() else {
             self.core.probe_levels.keep(|other| other != name);
-            return self.core.agenda.forget(name);
+            return self.core.schedule.forget(name);
         };
         self.core.judge(&group, now, wall, changed, effects);
         let wake = self
@@ -432,7 +432,7 @@ impl Engine {
                 .next_look(leads, self.reconciler.is_at_rest(name), now)
                 .into_iter()
                 .chain(forgotten);
-            self.core.agenda.evaluated_at(name, next.chain(wake).min(), now);
+            self.core.schedule.evaluated_at(name, next.chain(wake).min(), now);
         }
     }
 }

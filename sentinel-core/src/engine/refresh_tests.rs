@@ -146,7 +146,7 @@ fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled(
         let core = Engine::new(NODES[0], Arc::new(state.clone()), MonoTime(1));
         core.conditions(crate::observe::monitor::Periods::default(), is_overloaded)
     };
-    assert!(conditions(&state, true).is_sparing && !conditions(&state, false).is_crowded);
+    assert!(conditions(&state, true).is_throttled && !conditions(&state, false).has_many_groups);
     for n in 10..510 {
         let monitor = Command::Monitor {
             master: name(n),
@@ -156,11 +156,11 @@ fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled(
         };
         let _ = apply(&mut state, n, &monitor);
     }
-    for (enabled, is_sparing) in [(440, true), (460, false)] {
+    for (enabled, is_throttled) in [(440, true), (460, false)] {
         Arc::make_mut(&mut state.membership).enabled = (10..10 + enabled).map(name).collect();
         let conditions = conditions(&state, false);
-        assert!(conditions.is_crowded);
-        assert_eq!(conditions.is_sparing, is_sparing, "{enabled}");
-        assert_eq!(conditions.says_hellos_everywhere(), !is_sparing);
+        assert!(conditions.has_many_groups);
+        assert_eq!(conditions.is_throttled, is_throttled, "{enabled}");
+        assert_eq!(conditions.says_hellos_everywhere(), !is_throttled);
     }
 }

@@ -399,8 +399,8 @@ impl MembershipCore {
 
     /// Whether anything but routine hellos and entries has arrived since [`Self::rest`].
     #[must_use]
-    pub fn is_stirred(&self) -> bool {
-        self.pace.is_stirred
+    pub fn has_input(&self) -> bool {
+        self.pace.has_input
     }
 
     /// Whether [`Input::Hellos`] can replace the next tick.

@@ -24,8 +24,8 @@ const BURST_MS: u64 = 10;
 /// The milliseconds from the end of one tick to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rest {
-    /// If [`super::MembershipCore::is_stirred`].
-    pub stirred_ms: u64,
+    /// If [`super::MembershipCore::has_input`].
+    pub busy_ms: u64,
     /// Otherwise. It is never shorter.
     pub quiet_ms: u64,
 }
@@ -38,20 +38,20 @@ pub fn rest_after_status_ms(took_ms: u64) -> u64 {
 
 #[derive(Debug)]
 pub(super) struct Pace {
-    pub(super) is_stirred: bool,
+    pub(super) has_input: bool,
     spare_ticks: u8,
 }
 
 impl Pace {
     pub(super) fn new() -> Self {
         Self {
-            is_stirred: true,
+            has_input: true,
             spare_ticks: 0,
         }
     }
 
     pub(super) fn is_resting(&self) -> bool {
-        !self.is_stirred && self.spare_ticks > 0
+        !self.has_input && self.spare_ticks > 0
     }
 
     pub(super) fn rest_after_input_ms(&self) -> Option<u64> {
@@ -60,7 +60,7 @@ impl Pace {
 
     /// Notes whether an input, which `known` does not reflect yet, needs a full tick.
     pub(super) fn note(&mut self, known: &Knowledge, input: &Input) {
-        self.is_stirred |= match input {
+        self.has_input |= match input {
             Input::Raft(raft) => outline(raft) != outline(&known.raft),
             Input::Measured(measured) => {
                 Infrastructure::of(measured).stalled != Infrastructure::of(&known.measured).stalled
@@ -83,18 +83,18 @@ impl Pace {
             true => (names.saturating_mul(2), LONGEST_REST_MS),
             false => (names / 2, LONGEST_FORMING_REST_MS),
         };
-        let stirred_ms = rest_after_status_ms(took_ms)
+        let busy_ms = rest_after_status_ms(took_ms)
             .max(by_names_ms)
             .clamp(TICK_MS, longest_ms);
-        let quiet_ms = match !std::mem::take(&mut self.is_stirred) && is_enabled && !has_timers {
-            true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(stirred_ms),
-            false => stirred_ms,
+        let quiet_ms = match !std::mem::take(&mut self.has_input) && is_enabled && !has_timers {
+            true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(busy_ms),
+            false => busy_ms,
         };
-        self.spare_ticks = match quiet_ms > stirred_ms {
+        self.spare_ticks = match quiet_ms > busy_ms {
             true => self.spare_ticks.checked_sub(1).unwrap_or(SPARE_TICKS),
             false => 0,
         };
-        Rest { stirred_ms, quiet_ms }
+        Rest { busy_ms, quiet_ms }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::Hold;
 use crate::decide::groups::candidates::Occasion;
-use crate::decide::quorum::open::{self, Council, REPORT_PATIENCE_MS};
+use crate::decide::quorum::open::{self, REPORT_PATIENCE_MS, Sentinels};
 use crate::model::durability::Blocker;
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
 use crate::observe::delegation::{counts, watches_here};
@@ -242,7 +242,7 @@ impl GroupsCore {
                 .and_then(|(_, listing)| listing.misnamed.clone());
             return Some(misnamed.map_or(Obstacle::NoReplica, Obstacle::MisnamedReplicas));
         }
-        let council = Council {
+        let sentinels = Sentinels {
             state: &self.state,
             me: self.me,
             watches: watches_here(&self.state, self.me, name),
@@ -256,7 +256,7 @@ impl GroupsCore {
             .clone()
             .filter(|_| observations.odown.since().is_some());
         let odown_since = subject.odown.since().unwrap_or(now);
-        let asked = || open::decide(group, subject, &council, odown_since, (now, wall)).err();
+        let asked = || open::decide(group, subject, &sentinels, odown_since, (now, wall)).err();
         Some(match said.or_else(asked)? {
             Hold::Unproven(blocker)
                 if crate::decide::quorum::sync::all_answer(

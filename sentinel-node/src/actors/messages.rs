@@ -32,10 +32,10 @@ pub struct Assign {
 #[rtype(result = "()")]
 pub struct ShowFlag(pub Option<Reconf>);
 
-/// From the supervisor: do nothing for so long, see [`sentinel_core::observe::monitor::hush_ms`].
+/// From the supervisor: do nothing for so long, see [`sentinel_core::observe::monitor::probe_pause_ms`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct Hush(pub std::time::Duration);
+pub struct PauseProbes(pub std::time::Duration);
 
 /// From the supervisor: publish this hello on the instance.
 #[derive(Debug, Clone, Message)]

@@ -17,7 +17,7 @@ use sentinel_core::observe::monitor::{Listing, MonitorCore, MonitorEffect, Monit
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
-use super::messages::{Assign, EventSink, Hush, Observed, SayHello, ShowFlag, Stop, ToQuorum};
+use super::messages::{Assign, EventSink, Observed, PauseProbes, SayHello, ShowFlag, Stop, ToQuorum};
 use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::dns::Resolver;
@@ -322,10 +322,10 @@ impl Handler<Assign> for Monitor {
     }
 }
 
-impl Handler<Hush> for Monitor {
+impl Handler<PauseProbes> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, Hush(time): Hush, ctx: &mut Context<Self>) {
+    fn handle(&mut self, PauseProbes(time): PauseProbes, ctx: &mut Context<Self>) {
         ctx.wait(tokio::time::sleep(time).into_actor(self));
     }
 }

@@ -304,7 +304,7 @@ impl Quorum {
                 hold: observations.hold.as_ref().map(ToString::to_string),
                 executing: observations.executing(),
                 opinions: observations.opinions.clone(),
-                chronicle: observations.chronicle.clone(),
+                timeline: observations.timeline.clone(),
                 unrelated: observations.unrelated().cloned().collect(),
             });
             let is_new = || known.get(name).is_none_or(|cell| cell.load().hold != view.hold);

@@ -18,7 +18,7 @@ use sentinel_core::commit::{Group, Plan, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::delegation::{watchers_differ, watches_here};
 use sentinel_core::observe::monitor::{
-    Assignment, Conditions, MonitorCore, MonitorInput, ProbeLevel, hush_ms,
+    Assignment, Conditions, MonitorCore, MonitorInput, ProbeLevel, probe_pause_ms,
 };
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::info::ReportedRole;
@@ -27,7 +27,8 @@ use tokio::runtime::Handle;
 
 use super::hellos::{HelloServer, listens_on, publishes_on};
 use super::messages::{
-    Assign, Hush, LinkChanged, Observed, SayHello, ShowFlag, StateApplied, Stop, ToQuorum, ToSupervisor,
+    Assign, LinkChanged, Observed, PauseProbes, SayHello, ShowFlag, StateApplied, Stop, ToQuorum,
+    ToSupervisor,
 };
 use super::monitor::{Monitor, MonitorPorts, instance_view};
 use crate::clock::SharedClock;
@@ -127,7 +128,7 @@ impl Supervisor {
         };
         let mut topology = false;
         for group in &changed {
-            self.hush(group, &before);
+            self.pause_probes(group, &before);
             topology |= self.reconcile(group);
         }
         let (was, is) = (&before.membership.enabled, &state.membership.enabled);
@@ -186,12 +187,12 @@ impl Supervisor {
     }
 
     /// Once for each planned failover.
-    fn hush(&self, group: &Group, before: &State) {
+    fn pause_probes(&self, group: &Group, before: &State) {
         let holds = |group: &Group| group.plan.as_deref().is_some_and(Plan::holds_writes_back);
         if holds(group) && !before.groups.get(&group.name).is_some_and(|group| holds(group)) {
-            let time = Duration::from_millis(hush_ms(group.options.down_after_ms));
+            let time = Duration::from_millis(probe_pause_ms(group.options.down_after_ms));
             self.children_of(&group.name)
-                .for_each(|(_, child)| deliver(&child.monitor, Hush(time)));
+                .for_each(|(_, child)| deliver(&child.monitor, PauseProbes(time)));
         }
     }
 

@@ -134,7 +134,7 @@ fn a_monitor_that_was_hushed_goes_on_connecting() {
         let next = || tokio::time::timeout(Duration::from_secs(10), server.accept());
         assert!(next().await.is_ok());
         for child in supervisor.children.values() {
-            deliver(&child.monitor, Hush(Duration::from_millis(1)));
+            deliver(&child.monitor, PauseProbes(Duration::from_millis(1)));
         }
         for round in 1..4 {
             assert!(next().await.is_ok(), "not tried again after {round} connections");

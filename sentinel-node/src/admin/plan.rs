@@ -1,12 +1,12 @@
 //! Plans of the replicated state as JSON.
 
 use sentinel_core::commit::{ClosedPlan, Phase, Plan, PlanCause, State};
-use sentinel_core::decide::groups::Chronicle;
+use sentinel_core::decide::groups::Timeline;
 
 use super::model;
 
 /// An open or finished plan.
-pub(super) fn plan(plan: &Plan, state: &State, seen: &Chronicle) -> model::Plan {
+pub(super) fn plan(plan: &Plan, state: &State, seen: &Timeline) -> model::Plan {
     let mut steps: Vec<_> = plan
         .timeline
         .iter()
@@ -66,7 +66,7 @@ pub(super) fn plan(plan: &Plan, state: &State, seen: &Chronicle) -> model::Plan 
 }
 
 /// A finished plan.
-pub(super) fn closed(closed: &ClosedPlan, state: &State, seen: &Chronicle) -> model::ClosedPlan {
+pub(super) fn closed(closed: &ClosedPlan, state: &State, seen: &Timeline) -> model::ClosedPlan {
     model::ClosedPlan {
         plan: plan(&closed.plan, state, seen),
         outcome: closed.outcome.name().to_owned(),

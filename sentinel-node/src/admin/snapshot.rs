@@ -194,12 +194,12 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
         plan: group
             .plan
             .as_deref()
-            .map(|open| plan::plan(open, &reader.state, &observations.chronicle)),
+            .map(|open| plan::plan(open, &reader.state, &observations.timeline)),
         history: group
             .history
             .iter()
             .rev()
-            .map(|closed| plan::closed(closed, &reader.state, &observations.chronicle))
+            .map(|closed| plan::closed(closed, &reader.state, &observations.timeline))
             .collect(),
     })
 }

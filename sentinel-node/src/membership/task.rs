@@ -167,7 +167,7 @@ impl Task {
         // When the next tick would be due, were it not quiet.
         let mut put_off: Option<MonoTime> = None;
         loop {
-            if let Some(due) = put_off.take_if(|_| self.core.is_stirred()) {
+            if let Some(due) = put_off.take_if(|_| self.core.has_input()) {
                 tick.reset_after(Duration::from_millis(due.ms_since(self.parts.clock.mono())));
             }
             let rest_ms = self.rests_until.ms_since(self.parts.clock.mono());
@@ -202,7 +202,7 @@ impl Task {
                     self.on_tick();
                     let ended = self.parts.clock.mono();
                     let rest = self.core.rest(ended.ms_since(began));
-                    put_off = (rest.quiet_ms > TICK_MS).then(|| ended.plus(rest.stirred_ms));
+                    put_off = (rest.quiet_ms > TICK_MS).then(|| ended.plus(rest.busy_ms));
                     if put_off.is_some() {
                         tick.reset_after(Duration::from_millis(rest.quiet_ms));
                     }

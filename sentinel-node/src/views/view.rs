@@ -20,7 +20,7 @@ use arc_swap::ArcSwap;
 use sentinel_core::clients::scripts::ScriptJob;
 use sentinel_core::commit::State;
 use sentinel_core::decide::groups::Reconf;
-use sentinel_core::decide::groups::{Chronicle, Executing};
+use sentinel_core::decide::groups::{Executing, Timeline};
 use sentinel_core::membership::ClusterSnapshot;
 pub use sentinel_core::model::instance::ReportedRole;
 use sentinel_core::observe::odown::Opinions;
@@ -357,7 +357,7 @@ pub struct GroupView {
     /// Last opinion of each sentinel, this one included, with the time it arrived.
     pub opinions: Opinions,
     /// What this node saw of the failovers.
-    pub chronicle: Chronicle,
+    pub timeline: Timeline,
     /// The servers that data rule 5 has found to be unrelated.
     pub unrelated: Vec<HostPort>,
 }

@@ -2,9 +2,9 @@
 
 use crate::commit::State;
 use crate::decide::groups::digests::Refresh;
-use crate::decide::groups::position_batch::Gathered;
+use crate::decide::groups::position_batch::PositionBatch;
 use crate::decide::groups::probe_level::ProbeLevels;
-use crate::decide::groups::schedule::Agenda;
+use crate::decide::groups::schedule::Schedule;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Unreachable;
 use crate::decide::groups::{GroupObservations, Times};
@@ -36,8 +36,8 @@ pub struct GroupsCore {
     /// Groups whose proposals were applied at an index that this core has not seen yet.
     pub(crate) awaited: BTreeMap<u64, Vec<MasterName>>,
     pub(crate) refresh: Refresh,
-    pub(crate) gathered: Gathered,
-    pub(crate) agenda: Agenda,
+    pub(crate) position_batch: PositionBatch,
+    pub(crate) schedule: Schedule,
     pub(crate) unreachable: Unreachable,
 }
 

@@ -25,5 +25,5 @@ pub use delay::Hold;
 pub use observations::GroupObservations;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;
-pub use timeline::Chronicle;
+pub use timeline::Timeline;
 pub use types::{Executing, GroupsEffect, GroupsInput, Reconf, Times};

@@ -10,7 +10,7 @@ use super::odown_state::OdownState;
 use super::probe_level::Probing;
 use super::proposal::Proposing;
 use super::published::PublishedEvents;
-use super::{Chronicle, Executing, HeldClock, Hold};
+use super::{Executing, HeldClock, Hold, Timeline};
 use crate::commit::Group;
 use crate::decide::data::RedisSentinel;
 use crate::model::instance::Instances;
@@ -57,7 +57,7 @@ pub struct GroupObservations {
     pub(crate) published: PublishedEvents,
     pub(crate) own_plan: OwnPlan,
     /// What this node saw of recent failovers.
-    pub chronicle: Chronicle,
+    pub timeline: Timeline,
 }
 
 /// Whether this node must form its opinion of the master again.

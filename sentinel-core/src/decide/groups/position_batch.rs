@@ -7,9 +7,9 @@ use crate::commit::{Command, MAX_POSITIONS, Positions};
 
 /// See the module's description.
 #[derive(Debug, Default)]
-pub(crate) struct Gathered(Vec<Positions>);
+pub(crate) struct PositionBatch(Vec<Positions>);
 
-impl Gathered {
+impl PositionBatch {
     /// In the place of what was gathered of that group before.
     pub(crate) fn add(&mut self, positions: Positions, effects: &mut Vec<GroupsEffect>) {
         self.0.retain(|other| other.master != positions.master);
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn each_group_is_named_once_in_entries_that_the_log_takes() {
-        let (mut gathered, mut effects) = (Gathered::default(), Vec::new());
+        let (mut position_batch, mut effects) = (PositionBatch::default(), Vec::new());
         for number in [0, 0].into_iter().chain(0..=MAX_POSITIONS) {
             let positions = Positions {
                 master: MasterName::new(format!("m{number}")).unwrap(),
@@ -44,10 +44,10 @@ mod tests {
                 seen: WallTime(1),
                 servers: Vec::new(),
             };
-            gathered.add(positions, &mut effects);
+            position_batch.add(positions, &mut effects);
         }
-        gathered.send(&mut effects);
-        gathered.send(&mut effects);
+        position_batch.send(&mut effects);
+        position_batch.send(&mut effects);
         let size = |effect: &GroupsEffect| match effect {
             GroupsEffect::Note(command @ Command::RecordPositions { groups }) => {
                 limits::check(command).map(|()| groups.len())

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::types::MasterName;
 
-use crate::observe::monitor::CROWD;
+use crate::observe::monitor::MANY_GROUPS;
 use crate::time::{MonoTime, spread};
 
 /// Without any news a group is looked at this often, in milliseconds. Whatever is due before that asks for it.
@@ -26,12 +26,12 @@ const GRID_MS: u64 = 200;
 
 /// At most one time for each group.
 #[derive(Debug, Default)]
-pub(crate) struct Agenda {
+pub(crate) struct Schedule {
     due: BTreeSet<(MonoTime, MasterName)>,
     by_name: BTreeMap<MasterName, MonoTime>,
 }
 
-impl Agenda {
+impl Schedule {
     /// The group was looked at: next at `at`, if that is before its turn comes anyway.
     pub(crate) fn evaluated_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
         let between = |(least, most): (u64, u64)| {
@@ -41,7 +41,7 @@ impl Agenda {
         let on_grid = |at: MonoTime| MonoTime((at.0 / GRID_MS).saturating_mul(GRID_MS));
         let turn = match self.by_name.len() {
             count if count > THRONG => on_grid(between(THRONG_CALM_MS)),
-            count if count > CROWD => on_grid(about(CROWD_CALM_MS)),
+            count if count > MANY_GROUPS => on_grid(about(CROWD_CALM_MS)),
             _ => about(CALM_MS),
         };
         let at = at.map_or(turn, |at| at.min(turn));
@@ -84,19 +84,19 @@ mod tests {
     #[test]
     fn each_group_is_due_once_at_its_latest_time() {
         let [a, b, c] = ["a", "b", "c"].map(|name| MasterName::new(name).unwrap());
-        let (mut agenda, now) = (Agenda::default(), MonoTime(0));
-        agenda.evaluated_at(&a, Some(MonoTime(5)), now);
-        agenda.evaluated_at(&b, Some(MonoTime(3)), now);
-        agenda.evaluated_at(&c, Some(MonoTime(4)), now);
-        agenda.evaluated_at(&b, Some(MonoTime(7)), now);
-        agenda.forget(&c);
-        assert_eq!(agenda.next(), Some(MonoTime(5)));
-        assert_eq!(agenda.due(MonoTime(4)), []);
-        assert_eq!(agenda.due(MonoTime(6)), std::slice::from_ref(&a));
-        agenda.evaluated_at(&a, None, MonoTime(6));
-        assert_eq!(agenda.due(MonoTime(7)), std::slice::from_ref(&b));
-        agenda.evaluated_at(&b, None, MonoTime(7));
-        let turn = agenda.next().unwrap();
+        let (mut schedule, now) = (Schedule::default(), MonoTime(0));
+        schedule.evaluated_at(&a, Some(MonoTime(5)), now);
+        schedule.evaluated_at(&b, Some(MonoTime(3)), now);
+        schedule.evaluated_at(&c, Some(MonoTime(4)), now);
+        schedule.evaluated_at(&b, Some(MonoTime(7)), now);
+        schedule.forget(&c);
+        assert_eq!(schedule.next(), Some(MonoTime(5)));
+        assert_eq!(schedule.due(MonoTime(4)), []);
+        assert_eq!(schedule.due(MonoTime(6)), std::slice::from_ref(&a));
+        schedule.evaluated_at(&a, None, MonoTime(6));
+        assert_eq!(schedule.due(MonoTime(7)), std::slice::from_ref(&b));
+        schedule.evaluated_at(&b, None, MonoTime(7));
+        let turn = schedule.next().unwrap();
         let soonest = 6 + CALM_MS - CALM_MS / SPREAD;
         assert!(
             (MonoTime(soonest)..=MonoTime(7 + CALM_MS)).contains(&turn),
@@ -107,16 +107,16 @@ mod tests {
     #[test]
     fn the_more_groups_there_are_the_longer_a_calm_one_waits() {
         for (count, calm_ms) in [
-            (CROWD, CALM_MS),
+            (MANY_GROUPS, CALM_MS),
             (THRONG, CROWD_CALM_MS),
             (THRONG + 1, THRONG_CALM_MS.1),
         ] {
-            let mut agenda = Agenda::default();
+            let mut schedule = Schedule::default();
             for number in (0..count).chain(0..count) {
-                agenda.evaluated_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
+                schedule.evaluated_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
             }
-            assert!(agenda.next() > Some(MonoTime(calm_ms / 2)), "{count}");
-            assert_eq!(agenda.due(MonoTime(calm_ms)).len(), count);
+            assert!(schedule.next() > Some(MonoTime(calm_ms / 2)), "{count}");
+            assert_eq!(schedule.due(MonoTime(calm_ms)).len(), count);
         }
     }
 }

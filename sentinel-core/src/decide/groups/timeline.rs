@@ -25,9 +25,9 @@ struct Observed {
 
 /// Of the failovers that the log remembers, those that this node saw open.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Chronicle(Vec<Observed>);
+pub struct Timeline(Vec<Observed>);
 
-impl Chronicle {
+impl Timeline {
     /// The steps of that failover, by their names in the admin API.
     pub fn steps(&self, failover_epoch: u64) -> impl Iterator<Item = (&'static str, WallTime)> {
         let of_it = self

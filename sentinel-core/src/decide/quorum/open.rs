@@ -61,7 +61,7 @@ pub(crate) fn consider(
     if !leads || tilt || observations.proposing.busy(now).is_some() {
         return;
     }
-    let council = Council {
+    let sentinels = Sentinels {
         state: &core.state,
         me: core.me,
         watches: watches_here(&core.state, core.me, name),
@@ -69,7 +69,8 @@ pub(crate) fn consider(
         presence: core.presence,
         round_trip_ms: core.infrastructure.round_trip_ms,
     };
-    let (failover_leader, selection) = match decide(group, observations, &council, odown_since, (now, wall)) {
+    let (failover_leader, selection) = match decide(group, observations, &sentinels, odown_since, (now, wall))
+    {
         Ok(decision) => decision,
         Err(hold) => {
             announce(&hold, observations, group, effects);
@@ -268,7 +269,7 @@ const NOTICED_MS: u64 = 500;
 pub(crate) type Decision = (NodeId, Option<Selection>);
 
 /// The sentinels, as this node sees them.
-pub(crate) struct Council<'a> {
+pub(crate) struct Sentinels<'a> {
     pub(crate) state: &'a State,
     pub(crate) me: NodeId,
     /// This node watches the group.
@@ -282,7 +283,7 @@ pub(crate) struct Council<'a> {
 pub(crate) fn decide(
     group: &Group,
     observations: &GroupObservations,
-    council: &Council<'_>,
+    sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> Result<Decision, Hold> {
@@ -296,7 +297,7 @@ pub(crate) fn decide(
         Turn::Since(since) => odown_since.max(since),
     };
     if let Some(ledger) = &group.ledger {
-        return super::sync::decide(group, ledger, observations, council, odown_since, (now, wall));
+        return super::sync::decide(group, ledger, observations, sentinels, odown_since, (now, wall));
     }
     let replicas = observations.replicas(group);
     let view = observations.view(group, now, wall);
@@ -311,12 +312,12 @@ pub(crate) fn decide(
     };
     if let Some(master) = replicas.iter().find(is_master) {
         let followed = is_followed(&master.address, replicas.iter().copied());
-        let enabled = enabled_at(group, observations.config_since, council.presence, followed);
+        let enabled = enabled_at(group, observations.config_since, sentinels.presence, followed);
         if enabled.is_some_and(|at| at > now) {
             return Err(Hold::NotEnabled(master.address.clone()));
         }
     }
-    heed_witnesses(group, observations, council, odown_since, now)?;
+    heed_witnesses(group, observations, sentinels, odown_since, now)?;
     // It has just come back, not all have heard of it, and nothing says that it is not to stay: nobody is promoted in its place for
     // that moment.
     if is_just_back(group, observations, now)
@@ -332,15 +333,18 @@ pub(crate) fn decide(
         return Err(Hold::ServesAgain);
     }
 
-    if selection.chosen.is_some() && council.watches {
-        return Ok((council.me, Some(selection)));
+    if selection.chosen.is_some() && sentinels.watches {
+        return Ok((sentinels.me, Some(selection)));
     }
     // This node sees nobody to promote; another one may.
-    let own = observations.opinions.get(&council.me).filter(|_| council.watches);
+    let own = observations
+        .opinions
+        .get(&sentinels.me)
+        .filter(|_| sentinels.watches);
     let mine = own.map_or(0, |(o, _)| o.promotable_replicas);
     let is_eligible = |node: NodeId| {
-        let watches = counts(council.state, council.me, node, &group.name);
-        watches && council.connected.contains(&node)
+        let watches = counts(sentinels.state, sentinels.me, node, &group.name);
+        watches && sentinels.connected.contains(&node)
     };
     match best_sighted(&observations.opinions, is_eligible) {
         Some((node, seen)) if seen > mine => Ok((node, None)),
@@ -359,7 +363,7 @@ pub(crate) fn decide(
 pub(crate) fn heed_witnesses(
     group: &Group,
     observations: &GroupObservations,
-    council: &Council<'_>,
+    sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     now: MonoTime,
 ) -> Result<(), Hold> {
@@ -367,14 +371,14 @@ pub(crate) fn heed_witnesses(
         return Ok(());
     }
     let replicas = observations.replicas(group);
-    let heard = hearing(group, observations, council.connected, now);
+    let heard = hearing(group, observations, sentinels.connected, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
     let linked = || linked_replica(&replicas, &group.address, heard == Heard::Yes, recent);
     if let Some(witness) = witness(group, observations, now).or_else(linked) {
         return Err(Hold::Witness(witness.clone()));
     }
     let is_asked = heard == Heard::Asked
-        && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(council.round_trip_ms);
+        && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(sentinels.round_trip_ms);
     let master = observations.instances.get(&group.address);
     let silent = master.and_then(|m| m.silent_since);
     // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.

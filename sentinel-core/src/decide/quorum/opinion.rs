@@ -72,7 +72,7 @@ pub(super) fn own_opinion(
     })
 }
 
-/// In a planned failover the monitors keep still ([`crate::observe::monitor::hush_ms`]): that the new master is a replica is no news for anybody.
+/// In a planned failover the monitors keep still ([`crate::observe::monitor::probe_pause_ms`]): that the new master is a replica is no news for anybody.
 fn is_of_before_the_switch(group: &Group, observations: &GroupObservations, master: &InstanceFacts) -> bool {
     let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.revokes());
     let is_old =

@@ -59,7 +59,7 @@ pub(super) fn record(
         && servers.iter().all(is_progress)
         && let Some(positions) = Positions::of(group, &servers, timestamp(&view))
     {
-        return core.gathered.add(positions, effects);
+        return core.position_batch.add(positions, effects);
     }
     let changes_role = |(server, record): &(HostPort, Record)| match before(server) {
         Some(before) => before.was_master && (before.run_id != record.run_id || !record.was_master),
@@ -105,7 +105,7 @@ fn out_of_sync(
 
 /// When time alone makes a record or a warning due.
 pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
-    let gathered = observations
+    let position_batch = observations
         .recording
         .behind_since
         .map(|since| since.plus(GATHER_MS));
@@ -114,7 +114,7 @@ pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
         .unlinked
         .values()
         .map(|since| since.plus(LEAVE_MS));
-    gathered
+    position_batch
         .into_iter()
         .chain(left)
         .chain(observations.unrelated.values().flatten().copied())

@@ -12,7 +12,7 @@ use crate::observe::preflight::Finding;
 use crate::observe::preflight::sync::{DEGRADED, NO_CONNECTION, SILENT_S, UNCONFIRMED, weakness};
 use crate::time::MonoTime;
 
-use super::open::{Council, Decision, heed_witnesses, is_just_back};
+use super::open::{Decision, Sentinels, heed_witnesses, is_just_back};
 
 /// A master that cannot confirm is not replaced sooner than this after the previous plan, since the replacement may be cut off too.
 const UNCONFIRMED_BACKOFF_MS: u64 = 30_000;
@@ -87,19 +87,19 @@ pub(crate) fn decide(
     group: &Group,
     ledger: &Ledger,
     observations: &GroupObservations,
-    council: &Council<'_>,
+    sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
 ) -> Result<Decision, Hold> {
     let view = observations.view(group, now, wall);
     if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, observations, now, wall) {
-        heed_witnesses(group, observations, council, odown_since, now)?;
+        heed_witnesses(group, observations, sentinels, odown_since, now)?;
         if is_just_back(group, observations, now) {
             return Err(Hold::Reports);
         }
     }
     let Err(blocker) = sync::forecast(&view, ledger) else {
-        return Ok((council.me, None));
+        return Ok((sentinels.me, None));
     };
     // Another sentinel may reach more servers. What it said while the master was up does not count.
     let is_eligible = |node| {
@@ -108,9 +108,9 @@ pub(crate) fn decide(
             .get(&node)
             .is_some_and(|(opinion, _)| opinion.down);
         is_informed
-            && node != council.me
-            && council.connected.contains(&node)
-            && counts(council.state, council.me, node, &group.name)
+            && node != sentinels.me
+            && sentinels.connected.contains(&node)
+            && counts(sentinels.state, sentinels.me, node, &group.name)
     };
     let other = best_sighted(&observations.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
     other.map(|(node, _)| (node, None)).ok_or(Hold::Unproven(blocker))

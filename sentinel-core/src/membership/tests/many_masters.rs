@@ -116,7 +116,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
         node.core.reasons.clear();
         node.core.rest(0);
         node.tell(input);
-        assert_eq!(node.core.is_stirred(), stirs);
+        assert_eq!(node.core.has_input(), stirs);
         assert!(!stirs || node.core.rest_after_input_ms().is_none());
         assert_eq!(node.core.rest(0).quiet_ms, if stirs { 1_000 } else { 2_500 });
     }

@@ -164,7 +164,7 @@ impl MonitorCore {
         if self.reports.addresses.forget_removed(&old, new) {
             self.schedule.ask_info(now);
         }
-        let pace = |of: &Conditions| (of.periods, of.is_sparing, of.many_are_unreachable);
+        let pace = |of: &Conditions| (of.periods, of.is_throttled, of.many_are_unreachable);
         if pace(&new.conditions) != pace(&old.conditions) || new.probe_level == ProbeLevel::Coordinated {
             self.schedule.periods_changed(&self.server, now);
         }

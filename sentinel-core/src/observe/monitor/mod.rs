@@ -44,7 +44,7 @@ mod unanswered;
 
 pub use self::core::MonitorCore;
 pub use handshake::Greeting;
-pub use periods::{CROWD, Conditions, Periods, hush_ms};
+pub use periods::{Conditions, MANY_GROUPS, Periods, probe_pause_ms};
 pub use sdown::{Cause, Judgement, judge};
 pub use types::{
     Assignment, LinkFailure, Listing, MonitorEffect, MonitorInput, PingAnswer, ProbeLevel, RoleAnswer,

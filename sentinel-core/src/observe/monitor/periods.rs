@@ -11,7 +11,7 @@ const MIN_GRID_MS: u64 = 5;
 const MAX_GRID_MS: u64 = 50;
 
 /// More groups than this are a crowd.
-pub const CROWD: usize = 32;
+pub const MANY_GROUPS: usize = 32;
 
 /// So many groups that follow each other have the same slot. What is kept of them lies side by side, here and in the kernel, and finding it
 /// in memory is most of what a probe costs. They take some 5 ms; with 16 a node needed a sixth more.
@@ -26,7 +26,7 @@ const REPEAT_MS: u64 = 900;
 /// steps is news, and what three sentinels then ask of three servers, and tell each other, took longer than the steps. The executor asks
 /// by itself. Too short to count as a stall, or to move a verdict.
 #[must_use]
-pub fn hush_ms(down_after_ms: u64) -> u64 {
+pub fn probe_pause_ms(down_after_ms: u64) -> u64 {
     (down_after_ms / 20).min(25)
 }
 
@@ -58,10 +58,10 @@ pub struct Conditions {
     pub in_tilt: bool,
     /// This node has too much to do ([`crate::observe::overload`]), or starts with hundreds of masters: those that are well are probed half as often,
     /// but once a second, and at half as many moments; INFO is asked for half as often, and all of it only once a minute.
-    pub is_sparing: bool,
-    /// It watches so many groups ([`CROWD`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
+    pub is_throttled: bool,
+    /// It watches so many groups ([`MANY_GROUPS`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
     /// goes with a probe.
-    pub is_crowded: bool,
+    pub has_many_groups: bool,
     /// Dozens of servers take no connection: those of groups that are not looked at closely are tried once a second, as Sentinel does,
     /// and replicas that wait for one of them are asked for INFO no more often than others.
     pub many_are_unreachable: bool,
@@ -72,7 +72,7 @@ impl Conditions {
     /// more than probes, and whoever listens does so on all servers.
     #[must_use]
     pub fn says_hellos_everywhere(&self) -> bool {
-        !self.is_sparing
+        !self.is_throttled
     }
 }
 
@@ -120,7 +120,7 @@ impl Assignment {
         match self.is_probing_fast() {
             true => period.min(SUSPECT_PROBE_PERIOD_MS),
             // What is said of replicas rests on reports of the last second or two.
-            false if self.conditions.is_sparing => {
+            false if self.conditions.is_throttled => {
                 period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period))
             }
             false => period,
@@ -144,12 +144,12 @@ impl Assignment {
     }
 
     pub(super) fn has_a_slot(&self) -> bool {
-        self.conditions.is_crowded && !self.is_probing_fast()
+        self.conditions.has_many_groups && !self.is_probing_fast()
     }
 
     pub(super) fn slots(&self) -> Slots {
         let period_ms = self.period_ms();
-        let grid = match self.conditions.is_sparing {
+        let grid = match self.conditions.is_throttled {
             true => (period_ms / 4).clamp(MIN_GRID_MS, 2 * MAX_GRID_MS),
             false => (period_ms / 8).clamp(MIN_GRID_MS, MAX_GRID_MS),
         };

@@ -105,9 +105,9 @@ fn another_master_or_a_link_that_is_down_is_told_whole() {
 
 #[test]
 fn in_a_crowd_a_suspicion_is_worth_no_second_connection() {
-    let expects = |probe_level, is_crowded| {
+    let expects = |probe_level, has_many_groups| {
         let mut assignment = assignment(1_000);
-        (assignment.probe_level, assignment.conditions.is_crowded) = (probe_level, is_crowded);
+        (assignment.probe_level, assignment.conditions.has_many_groups) = (probe_level, has_many_groups);
         assignment.expects_commands()
     };
     assert!(expects(ProbeLevel::Suspect, false) && expects(ProbeLevel::Agreed, true));

@@ -111,7 +111,7 @@ impl Schedule {
         let usual_ms = server.assignment.conditions.periods.info_ms;
         // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
         let is_filled = |snapshot: &ServerSnapshot| !snapshot.is_loading && snapshot.keys != Some(0);
-        let can_wait = server.assignment.conditions.is_sparing
+        let can_wait = server.assignment.conditions.is_throttled
             && server.facts.snapshot.as_deref().is_some_and(is_filled);
         // Candidates may be compared by their keys.
         let uncounted = server
@@ -168,7 +168,7 @@ impl Schedule {
             || server.is_about_to_change_its_id()
         {
             INFO_WATCH_PERIOD_MS
-        } else if server.assignment.conditions.is_sparing {
+        } else if server.assignment.conditions.is_throttled {
             server.assignment.conditions.periods.info_ms.saturating_mul(2)
         } else {
             server.assignment.conditions.periods.info_ms

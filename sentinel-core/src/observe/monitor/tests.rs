@@ -581,9 +581,9 @@ mod told;
 
 #[test]
 fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_its_end() {
-    let probes_in_two_seconds = |is_sparing| {
+    let probes_in_two_seconds = |is_throttled| {
         let mut world = World::new(assignment(1_200));
-        world.under(|node| node.is_sparing = is_sparing);
+        world.under(|node| node.is_throttled = is_throttled);
         world.run(1_200);
         let before = world.probes;
         world.run(2_400);
@@ -626,7 +626,7 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
     for n in 0..100 {
         let mut assignment = assignment(2_400);
         assignment.number = 20 * n;
-        assignment.conditions.is_crowded = true;
+        assignment.conditions.has_many_groups = true;
         let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
         core.schedule.set_role_refused(true);
         let first = core.server.assignment.slots().next_probe(START);
@@ -659,7 +659,7 @@ fn an_overloaded_node_asks_for_all_of_info_once_a_minute_unless_it_waits_for_new
                 .schedule
                 .is_all_due(&world.core.server, told.plus(10_000))
         );
-        world.under(|node| node.is_sparing = true);
+        world.under(|node| node.is_throttled = true);
         assert_eq!(
             world
                 .core

@@ -80,7 +80,7 @@ impl Assignment {
     pub fn expects_commands(&self) -> bool {
         match self.probe_level {
             ProbeLevel::Calm => false,
-            ProbeLevel::Suspect | ProbeLevel::Coordinated => !self.conditions.is_crowded,
+            ProbeLevel::Suspect | ProbeLevel::Coordinated => !self.conditions.has_many_groups,
             ProbeLevel::Agreed => true,
         }
     }
