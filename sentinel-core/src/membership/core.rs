@@ -161,7 +161,7 @@ impl MembershipCore {
                 self.announcer.tick(known, now, effects)
             }
             Input::Address(address) => known.address = address,
-            Input::Names(names) => known.set_names(names),
+            Input::Hostnames(names) => known.set_names(names),
             Input::Masters(masters) => known.masters = masters,
             Input::Foreign(servers) => known.foreign = servers,
             Input::Roles(roles) => known.roles = roles,

@@ -17,7 +17,7 @@ use super::types::{Dialled, Local, RaftFacts};
 use super::{ECHO_GAP_MS, HEARD_MS};
 use crate::commit::{Member, State};
 use crate::model::history::Lineage;
-use crate::model::hostnames::Names;
+use crate::model::hostnames::Hostnames;
 use crate::observe::infrastructure::{Measured, Measurements};
 use crate::time::MonoTime;
 
@@ -47,7 +47,7 @@ pub(super) struct Knowledge {
     leader_seen_at: MonoTime,
     /// Since when the current configuration has been in use, with its index.
     config_since: (u64, MonoTime),
-    pub(super) names: Arc<Names>,
+    pub(super) names: Arc<Hostnames>,
     /// The addresses of the `sentinel peer` lines.
     pub(super) listed: BTreeSet<HostPort>,
     /// The servers that report the master role.
@@ -117,7 +117,7 @@ impl Knowledge {
         has_moved
     }
 
-    pub(super) fn set_names(&mut self, names: Arc<Names>) {
+    pub(super) fn set_names(&mut self, names: Arc<Hostnames>) {
         self.names = names;
         self.listed = self
             .local

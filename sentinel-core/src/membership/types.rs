@@ -9,7 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 
 use super::offer::Offer;
 use crate::commit::{Command, Member, State};
-use crate::model::hostnames::Names;
+use crate::model::hostnames::Hostnames;
 
 /// This node's identity and configuration file.
 #[derive(Debug, Clone)]
@@ -184,7 +184,7 @@ pub enum Input {
     /// This node's address has changed.
     Address(HostPort),
     /// Host names were resolved.
-    Names(Arc<Names>),
+    Hostnames(Arc<Hostnames>),
     /// The servers of each group that report the master role.
     Masters(BTreeMap<MasterName, Vec<HostPort>>),
     /// The servers at a group's addresses that belong to another deployment.

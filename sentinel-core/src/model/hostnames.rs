@@ -16,13 +16,13 @@ use sentinel_proto::types::HostPort;
 
 /// What is known of host names: an immutable snapshot. Names are compared without case.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Names {
+pub struct Hostnames {
     known: BTreeMap<String, Vec<IpAddr>>,
 }
 
 /// How an address stands to those of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Spelling<'a> {
+pub enum Canonical<'a> {
     /// It is this one.
     Known(&'a HostPort),
     /// It is none of them.
@@ -31,7 +31,7 @@ pub enum Spelling<'a> {
     Undecided,
 }
 
-impl Names {
+impl Hostnames {
     /// Takes over the result of a lookup, the preferred IP first; none: it failed, and what was known before stays.
     /// Returns whether anything changed.
     pub fn note(&mut self, host: &str, ips: &[IpAddr]) -> bool {
@@ -114,26 +114,26 @@ impl Names {
     }
 
     /// Finds an address among those of the log.
-    pub fn spelling<'a>(
+    pub fn canonical<'a>(
         &self,
         address: &HostPort,
         among: impl IntoIterator<Item = &'a HostPort> + Clone,
-    ) -> Spelling<'a> {
+    ) -> Canonical<'a> {
         if let Some(exact) = among.clone().into_iter().find(|known| *known == address) {
-            return Spelling::Known(exact);
+            return Canonical::Known(exact);
         }
         let mut undecided = false;
         for known in among {
             match self.same(address, known) {
-                Some(true) => return Spelling::Known(known),
+                Some(true) => return Canonical::Known(known),
                 Some(false) => {}
                 None => undecided = true,
             }
         }
         if undecided {
-            Spelling::Undecided
+            Canonical::Undecided
         } else {
-            Spelling::New
+            Canonical::New
         }
     }
 

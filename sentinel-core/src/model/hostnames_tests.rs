@@ -8,8 +8,8 @@ fn ips(texts: &[&str]) -> Vec<IpAddr> {
     texts.iter().map(|text| text.parse().unwrap()).collect()
 }
 
-fn names(entries: &[(&str, &[&str])]) -> Names {
-    let mut names = Names::default();
+fn names(entries: &[(&str, &[&str])]) -> Hostnames {
+    let mut names = Hostnames::default();
     for (host, found) in entries {
         names.note(host, &ips(found));
     }
@@ -43,17 +43,17 @@ fn spellings_of_one_address_are_the_same() {
 fn a_name_is_undecided_until_looked_up_and_text_when_it_never_resolved() {
     let mut names = names(&[("db1", &["10.0.0.1"])]);
     let known = [at("db1:1"), at("10.0.0.2:1")];
-    assert_eq!(names.spelling(&at("gone:1"), &known), Spelling::Undecided);
+    assert_eq!(names.canonical(&at("gone:1"), &known), Canonical::Undecided);
     assert!(names.note("gone", &[]), "the end of the first lookup is news");
-    assert_eq!(names.spelling(&at("gone:1"), &known), Spelling::New);
+    assert_eq!(names.canonical(&at("gone:1"), &known), Canonical::New);
     assert_eq!(names.same(&at("gone:1"), &at("GONE:1")), Some(true));
     assert_eq!(
-        names.spelling(&at("10.0.0.1:1"), &known),
-        Spelling::Known(&known[0])
+        names.canonical(&at("10.0.0.1:1"), &known),
+        Canonical::Known(&known[0])
     );
     assert_eq!(
-        names.spelling(&at("10.0.0.2:1"), &known),
-        Spelling::Known(&known[1])
+        names.canonical(&at("10.0.0.2:1"), &known),
+        Canonical::Known(&known[1])
     );
 }
 

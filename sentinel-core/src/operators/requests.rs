@@ -7,7 +7,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use crate::commit::disabled::BY_OPERATOR;
 use crate::commit::{Attribution, Command, Downtime, Group, LedgerChange, OptionChange, Rejection, State};
 use crate::model::history::Truth;
-use crate::model::hostnames::Names;
+use crate::model::hostnames::Hostnames;
 use crate::observe::preflight::{Finding, Surveyed, sync};
 
 /// Why `durability` is refused during an upgrade.
@@ -105,7 +105,7 @@ pub fn downtime(
 /// The replicas that `SENTINEL RESET` may forget: those that a master's `INFO`, requested afterwards, omits. No master lists a
 /// protected server, so it would never be found again.
 #[must_use]
-pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Names) -> Vec<HostPort> {
+pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Hostnames) -> Vec<HostPort> {
     if master.role != Some(ReportedRole::Master) || group.ledger.is_some() {
         return Vec::new();
     }
@@ -124,13 +124,13 @@ pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Names) 
 
 /// Whether an unlisted replica stays known, because it is parked or replicates from a server of the group.
 #[must_use]
-pub fn still_belongs(group: &Group, replica: &InstanceReport, names: &Names) -> bool {
+pub fn still_belongs(group: &Group, replica: &InstanceReport, names: &Hostnames) -> bool {
     replica.master().is_some_and(|followed| {
         followed == HostPort::nowhere() || group.servers().any(|server| is_same(names, server, &followed))
     })
 }
 
-fn is_same(names: &Names, one: &HostPort, other: &HostPort) -> bool {
+fn is_same(names: &Hostnames, one: &HostPort, other: &HostPort) -> bool {
     one == other || names.same(one, other) == Some(true)
 }
 

@@ -109,7 +109,7 @@ impl Monitor {
         // Told with the next input: at a start thousands of names change, one by one, for thousands of monitors.
         let names = self.ports.names.names();
         if !Arc::ptr_eq(&names, self.core.names()) {
-            self.core.step(now, MonitorInput::Names(names), &mut effects);
+            self.core.step(now, MonitorInput::Hostnames(names), &mut effects);
         }
 
         // What a healthy instance answers to a probe is no news, or the core says so.

@@ -65,8 +65,8 @@ pub async fn run(
         }
         let state = raft.state();
         withheld.extend(withhold(masters, remembered.as_deref(), &state, (myid, outgoing)).await);
-        let spelled = spelled(masters, remembered.as_deref(), &state, names);
-        let mut seeding = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
+        let canonicalized = canonicalized(masters, remembered.as_deref(), &state, names);
+        let mut seeding = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
         if seeding.disputed.is_empty() {
             warn(&seeding.warnings, &mut warned);
         }
@@ -90,8 +90,8 @@ pub async fn run(
     }
     // Another node's file may have come first with other values: say where they differ.
     let state = raft.state();
-    let spelled = spelled(masters, remembered.as_deref(), &state, names);
-    let differences = seed::plan_seeding(&spelled, remembered.as_deref(), &state, clock.wall());
+    let canonicalized = canonicalized(masters, remembered.as_deref(), &state, names);
+    let differences = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
     warn(&differences.warnings, &mut warned);
     remember(facts, seed::to_lines(masters), operator).await;
     withheld
@@ -159,7 +159,7 @@ async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> 
 
 /// The file of another node may have brought the same master under another spelling of its address: no difference. Only
 /// at the first start: later an edited address is meant as it is written.
-fn spelled(
+fn canonicalized(
     masters: &[MasterConfig],
     remembered: Option<&str>,
     state: &State,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use raft_store::LocalFacts;
-use sentinel_core::model::hostnames::Names;
+use sentinel_core::model::hostnames::Hostnames;
 
 use super::Resolver;
 
@@ -14,12 +14,12 @@ const FACT: &str = "host-names";
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Reads what an earlier run remembered. Blocks on the disk.
-pub(super) fn recall(facts: &LocalFacts) -> Names {
+pub(super) fn recall(facts: &LocalFacts) -> Hostnames {
     match facts.get(FACT) {
         Ok(bytes) => from_text(&String::from_utf8_lossy(&bytes.unwrap_or_default())),
         Err(error) => {
             tracing::warn!("cannot read the host name cache: {error}");
-            Names::default()
+            Hostnames::default()
         }
     }
 }
@@ -56,8 +56,8 @@ fn to_text<'a>(names: impl Iterator<Item = (&'a str, &'a [IpAddr])>) -> String {
     names.map(line).collect()
 }
 
-fn from_text(text: &str) -> Names {
-    let mut names = Names::default();
+fn from_text(text: &str) -> Hostnames {
+    let mut names = Hostnames::default();
     for line in text.lines() {
         let mut words = line.split(' ');
         let host = words.next().unwrap_or_default();
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn names_survive_and_damage_is_skipped() {
-        let mut names = Names::default();
+        let mut names = Hostnames::default();
         names.note("db1", &["10.0.0.1".parse().unwrap(), "::1".parse().unwrap()]);
         names.note("gone", &[]);
         let text = to_text(names.iter().filter(|(_, ips)| !ips.is_empty()));

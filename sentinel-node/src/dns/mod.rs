@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use raft_store::LocalFacts;
-use sentinel_core::model::hostnames::Names;
+use sentinel_core::model::hostnames::Hostnames;
 use sentinel_proto::HostPort;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinError;
@@ -95,7 +95,7 @@ pub async fn start(facts: LocalFacts, clock: SharedClock) -> Result<Resolver, Jo
 impl Resolver {
     /// Starts the table on the current tokio runtime; `known` is what an earlier run of this node found.
     #[must_use]
-    pub fn start(clock: SharedClock, look_up: LookUp, known: Names) -> Self {
+    pub fn start(clock: SharedClock, look_up: LookUp, known: Hostnames) -> Self {
         let (asks, questions) = mpsc::channel(ASKS);
         let shared = Arc::new(Shared {
             snapshot: ArcSwap::from_pointee(Snapshot::new(known)),
@@ -121,7 +121,7 @@ impl Resolver {
 
     /// What is known.
     #[must_use]
-    pub fn names(&self) -> Arc<Names> {
+    pub fn names(&self) -> Arc<Hostnames> {
         Arc::clone(&self.shared.snapshot.load().names)
     }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sentinel_core::model::hostnames::Names;
+use sentinel_core::model::hostnames::Hostnames;
 use sentinel_core::time::MonoTime;
 use tokio::sync::{mpsc, oneshot};
 
@@ -37,7 +37,7 @@ pub(super) enum Ask {
 /// What is known, and since when.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
-    pub(super) names: Arc<Names>,
+    pub(super) names: Arc<Hostnames>,
     /// Hosts asked for in this run, in lower case, with their last lookup.
     asked: BTreeMap<String, Looked>,
 }
@@ -53,7 +53,7 @@ struct Looked {
 }
 
 impl Snapshot {
-    pub(super) fn new(known: Names) -> Self {
+    pub(super) fn new(known: Hostnames) -> Self {
         Self {
             names: Arc::new(known),
             asked: BTreeMap::new(),
@@ -109,7 +109,7 @@ pub(super) struct Table {
     look_up: LookUp,
     /// To itself; weak, so that the task ends with the last handle.
     own: mpsc::WeakSender<Ask>,
-    names: Names,
+    names: Hostnames,
     asked: BTreeMap<String, Looked>,
     pending: BTreeMap<String, Pending>,
     /// Pending ones that were not started yet.
@@ -125,7 +125,7 @@ impl Table {
         look_up: LookUp,
         own: mpsc::WeakSender<Ask>,
     ) -> Self {
-        let names = Names::clone(&shared.snapshot.load().names);
+        let names = Hostnames::clone(&shared.snapshot.load().names);
         Self {
             shared,
             clock,

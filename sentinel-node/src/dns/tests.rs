@@ -12,7 +12,7 @@ fn at(text: &str) -> HostPort {
 }
 
 fn start(look_up: LookUp) -> Resolver {
-    Resolver::start(Arc::new(SystemClock::start()), look_up, Names::default())
+    Resolver::start(Arc::new(SystemClock::start()), look_up, Hostnames::default())
 }
 
 /// `db1` and `db2` exist, `hang` never answers, everything else does not exist.

@@ -14,7 +14,7 @@ use sentinel_core::membership::{
     BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
     recovery, rest_after_status_ms,
 };
-use sentinel_core::model::hostnames::Names;
+use sentinel_core::model::hostnames::Hostnames;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::peer::{LeftBecause, MergeMessage, Statement};
 use sentinel_proto::{HostPort, MasterName, NodeId};
@@ -125,7 +125,7 @@ struct Task {
     inputs: Inputs,
     effects: Vec<Effect>,
     address: OwnAddress,
-    names: Arc<Names>,
+    names: Arc<Hostnames>,
     allowlist: Arc<Allowlist>,
     /// Until when what is applied waits.
     rests_until: MonoTime,
@@ -275,7 +275,7 @@ impl Task {
         let names = self.parts.view.names.names();
         if !Arc::ptr_eq(&names, &self.names) {
             self.names = Arc::clone(&names);
-            self.step(Input::Names(names));
+            self.step(Input::Hostnames(names));
         }
         self.check_address();
         self.step(Input::Measured(self.parts.view.measured.load_full()));

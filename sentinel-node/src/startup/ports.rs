@@ -69,7 +69,7 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             ))
             .boxed();
         }
-        let what = spelled(what, &view, &guard.master, &link.address());
+        let what = canonicalized(what, &view, &guard.master, &link.address());
         async move {
             let (asked, master) = (what.clone(), guard.master.clone());
             if matches!(what, Operation::PauseWrites { .. }) {
@@ -139,7 +139,7 @@ pub(super) fn kill_script(majority: MajorityCheck, main: Handle) -> KillScriptPo
 }
 
 /// A master is named to its replicas as it is to clients, and a replica to its master as that one lists it.
-fn spelled(mut what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
+fn canonicalized(mut what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
     let names = &view.names;
     match &mut what {
         Operation::HandOver { to, .. } => {
@@ -237,7 +237,7 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
     Arc::new(move |mut requested: FailoverRequest| {
         requested.target = requested
             .target
-            .map(|target| spelled_as_known(&view, &requested.master, target));
+            .map(|target| canonical_if_known(&view, &requested.master, target));
         let checked = request::check(&view.state.load(), &requested.master);
         let asked = checked.map(|()| quorum_actor.send(AskFailover(requested.clone())));
         async move {
@@ -261,7 +261,7 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
 }
 
 /// A replica may be named in any way that leads to it.
-fn spelled_as_known(view: &NodeView, master: &MasterName, target: HostPort) -> HostPort {
+fn canonical_if_known(view: &NodeView, master: &MasterName, target: HostPort) -> HostPort {
     let state = view.state.load();
     let mut replicas = state
         .groups

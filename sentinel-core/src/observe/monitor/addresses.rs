@@ -9,11 +9,11 @@ use sentinel_proto::types::HostPort;
 
 use super::server::Server;
 use super::types::{Assignment, Listing, MonitorEffect};
-use crate::model::hostnames::{Names, Spelling};
+use crate::model::hostnames::{Canonical, Hostnames};
 
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    names: Arc<Names>,
+    names: Arc<Hostnames>,
     listed: Option<Box<Listing>>,
     /// The server's replicas and its master, exactly as it reports them.
     listed_raw: Vec<HostPort>,
@@ -25,7 +25,7 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn names(&self) -> &Arc<Names> {
+    pub(super) fn names(&self) -> &Arc<Hostnames> {
         &self.names
     }
 
@@ -74,14 +74,14 @@ impl Addresses {
     pub(super) fn take_names(
         &mut self,
         server: &mut Server,
-        names: Arc<Names>,
+        names: Arc<Hostnames>,
         effects: &mut Vec<MonitorEffect>,
     ) {
         self.names = names;
         let follows = self
             .followed_raw
             .clone()
-            .and_then(|raw| self.spelled(server, &raw));
+            .and_then(|raw| self.canonicalized(server, &raw));
         if let Some(report) = &mut server.facts.report {
             report.follows = follows;
         }
@@ -94,18 +94,18 @@ impl Addresses {
         (self.followed_raw, self.reports_a_host) = (follows, false);
         let raw = self.followed_raw.clone()?;
         self.report_host(server, &raw);
-        self.spelled(server, &raw)
+        self.canonicalized(server, &raw)
     }
 
     /// A parked server is shown as a replica of itself, server: &Server, in whichever way it was parked.
-    fn spelled(&self, server: &Server, address: &HostPort) -> Option<HostPort> {
+    fn canonicalized(&self, server: &Server, address: &HostPort) -> Option<HostPort> {
         if *address == HostPort::nowhere() {
             return Some(server.facts.address.clone());
         }
-        match self.names.spelling(address, &*server.assignment.group) {
-            Spelling::Known(known) => Some(known.clone()),
-            Spelling::New => Some(address.clone()),
-            Spelling::Undecided => None,
+        match self.names.canonical(address, &*server.assignment.group) {
+            Canonical::Known(known) => Some(known.clone()),
+            Canonical::New => Some(address.clone()),
+            Canonical::Undecided => None,
         }
     }
 
@@ -140,20 +140,24 @@ impl Addresses {
         let mut listed: Vec<HostPort> = Vec::with_capacity(replicas.len());
         let mut misnamed = None;
         for replica in &replicas {
-            let Some(spelled) = self.spelled(server, replica) else {
+            let Some(canonicalized) = self.canonicalized(server, replica) else {
                 continue;
             };
-            if self.is_misnamed(server, &spelled) {
+            if self.is_misnamed(server, &canonicalized) {
                 misnamed = Some(replica.clone());
                 continue;
             }
-            let is_known = server.assignment.group.contains(&spelled);
-            let resolves = || self.names.ips(&spelled.host).is_some_and(|ips| !ips.is_empty());
+            let is_known = server.assignment.group.contains(&canonicalized);
+            let resolves = || {
+                self.names
+                    .ips(&canonicalized.host)
+                    .is_some_and(|ips| !ips.is_empty())
+            };
             let again = listed
                 .iter()
-                .any(|other| self.names.same(other, &spelled) == Some(true));
+                .any(|other| self.names.same(other, &canonicalized) == Some(true));
             if !again && (is_known || resolves()) {
-                listed.push(spelled);
+                listed.push(canonicalized);
             }
         }
         listed.sort();
@@ -220,13 +224,13 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn monitor(own: &str, role: ReportedRole, spellings: &[&str]) -> MonitorCore {
+    fn monitor(own: &str, role: ReportedRole, addresses: &[&str]) -> MonitorCore {
         let assignment = Assignment {
             is_enabled: true,
             master: MasterName::new("m").unwrap(),
             number: 0,
-            master_address: at(spellings[0]),
-            group: Arc::new(spellings.iter().map(|text| at(text)).collect()),
+            master_address: at(addresses[0]),
+            group: Arc::new(addresses.iter().map(|text| at(text)).collect()),
             role,
             config_epoch: 0,
             down_after_ms: 1_000,
@@ -240,12 +244,12 @@ mod tests {
     }
 
     fn names(entries: &[(&str, &[&str])]) -> MonitorInput {
-        let mut names = Names::default();
+        let mut names = Hostnames::default();
         for (host, ips) in entries {
             let ips: Vec<_> = ips.iter().map(|ip| ip.parse().unwrap()).collect();
             names.note(host, &ips);
         }
-        MonitorInput::Names(Arc::new(names))
+        MonitorInput::Hostnames(Arc::new(names))
     }
 
     fn step(core: &mut MonitorCore, input: MonitorInput) -> Vec<MonitorEffect> {
@@ -293,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_server_that_the_log_has_under_two_names_loses_one() {
-        let spellings = [
+        let addresses = [
             "db1:1",
             "10.0.0.1:1",
             "10.0.0.2:1",
@@ -302,7 +306,7 @@ mod tests {
             "10.0.0.3:1",
             "db4:1",
         ];
-        let mut core = monitor("db1:1", ReportedRole::Master, &spellings);
+        let mut core = monitor("db1:1", ReportedRole::Master, &addresses);
         let text = "role:master\nslave0:ip=10.0.0.2,port=1\nslave1:ip=db3,port=1\n";
         step(
             &mut core,

@@ -21,7 +21,7 @@ use super::stalls::Stalls;
 use super::types::{
     Assignment, LinkFailure, MonitorEffect, MonitorInput, PingAnswer, ProbeLevel, RoleAnswer,
 };
-use crate::model::hostnames::Names;
+use crate::model::hostnames::Hostnames;
 use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
 
@@ -143,7 +143,7 @@ impl MonitorCore {
             }
             MonitorInput::RoleSeen(role) => self.take_role(role, now, effects),
             MonitorInput::ScriptKill(outcome) => self.script_killer.take_reply(server, outcome, now),
-            MonitorInput::Names(names) => self.reports.addresses.take_names(server, names, effects),
+            MonitorInput::Hostnames(names) => self.reports.addresses.take_names(server, names, effects),
             MonitorInput::LinkUp { .. }
             | MonitorInput::LinkFailed { .. }
             | MonitorInput::Probed { .. }
@@ -363,7 +363,7 @@ impl MonitorCore {
 
     /// The names in use, to notice that there are newer ones.
     #[must_use]
-    pub fn names(&self) -> &Arc<Names> {
+    pub fn names(&self) -> &Arc<Hostnames> {
         self.reports.addresses.names()
     }
 

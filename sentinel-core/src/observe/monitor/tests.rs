@@ -471,7 +471,7 @@ fn only_the_timer_takes_a_late_answer_for_silence() {
     world.now = verdict_at.plus(1);
     assert!(world.core.is_answer_overdue(world.now));
     let names = Arc::clone(world.core.names());
-    world.give(MonitorInput::Names(names));
+    world.give(MonitorInput::Hostnames(names));
     assert_eq!(world.events, vec![], "the answer may be in the socket");
     assert_eq!(world.core.poll_timeout(world.now), Some(world.now));
     world.give(MonitorInput::Timer);

@@ -11,7 +11,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use super::periods::Conditions;
 use crate::model::history::Lineage;
-use crate::model::hostnames::Names;
+use crate::model::hostnames::Hostnames;
 use crate::operation::OperationResult;
 
 /// Probes are at most this far apart, in milliseconds (Sentinel's ping period).
@@ -210,7 +210,7 @@ pub enum MonitorInput {
     /// The host name no longer resolves to the IP of the probe link, so its replies were those of another server.
     Moved,
     /// What host names resolve to changed.
-    Names(Arc<Names>),
+    Hostnames(Arc<Hostnames>),
     /// ROLE arrived with an operation.
     RoleSeen(RoleReport),
     /// The result of `KillScript`.
