@@ -219,7 +219,7 @@ impl Explanation {
             Stage::FailingOver => format!("{master} ({address}) is being replaced."),
         };
         let durability = self
-            .guarantee
+            .sync_health
             .as_ref()
             .map(|g| format!(" Durability sync is {}: {}.", g.level.name(), g.level.text()));
         format!("{state} {}{}", self.outlook(), durability.unwrap_or_default())
@@ -262,9 +262,9 @@ impl Explanation {
             return "another sentinel would choose the new master".to_owned();
         };
         if self
-            .guarantee
+            .sync_health
             .as_ref()
-            .is_some_and(|guarantee| matches!(guarantee.level, Level::Healthy | Level::Degraded))
+            .is_some_and(|sync_health| matches!(sync_health.level, Level::Healthy | Level::Degraded))
         {
             return format!("{target} would take its place, with every confirmed write");
         }

@@ -7,5 +7,5 @@ mod server_notes;
 mod why;
 
 pub use advice::{loss_text, refusal_text};
-pub use server_notes::Remark;
+pub use server_notes::ServerNote;
 pub use why::{Explanation, Forecast, Obstacle, Stage};

@@ -12,14 +12,14 @@ use crate::time::MonoTime;
 
 /// Something about one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remark {
+pub struct ServerNote {
     /// The server.
     pub server: HostPort,
-    matter: Matter,
+    matter: NoteKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Matter {
+enum NoteKind {
     /// With the server in reach that holds more. Beside one, `data-park no` does not let the master serve: what it took would be
     /// lost when that one is promoted.
     Parked(Option<HostPort>),
@@ -50,29 +50,29 @@ fn is_link_down(group: &Group, observations: &GroupObservations, server: &HostPo
         })
 }
 
-pub(super) fn remarks(
+pub(super) fn server_notes(
     group: &Group,
     observations: &GroupObservations,
     now: MonoTime,
     wall: WallTime,
-) -> Vec<Remark> {
+) -> Vec<ServerNote> {
     // In the middle of a failover the next report says otherwise.
     if group.plan.is_some() {
         return Vec::new();
     }
     let view = observations.view(group, now, wall);
-    let parked = group.lineage.parked.as_ref().map(|_| Remark {
+    let parked = group.lineage.parked.as_ref().map(|_| ServerNote {
         server: group.address.clone(),
-        matter: Matter::Parked(better_than_master(&view).cloned()),
+        matter: NoteKind::Parked(better_than_master(&view).cloned()),
     });
     let alone = group.replicas.keys().filter_map(|server| {
         let matter = match (overwrite(&view, server), group.lineage.protected.get(server)) {
-            (Overwrite::Unrelated, _) => view.snapshot(server).map(|_| Matter::Foreign)?,
-            (Overwrite::Wait, Some(protection)) => Matter::Held(protection.text()),
+            (Overwrite::Unrelated, _) => view.snapshot(server).map(|_| NoteKind::Foreign)?,
+            (Overwrite::Wait, Some(protection)) => NoteKind::Held(protection.text()),
             _ if group.ledger.is_some() => return None,
-            (other, _) => Matter::Held(other.held()?),
+            (other, _) => NoteKind::Held(other.held()?),
         };
-        Some(Remark {
+        Some(ServerNote {
             server: server.clone(),
             matter,
         })
@@ -80,25 +80,25 @@ pub(super) fn remarks(
     let master = view.snapshot(&group.address);
     let stuck = master
         .filter(|snapshot| snapshot.is_handing_over)
-        .map(|_| Remark {
+        .map(|_| ServerNote {
             server: group.address.clone(),
-            matter: Matter::HandingOver,
+            matter: NoteKind::HandingOver,
         });
     let is_foreign = master.is_some() && is_unrelated(&view, &group.address);
-    let foreign = is_foreign.then(|| Remark {
+    let foreign = is_foreign.then(|| ServerNote {
         server: group.address.clone(),
         matter: match group.ledger {
-            Some(_) => Matter::RestartedMaster,
-            None => Matter::ForeignMaster,
+            Some(_) => NoteKind::RestartedMaster,
+            None => NoteKind::ForeignMaster,
         },
     });
     let unlinked = group
         .replicas
         .keys()
         .filter(|server| view.is_master(&group.address) && is_link_down(group, observations, server, now));
-    let unlinked = unlinked.map(|server| Remark {
+    let unlinked = unlinked.map(|server| ServerNote {
         server: server.clone(),
-        matter: Matter::LinkDown,
+        matter: NoteKind::LinkDown,
     });
     parked
         .into_iter()
@@ -109,16 +109,16 @@ pub(super) fn remarks(
         .collect()
 }
 
-impl Remark {
+impl ServerNote {
     /// For programs: the event that said it, without its sign.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self.matter {
-            Matter::Parked(_) => "data-parked",
-            Matter::Held(_) => "data-held",
-            Matter::HandingOver => "master-failover-state",
-            Matter::Foreign | Matter::ForeignMaster | Matter::RestartedMaster => "foreign-instance",
-            Matter::LinkDown => "link-down",
+            NoteKind::Parked(_) => "data-parked",
+            NoteKind::Held(_) => "data-held",
+            NoteKind::HandingOver => "master-failover-state",
+            NoteKind::Foreign | NoteKind::ForeignMaster | NoteKind::RestartedMaster => "foreign-instance",
+            NoteKind::LinkDown => "link-down",
         }
     }
 
@@ -127,22 +127,22 @@ impl Remark {
     pub fn text(&self) -> String {
         let server = &self.server;
         match &self.matter {
-            Matter::Parked(None) => {
+            NoteKind::Parked(None) => {
                 format!("{server} is read-only because unreachable servers may have more data")
             }
-            Matter::Parked(Some(better)) => format!("{server} is read-only because {better} has more data"),
-            Matter::Held(why) => format!("{server} is protected from being overwritten: {why}"),
-            Matter::HandingOver => format!(
+            NoteKind::Parked(Some(better)) => format!("{server} is read-only because {better} has more data"),
+            NoteKind::Held(why) => format!("{server} is protected from being overwritten: {why}"),
+            NoteKind::HandingOver => format!(
                 "{server} blocks writes: its master_failover_state shows a FAILOVER command in progress"
             ),
-            Matter::RestartedMaster => {
+            NoteKind::RestartedMaster => {
                 format!(
                     "{server} has restarted since it was the master, and its data cannot be compared with the confirmed writes"
                 )
             }
-            Matter::LinkDown => format!("{server} cannot connect to the master"),
-            Matter::Foreign => format!("{server} is ignored because it holds unrelated data"),
-            Matter::ForeignMaster => {
+            NoteKind::LinkDown => format!("{server} cannot connect to the master"),
+            NoteKind::Foreign => format!("{server} is ignored because it holds unrelated data"),
+            NoteKind::ForeignMaster => {
                 format!(
                     "{server} is at the master's address but holds unrelated data, so no replica is attached to it"
                 )
@@ -155,30 +155,30 @@ impl Remark {
     pub fn remedy(&self, master: &MasterName) -> String {
         let HostPort { host, port } = &self.server;
         match &self.matter {
-            Matter::Parked(None) => {
+            NoteKind::Parked(None) => {
                 format!(
                     "start the unreachable servers, or accept this server's data with SENTINEL SET {master} data-park no"
                 )
             }
-            Matter::Parked(Some(HostPort { host, port })) => format!(
+            NoteKind::Parked(Some(HostPort { host, port })) => format!(
                 "start the unreachable servers, or give up their data with SENTINEL FAILOVER {master} TO {host} {port}"
             ),
-            Matter::Held(_) => format!(
+            NoteKind::Held(_) => format!(
                 "to keep its data and discard conflicting writes elsewhere: SENTINEL ACCEPT-LOSS {master} \
                  {host} {port}; to keep the master's data and overwrite EVERY protected server: SENTINEL \
                  ACCEPT-LOSS {master}"
             ),
-            Matter::HandingOver => format!(
+            NoteKind::HandingOver => format!(
                 "if it does not finish, send FAILOVER ABORT to that server, or run SENTINEL FAILOVER {master}"
             ),
-            Matter::RestartedMaster => {
+            NoteKind::RestartedMaster => {
                 "check that it has loaded its own files, and start it through boot-role".to_owned()
             }
-            Matter::LinkDown => "check its masterauth and masteruser, and its log".to_owned(),
-            Matter::Foreign => {
+            NoteKind::LinkDown => "check its masterauth and masteruser, and its log".to_owned(),
+            NoteKind::Foreign => {
                 "move that server to another address, and start the original server there".to_owned()
             }
-            Matter::ForeignMaster => format!(
+            NoteKind::ForeignMaster => format!(
                 "if its data is correct, run SENTINEL ACCEPT-LOSS {master}; otherwise move it to another \
                  address, and start the original server there"
             ),

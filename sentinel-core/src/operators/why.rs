@@ -14,7 +14,7 @@ use std::sync::Arc;
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use super::server_notes::{Remark, remarks};
+use super::server_notes::{ServerNote, server_notes};
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::decide::groups::GroupObservations;
@@ -105,9 +105,9 @@ pub struct Explanation {
     /// What would happen.
     pub forecast: Forecast,
     /// What else waits for an operator.
-    pub remarks: Vec<Remark>,
+    pub server_notes: Vec<ServerNote>,
     /// The state of `durability sync`; `None` for an `async` master.
-    pub guarantee: Option<crate::decide::quorum::sync::Guarantee>,
+    pub sync_health: Option<crate::decide::quorum::sync::SyncHealth>,
 }
 
 impl Obstacle {
@@ -172,9 +172,15 @@ impl GroupsCore {
             forecast,
             obstacle: rules,
             until_ms,
-            guarantee: crate::decide::quorum::sync::guarantee(&self.state, group, observations, now, wall)
-                .filter(|_| watches_here(&self.state, self.me, name)),
-            remarks: remarks(group, observations, now, wall),
+            sync_health: crate::decide::quorum::sync::sync_health(
+                &self.state,
+                group,
+                observations,
+                now,
+                wall,
+            )
+            .filter(|_| watches_here(&self.state, self.me, name)),
+            server_notes: server_notes(group, observations, now, wall),
         })
     }
 

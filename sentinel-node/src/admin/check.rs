@@ -146,8 +146,8 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         found.extend(
             explained
                 .into_iter()
-                .filter_map(|explained| explained.guarantee)
-                .flat_map(|guarantee| guarantee.findings),
+                .filter_map(|explained| explained.sync_health)
+                .flat_map(|sync_health| sync_health.findings),
         );
         found.extend(sentinel_findings(admin, group));
         findings.extend(found.into_iter().map(|finding| Finding {

@@ -126,10 +126,10 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
         text: remark.text(),
         remedy: remark.remedy(&explained.master),
     });
-    let guarantee = explained.guarantee.as_ref();
-    let findings = guarantee
+    let sync_health = explained.sync_health.as_ref();
+    let findings = sync_health
         .iter()
-        .flat_map(|guarantee| &guarantee.findings)
+        .flat_map(|sync_health| &sync_health.findings)
         .map(|finding| Remark {
             reason: finding.code.to_owned(),
             server: finding.about.clone(),
@@ -168,11 +168,11 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
         odown_quorum: explained.odown_quorum,
         opinions,
         remarks: remarks.chain(findings).collect(),
-        durability: guarantee.map(|guarantee| Durability {
-            state: guarantee.level.name().to_owned(),
-            text: guarantee.level.text().to_owned(),
-            floor: guarantee.floor,
-            sync_replicas: guarantee.replicas.iter().map(ToString::to_string).collect(),
+        durability: sync_health.map(|sync_health| Durability {
+            state: sync_health.level.name().to_owned(),
+            text: sync_health.level.text().to_owned(),
+            floor: sync_health.floor,
+            sync_replicas: sync_health.replicas.iter().map(ToString::to_string).collect(),
         }),
     }
 }
@@ -201,7 +201,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
         if members.names.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinel > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
-        why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
+        why.server_notes.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
             reason: warning.code.to_owned(),
             server: why.address.clone(),
             text: format!("{}; {}", warning.what, warning.why),

@@ -47,8 +47,8 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         obstacle: Some(Obstacle::NoReplica),
         until_ms: None,
         forecast: Forecast::default(),
-        remarks: Vec::new(),
-        guarantee: None,
+        server_notes: Vec::new(),
+        sync_health: None,
     }]
 }
 

@@ -27,17 +27,17 @@ impl World {
             .memory
             .as_ref()
             .and_then(|memory| memory.groups.explain(&self.master, now, wall));
-        let mut remarks = why.into_iter().flat_map(|why| why.remarks);
-        let Some(remark) = remarks.find(|remark| matches!(remark.name(), "data-held" | "foreign-instance"))
+        let mut server_notes = why.into_iter().flat_map(|why| why.server_notes);
+        let Some(note) = server_notes.find(|note| matches!(note.name(), "data-held" | "foreign-instance"))
         else {
             return;
         };
-        let Some(server) = self.servers.number_of(&remark.server) else {
+        let Some(server) = self.servers.number_of(&note.server) else {
             return;
         };
         self.meter.sums.interventions += 1;
         self.coverage.note("an operator decided");
-        self.say(|| format!("-- the operator decides: {}", remark.text()));
+        self.say(|| format!("-- the operator decides: {}", note.text()));
         let master = self.committed_master();
         let writes = |server| {
             self.servers
@@ -47,12 +47,12 @@ impl World {
         if writes(server) > writes(master) {
             let requested = FailoverRequest {
                 master: self.master.clone(),
-                target: Some(remark.server),
+                target: Some(note.server),
                 accept_loss: true,
                 coordinated: false,
             };
             self.ask_failover(node, requested);
-        } else if server != master && remark.name() == "foreign-instance" {
+        } else if server != master && note.name() == "foreign-instance" {
             self.servers.follow(server, master, By::Hand);
         } else {
             self.accept_loss(node, master);

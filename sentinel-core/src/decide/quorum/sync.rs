@@ -68,12 +68,12 @@ pub(crate) fn announce(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let guarantee = guarantee(state, group, observations, now, wall);
-    let level = guarantee
+    let sync_health = sync_health(state, group, observations, now, wall);
+    let level = sync_health
         .as_ref()
-        .map_or("async", |guarantee| guarantee.level.name());
+        .map_or("async", |sync_health| sync_health.level.name());
     if observations.published.note_durability(level) {
-        let findings = guarantee.iter().flat_map(|guarantee| &guarantee.findings);
+        let findings = sync_health.iter().flat_map(|sync_health| &sync_health.findings);
         let causes: String = findings
             .map(|found| format!("; {}: {} ({})", found.about, found.what, found.remedy))
             .collect();
@@ -159,7 +159,7 @@ impl Level {
 
 /// The state of the guarantee, with its causes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Guarantee {
+pub struct SyncHealth {
     /// The state.
     pub level: Level,
     /// What keeps it from being healthy.
@@ -171,13 +171,13 @@ pub struct Guarantee {
 }
 
 /// `None` for an `async` group.
-pub(crate) fn guarantee(
+pub(crate) fn sync_health(
     state: &crate::commit::State,
     group: &Group,
     observations: &GroupObservations,
     now: MonoTime,
     wall: WallTime,
-) -> Option<Guarantee> {
+) -> Option<SyncHealth> {
     let (was_in_force, surveyed) = group.options.is_sync.then_some(&observations.surveyed)?;
     let mut findings = if *was_in_force == group.ledger.is_some() {
         surveyed.clone()
@@ -185,7 +185,7 @@ pub(crate) fn guarantee(
         Vec::new()
     };
     let Some(ledger) = &group.ledger else {
-        return Some(Guarantee {
+        return Some(SyncHealth {
             level: Level::Pending,
             findings,
             floor: None,
@@ -229,7 +229,7 @@ pub(crate) fn guarantee(
     } else {
         Level::Degraded
     };
-    Some(Guarantee {
+    Some(SyncHealth {
         level,
         findings,
         floor: Some(ledger.floor_offset()),

@@ -79,13 +79,13 @@ fn durability(page: &mut Page, all: &[Explanation]) {
         "The state of durability sync; absent for an async master.",
     );
     for Explanation {
-        master, guarantee, ..
+        master, sync_health, ..
     } in all
     {
-        if let Some(guarantee) = guarantee {
+        if let Some(sync_health) = sync_health {
             page.sample(
                 "durability_state",
-                &[("master", master.as_str()), ("state", guarantee.level.name())],
+                &[("master", master.as_str()), ("state", sync_health.level.name())],
                 1,
             );
         }
@@ -96,7 +96,11 @@ fn durability(page: &mut Page, all: &[Explanation]) {
         "What keeps durability sync from being healthy.",
     );
     for why in all {
-        for found in why.guarantee.iter().flat_map(|guarantee| &guarantee.findings) {
+        for found in why
+            .sync_health
+            .iter()
+            .flat_map(|sync_health| &sync_health.findings)
+        {
             let labels = [
                 ("master", why.master.as_str()),
                 ("server", &found.about),

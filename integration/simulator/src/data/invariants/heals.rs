@@ -47,8 +47,8 @@ impl World {
     /// The Raft leader has a majority, and all sentinels that it reaches say `healthy`.
     fn is_called_healthy(&self) -> bool {
         let says_healthy = |node: usize| {
-            let guarantee = self.why(node).and_then(|why| why.guarantee);
-            guarantee.is_some_and(|guarantee| guarantee.level == Level::Healthy)
+            let sync_health = self.why(node).and_then(|why| why.sync_health);
+            sync_health.is_some_and(|sync_health| sync_health.level == Level::Healthy)
         };
         self.log.leader.is_some_and(|leader| {
             let mut reached = (0..self.nodes.len())
